@@ -1,4 +1,4 @@
-//! The copy of a private network's archive outside of its cluster.
+//! The spec and status of a backup: a copy of a private network's history archive in object storage.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,15 +6,15 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Most characters of a URL. S3 allows 1,024 for a key, of which a bucket file takes 95.
-const LONGEST_URL: usize = 512;
+/// Maximum length of a backup URL. S3 allows 1,024 characters for a key, of which a file's path takes up to 95.
+const MAX_URL_LENGTH: usize = 512;
 
 /// Where the archive on the volume is copied to.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct BackupConfig {
     /// s3://BUCKET/PREFIX. All validators of a network share one, and no other network may use it.
-    #[schemars(length(max = LONGEST_URL))]
+    #[schemars(length(max = MAX_URL_LENGTH))]
     pub(crate) url: String,
     /// Name of a Secret, in the same namespace, with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and, for a store other than Amazon's, AWS_ENDPOINT_URL. The operator does not read it. Default: the role of the pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -51,14 +51,14 @@ pub(crate) struct RestoreStatus {
     pub(crate) replayed_ledger: Option<u32>,
 }
 
-/// A place in an object store. Its characters need no quotes in a shell, in YAML, or for a kubelet.
+/// A validated location in an object store. It needs no escaping in a shell, in YAML or in a container's arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BackupUrl {
     pub(crate) bucket: String,
     pub(crate) prefix: String,
 }
 
-/// It does not quote the text, which may have a password.
+/// An invalid backup URL. The messages do not quote the URL, because it may contain a password.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UrlError {
     #[error(
@@ -66,7 +66,7 @@ pub(crate) enum UrlError {
     )]
     Scheme,
     #[error(
-        "write s3://BUCKET/PREFIX in at most {LONGEST_URL} of A-Z, a-z, 0-9, '.', '_', '-' and '/', with no '.' or '/' after a '/'"
+        "write s3://BUCKET/PREFIX in at most {MAX_URL_LENGTH} of A-Z, a-z, 0-9, '.', '_', '-' and '/', with no '.' or '/' after a '/'"
     )]
     Characters,
 }
@@ -77,21 +77,24 @@ impl FromStr for BackupUrl {
     fn from_str(text: &str) -> Result<Self, UrlError> {
         let path = text.strip_prefix("s3://").ok_or(UrlError::Scheme)?;
         let path = path.strip_suffix('/').unwrap_or(path);
-        let is_plain = |part: &str| {
-            part.starts_with(|first| first != '.')
-                && part
-                    .chars()
-                    .all(|sign| sign.is_ascii_alphanumeric() || "._-".contains(sign))
-        };
-        if text.len() > LONGEST_URL || !path.split('/').all(is_plain) {
+        if text.len() > MAX_URL_LENGTH || !path.split('/').all(is_valid_segment) {
             return Err(UrlError::Characters);
         }
+
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
         Ok(Self {
             bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),
         })
     }
+}
+
+fn is_valid_segment(segment: &str) -> bool {
+    !segment.is_empty()
+        && !segment.starts_with('.')
+        && segment
+            .chars()
+            .all(|character| character.is_ascii_alphanumeric() || "._-".contains(character))
 }
 
 impl fmt::Display for BackupUrl {

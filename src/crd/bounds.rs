@@ -1,37 +1,41 @@
-//! Bounds of the numbers in the schema.
+//! Adds a minimum and a maximum to the integers in the CRD's schema.
 //!
-//! An API server does not hold a number to its format: what does not fit into the type that we read it as is to be
-//! refused by a bound. Kubernetes' own types come without the bounds that its API server has in code; those of probes
-//! are added here.
+//! The API server does not enforce formats such as `int32`, so it would store a number that the operator cannot parse.
+//! Embedded Kubernetes types also lack the limits that the API server checks in code. Those for probes are added here.
+
+use std::ops::RangeInclusive;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 
-/// The numbers of 64 bits that a bound, which is a float, can tell from those that do not fit.
-const INT64: (f64, f64) = (-9_223_372_036_854_774_784.0, 9_223_372_036_854_774_784.0);
-const INT32: (f64, f64) = (-2_147_483_648.0, 2_147_483_647.0);
-const PORT: (f64, f64) = (1.0, 65_535.0);
-/// Fields that are a number of 32 bits or a text; a quantity has the same type and no such bound.
-const INT_OR_STRING: [&str; 2] = ["minAvailable", "maxUnavailable"];
+/// Schema bounds are floats, so this range ends at the largest `f64` that fits in an `i64`.
+const INT64: RangeInclusive<f64> = -9_223_372_036_854_774_784.0..=9_223_372_036_854_774_784.0;
+const INT32: RangeInclusive<f64> = -2_147_483_648.0..=2_147_483_647.0;
+const NON_NEGATIVE_INT32: RangeInclusive<f64> = 0.0..=2_147_483_647.0;
+const PORT: RangeInclusive<f64> = 1.0..=65_535.0;
 
-/// Adds the bounds to a schema and to those within.
+/// The int-or-string fields that count pods. They are listed by name, because resource quantities have the same type.
+const POD_COUNT_FIELDS: [&str; 2] = ["minAvailable", "maxUnavailable"];
+
+/// Adds bounds to the schema and to all nested schemas.
 pub(super) fn add(schema: &mut JSONSchemaProps) {
     visit(schema, "");
 }
 
 fn visit(schema: &mut JSONSchemaProps, name: &str) {
-    let is_number_or_text = schema.x_kubernetes_int_or_string == Some(true);
-    let of_time = name.ends_with("Seconds") || name.ends_with("Threshold");
+    let is_int_or_string = schema.x_kubernetes_int_or_string == Some(true);
+    let is_duration_or_threshold = name.ends_with("Seconds") || name.ends_with("Threshold");
     match schema.format.as_deref() {
-        Some("int32") if name == "port" => bound(schema, PORT),
-        Some("int32") if of_time => bound(schema, (0.0, INT32.1)),
-        Some("int32") => bound(schema, INT32),
-        Some("int64") => bound(schema, INT64),
-        _ if is_number_or_text && name == "port" => bound(schema, PORT),
-        _ if is_number_or_text && INT_OR_STRING.contains(&name) => bound(schema, (0.0, INT32.1)),
+        Some("int32") if name == "port" => restrict(schema, PORT),
+        Some("int32") if is_duration_or_threshold => restrict(schema, NON_NEGATIVE_INT32),
+        Some("int32") => restrict(schema, INT32),
+        Some("int64") => restrict(schema, INT64),
+        _ if is_int_or_string && name == "port" => restrict(schema, PORT),
+        _ if is_int_or_string && POD_COUNT_FIELDS.contains(&name) => restrict(schema, NON_NEGATIVE_INT32),
         _ => {}
     }
+
     for (name, inner) in schema.properties.iter_mut().flatten() {
         visit(inner, name);
     }
@@ -43,8 +47,9 @@ fn visit(schema: &mut JSONSchemaProps, name: &str) {
     }
 }
 
-/// Narrower bounds that are there stay.
-fn bound(schema: &mut JSONSchemaProps, (least, most): (f64, f64)) {
-    schema.minimum = Some(schema.minimum.unwrap_or(least).max(least));
-    schema.maximum = Some(schema.maximum.unwrap_or(most).min(most));
+/// Restricts the schema to `range`, keeping any narrower bounds that it already has.
+fn restrict(schema: &mut JSONSchemaProps, range: RangeInclusive<f64>) {
+    let (min, max) = range.into_inner();
+    schema.minimum = Some(schema.minimum.unwrap_or(min).max(min));
+    schema.maximum = Some(schema.maximum.unwrap_or(max).min(max));
 }

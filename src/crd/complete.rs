@@ -1,7 +1,8 @@
-//! The StellarNode with every field.
+//! Extends the StellarNode with fields that cannot be added to its released Rust types.
 //!
-//! Other programs build [`StellarNode`] and its parts, which therefore gain no field. A new field goes into the struct
-//! here that has the name of its parent. Reading, writing and the schema follow from that.
+//! Other crates construct [`StellarNode`] and its parts with struct literals, so a new field would break them. It goes
+//! into the `Added*` struct that mirrors its parent instead. [`CompleteNode`] parses both halves from one JSON object and
+//! merges them when it is serialised. The CRD's schema is merged in the same way.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
@@ -20,7 +21,7 @@ use super::{
     RestoreStatus, StellarNode, Upgrades, volumes,
 };
 
-/// A StellarNode with every field of its definition. Use it with `Api<CompleteNode>`: a `replace` drops nothing.
+/// A StellarNode with every field of the CRD. Use `Api<CompleteNode>` to replace an object without losing fields.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct CompleteNode {
@@ -34,10 +35,10 @@ pub struct CompleteNode {
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[non_exhaustive]
 pub struct AddedFields {
-    /// Those of `spec`.
+    /// The added fields of `spec`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub spec: AddedSpec,
-    /// Those of `status`.
+    /// The added fields of `status`.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "is_default")]
     pub status: AddedStatus,
 }
@@ -47,13 +48,13 @@ pub struct AddedFields {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct AddedSpec {
-    /// Those of `validatorConfig`.
+    /// The added fields of `validatorConfig`.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "is_default")]
     pub validator_config: AddedValidatorConfig,
-    /// Those of `horizonConfig`.
+    /// The added fields of `horizonConfig`.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "is_default")]
     pub(crate) horizon_config: AddedServerConfig,
-    /// Those of `sorobanConfig`.
+    /// The added fields of `sorobanConfig`.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "is_default")]
     pub(crate) soroban_config: AddedServerConfig,
     /// Further volumes of the pods, as in a pod's spec. Each is a secret, configMap, projected, downwardAPI, emptyDir or csi.
@@ -85,7 +86,7 @@ pub struct AddedValidatorConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Upgrades>")]
     pub upgrades: Option<Lenient<Upgrades>>,
-    /// Those of `history`.
+    /// The added fields of `history`.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "is_default")]
     pub(crate) history: AddedHistory,
 }
@@ -129,21 +130,21 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// A field that may have been stored while the webhook was down. An invalid one leaves the node readable.
+/// A field that tolerates an invalid value, such as one stored while the webhook was down, so the node still parses.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(untagged)]
 pub enum Lenient<T> {
-    /// It has its type.
+    /// A value of the expected type.
     Valid(T),
-    /// It is kept as it was written.
+    /// Any other value, preserved as it was written.
     Invalid(Value),
 }
 
 impl<T: Clone + DeserializeOwned> Lenient<T> {
-    /// The value.
+    /// Returns the value.
     ///
     /// # Errors
-    /// Says why an invalid one cannot be read.
+    /// Returns the parse error if the value is invalid.
     pub fn read(&self) -> Result<T, serde_json::Error> {
         match self {
             Self::Valid(value) => Ok(value.clone()),
@@ -159,7 +160,7 @@ impl From<StellarNode> for CompleteNode {
     }
 }
 
-/// Reads an object as `Base`, and the fields that this lacks.
+/// Deserialises the same object both as `Base` and as [`AddedFields`].
 pub(crate) fn deserialize_with_added_fields<'de, D: Deserializer<'de>, Base: DeserializeOwned>(
     from: D,
 ) -> Result<(Base, AddedFields), D::Error> {
@@ -184,7 +185,9 @@ impl Serialize for CompleteNode {
     }
 }
 
-/// Makes a type with the field `base` a resource of the kind StellarNode. kube's derive needs a field `metadata`.
+/// Implements `kube::Resource` for a type whose `base` field is a StellarNode. kube's derive needs a `metadata` field.
+///
+/// `$borrow_mut` is a function that turns `&mut self.base` into a mutable reference to the resource.
 macro_rules! stellar_node_resource {
     ($node:ty, $borrow_mut:path) => {
         impl kube::Resource for $node {
@@ -224,19 +227,23 @@ stellar_node_resource!(CompleteNode, std::convert::identity);
 /// Adds the schema of [`AddedFields`] to that of [`StellarNode`]. The settings are those of kube's derive.
 pub(super) fn add_schema(schema: &mut JSONSchemaProps) {
     let generator = SchemaSettings::openapi3()
-        .with(|settings| (settings.inline_subschemas, settings.meta_schema) = (true, None))
+        .with(|settings| {
+            settings.inline_subschemas = true;
+            settings.meta_schema = None;
+        })
         .with_transform(AddNullable::default())
         .with_transform(StructuralSchemaRewriter)
         .with_transform(OptionalEnum)
         .with_transform(OptionalIntOrString)
         .into_generator();
+
     if let Ok(mut added) = serde_json::from_value(generator.into_root_schema_for::<AddedFields>().to_value()) {
         prune_nulls(&mut added);
         merge(schema, added);
     }
 }
 
-/// The API server removes a null from a field that is not nullable.
+/// Makes all fields non-nullable, so that the API server prunes null values from them.
 fn prune_nulls(schema: &mut JSONSchemaProps) {
     schema.nullable = None;
     for (_, field) in schema.properties.iter_mut().flatten() {

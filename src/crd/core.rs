@@ -1,4 +1,4 @@
-//! Settings of a validator's stellar-core whose values the operator never sees, or only hands on.
+//! Validator settings that the operator passes through to stellar-core: how peers are listed, and the database.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

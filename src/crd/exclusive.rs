@@ -1,4 +1,6 @@
-//! What one validator at a time may use: a seed and a database, told apart without reading a Secret.
+//! Identifies a validator's seed and database, which it must not share with another validator.
+//!
+//! The operator never reads their Secrets, so it compares where they come from instead of their values.
 
 use k8s_openapi::api::core::v1::CSIVolumeSource;
 use serde_json::json;
@@ -6,7 +8,7 @@ use serde_json::json;
 use super::{KeySource, KmsConfig, SecretKeyRef, ValidatorConfig};
 use crate::labels;
 
-/// Where a seed comes from. Two equal ones give the same seed.
+/// Where a seed comes from. Within a namespace, equal sources provide the same seed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SeedSource {
     /// The key of a Secret.
@@ -21,11 +23,13 @@ pub enum SeedSource {
 }
 
 impl SeedSource {
-    /// The source that a validator's settings name. `None` where they name none, and where an agent puts the file into the pod: what
-    /// that one gives to whom is not to be seen from here.
+    /// Returns the source described by a validator's settings.
+    ///
+    /// Returns `None` if they name no source, or if an agent injects the file, since the spec does not reveal which seed.
     pub fn of(source: KeySource, secret: SecretKeyRef, kms: Option<&KmsConfig>) -> Option<Self> {
         match source {
-            KeySource::Secret => (!secret.name.is_empty()).then_some(Self::Secret(secret)),
+            KeySource::Secret if secret.name.is_empty() => None,
+            KeySource::Secret => Some(Self::Secret(secret)),
             KeySource::Kms => {
                 let kms = kms?;
                 let csi = kms.csi.as_ref()?;
@@ -34,7 +38,7 @@ impl SeedSource {
         }
     }
 
-    /// This file of a CSI driver's volume.
+    /// Returns the source for the file at `path` on a CSI volume.
     pub fn of_driver(csi: &CSIVolumeSource, path: &str) -> Self {
         let credentials = csi.node_publish_secret_ref.as_ref().map(|secret| &secret.name);
         let volume = json!([csi.driver, csi.volume_attributes, credentials]);
@@ -46,12 +50,12 @@ impl SeedSource {
 }
 
 impl ValidatorConfig {
-    /// Where this validator's seed comes from, as far as it can be told.
+    /// Returns the source of the validator's seed, if the spec identifies it.
     pub fn seed_source(&self) -> Option<SeedSource> {
         SeedSource::of(self.key_source, self.seed_key(), self.kms_config.as_ref())
     }
 
-    /// The key of the Secret that holds the seed, with keySource Secret.
+    /// Returns the Secret key that contains the seed when `keySource` is `Secret`.
     pub fn seed_key(&self) -> SecretKeyRef {
         SecretKeyRef {
             name: self.seed_secret_ref.clone(),
@@ -59,7 +63,7 @@ impl ValidatorConfig {
         }
     }
 
-    /// The key of a Secret that names this validator's own database, where it has one.
+    /// Returns the Secret key that contains the connection string, if the validator has an external database.
     pub fn database_key(&self) -> Option<&SecretKeyRef> {
         self.database.as_ref().map(|database| &database.secret_key_ref)
     }

@@ -1,11 +1,11 @@
-//! Where a validator publishes the history of the ledgers that it closes.
+//! `spec.validatorConfig.history`: the history archive to which a validator publishes its ledgers.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The least `keepLedgers`. A catch-up needs its first checkpoint until it ends, and a network can close a ledger each
-/// second.
+/// The minimum for `keepLedgers`. A node that is catching up needs its first checkpoint until it has finished, and a
+/// network can close a ledger every second.
 pub(crate) const MIN_KEPT_LEDGERS: u32 = 1000;
 
 /// Where a validator publishes history, and how.

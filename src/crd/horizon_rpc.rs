@@ -1,12 +1,12 @@
-//! The blocks of a StellarNode that serves an API: Horizon and Stellar RPC.
+//! `spec.horizonConfig` and `spec.sorobanConfig`: the settings of Horizon and Stellar RPC nodes.
 //!
-//! Fields that the programs of today have no counterpart for stay readable, so that older manifests do; the rules of
-//! the webhook say that they mean nothing. What is absent is decided here and nowhere else.
+//! Settings that those programs no longer have are still accepted, so that older manifests stay valid. The webhook warns
+//! that they have no effect.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Most events of one getEvents response where none is given: stellar-rpc's own default (`config/options.go`).
+/// The default limit on events in a getEvents response, which matches stellar-rpc's own (`config/options.go`).
 const MAX_EVENTS: i32 = 10_000;
 
 /// Settings of a Horizon server.

@@ -1,4 +1,4 @@
-//! The StellarNode API: its types, its schema, and what the fields mean together.
+//! The types and the schema of the StellarNode custom resource.
 //!
 //! Nothing here talks to a cluster. The CustomResourceDefinition is generated from these types by
 //! `stellar-operator crd`.
@@ -10,7 +10,7 @@ mod bounds;
 pub(crate) mod complete;
 mod core;
 mod exclusive;
-// The derive of KubeSchema makes hidden copies of the structs that nobody can reach; so below.
+// Deriving `KubeSchema` generates hidden public copies of the structs, which trigger this lint here and below.
 #[allow(unreachable_pub)]
 mod history;
 mod horizon_rpc;
@@ -56,50 +56,51 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 
 use crate::labels;
 
-/// A StellarNode that may not be readable: one that cannot be read costs no other.
+/// A StellarNode, or the error from parsing it. This keeps one invalid object from failing a whole list or watch.
 pub type GuardedNode = kube::core::DeserializeGuard<StellarNode>;
 
-/// The CustomResourceDefinition of the StellarNode as it is installed.
+/// Returns the complete CustomResourceDefinition, as it is installed in a cluster.
 pub fn custom_resource_definition() -> CustomResourceDefinition {
     use kube::CustomResourceExt as _;
+
+    // Tell deployment tools to keep the CRD on uninstall. Deleting it would delete every StellarNode.
     let mut definition = StellarNode::crd();
-    // Without the definition, the API server deletes every StellarNode.
-    let kept = labels::KEPT.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    definition.metadata.annotations = Some(kept.into());
+    let keep_annotations = labels::KEPT.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    definition.metadata.annotations = Some(keep_annotations.into());
+
     for version in &mut definition.spec.versions {
         let columns = version.additional_printer_columns.get_or_insert_default();
         columns.push(upgrades::column());
+
+        if let Some(validation) = &mut version.schema
+            && let Some(schema) = &mut validation.open_api_v3_schema
+        {
+            complete::add_schema(schema);
+            bounds::add(schema);
+            add_default_status(schema);
+        }
     }
-    let validations = definition
-        .spec
-        .versions
-        .iter_mut()
-        .filter_map(|version| version.schema.as_mut());
-    for schema in validations.filter_map(|validation| validation.open_api_v3_schema.as_mut()) {
-        complete::add_schema(schema);
-        bounds::add(schema);
-        begin_unobserved(schema);
-    }
+
     definition
 }
 
-/// Gives a StellarNode that the operator has not seen yet a status that says so. kstatus takes an object without one for
-/// done.
-fn begin_unobserved(schema: &mut JSONSchemaProps) {
-    let Some(status) = schema.properties.as_mut().and_then(|fields| fields.get_mut("status")) else {
+/// Defaults `status.observedGeneration` to -1. Tools based on kstatus would treat a new object with no status as ready.
+fn add_default_status(schema: &mut JSONSchemaProps) {
+    let Some(status) = property_mut(schema, "status") else {
         return;
     };
+
     status.default = Some(JSON(serde_json::json!({})));
-    let observed = status
-        .properties
-        .as_mut()
-        .and_then(|fields| fields.get_mut("observedGeneration"));
-    observed
-        .into_iter()
-        .for_each(|observed| observed.default = Some(JSON((-1).into())));
+    if let Some(generation) = property_mut(status, "observedGeneration") {
+        generation.default = Some(JSON((-1).into()));
+    }
 }
 
-/// The schema of the StellarNode, as that definition holds it.
+fn property_mut<'a>(schema: &'a mut JSONSchemaProps, name: &str) -> Option<&'a mut JSONSchemaProps> {
+    schema.properties.as_mut()?.get_mut(name)
+}
+
+/// Returns the OpenAPI schema from [`custom_resource_definition`].
 pub fn schema() -> Option<JSONSchemaProps> {
     let version = custom_resource_definition().spec.versions.into_iter().next()?;
     version.schema?.open_api_v3_schema

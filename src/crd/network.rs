@@ -1,6 +1,7 @@
-//! Which Stellar network a node belongs to.
+//! Identifies the Stellar network that a node belongs to.
 //!
-//! Networks are compared by passphrase, never by the way they are written.
+//! `spec.network` can be an alias such as `testnet` or a full passphrase, so networks are always compared by passphrase.
+//! The three well-known networks are those of the Stellar Development Foundation (SDF). All others are private.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
@@ -10,12 +11,12 @@ use crate::util::digest;
 
 /// A Stellar network, known by its passphrase.
 #[derive(Clone, Debug)]
-pub struct Network(Arc<Known>);
+pub struct Network(Arc<Inner>);
 
 #[derive(Debug)]
-struct Known {
+struct Inner {
     passphrase: String,
-    /// Computed when it is asked for: most reviews do not need it.
+    /// Computed on first use, because most admission reviews do not need it.
     short_hash: OnceLock<String>,
 }
 
@@ -23,14 +24,14 @@ struct Known {
 const PUBLIC: &str = "Public Global Stellar Network ; September 2015";
 /// Passphrase of SDF's test network.
 const TESTNET: &str = "Test SDF Network ; September 2015";
-/// Passphrase of SDF's network for features to come.
+/// Passphrase of SDF's network for unreleased features.
 const FUTURENET: &str = "Test SDF Future Network ; October 2022";
 
 /// SDF's networks. All their nodes share these values, so that each hash is computed once.
-static OF_SDF: LazyLock<[Network; 3]> = LazyLock::new(|| [PUBLIC, TESTNET, FUTURENET].map(Network::new));
+static SDF_NETWORKS: LazyLock<[Network; 3]> = LazyLock::new(|| [PUBLIC, TESTNET, FUTURENET].map(Network::new));
 
 impl Network {
-    /// The network meant by `spec.network`: one of the spellings in use, in any case, or else a passphrase as it stands.
+    /// Parses `spec.network`. Aliases are case-insensitive, and any other text is taken as a passphrase.
     pub fn parse(text: &str) -> Self {
         let passphrase = match text.to_ascii_lowercase().as_str() {
             "mainnet" | "public" | "pubnet" => PUBLIC,
@@ -38,7 +39,7 @@ impl Network {
             "futurenet" => FUTURENET,
             _ => text,
         };
-        let known = OF_SDF.iter().find(|network| network.passphrase() == passphrase);
+        let known = SDF_NETWORKS.iter().find(|network| network.passphrase() == passphrase);
         known.cloned().unwrap_or_else(|| Self::new(passphrase))
     }
 
@@ -48,13 +49,13 @@ impl Network {
     }
 
     fn new(passphrase: &str) -> Self {
-        Self(Arc::new(Known {
+        Self(Arc::new(Inner {
             passphrase: passphrase.to_owned(),
             short_hash: OnceLock::new(),
         }))
     }
 
-    /// The passphrase, as stellar-core's `NETWORK_PASSPHRASE` wants it.
+    /// Returns the value for stellar-core's `NETWORK_PASSPHRASE`.
     pub fn passphrase(&self) -> &str {
         &self.0.passphrase
     }
@@ -64,12 +65,12 @@ impl Network {
         self.passphrase() == TESTNET
     }
 
-    /// Whether this is SDF's network for features to come.
+    /// Whether this is SDF's network for unreleased features.
     pub fn is_futurenet(&self) -> bool {
         self.passphrase() == FUTURENET
     }
 
-    /// Whether this is the public network.
+    /// Whether this is mainnet. Note that this is not the opposite of [`Self::is_private`].
     pub fn is_public(&self) -> bool {
         self.passphrase() == PUBLIC
     }
@@ -79,13 +80,14 @@ impl Network {
         !(self.is_public() || self.is_testnet() || self.is_futurenet())
     }
 
-    /// A short hash of the passphrase, fit for a label and for an object's name.
+    /// Returns a short hash of the passphrase, which is valid in label values and object names.
     pub fn short_hash(&self) -> &str {
-        let hash = || digest::short_hex(self.passphrase().as_bytes(), 10);
-        self.0.short_hash.get_or_init(hash)
+        self.0
+            .short_hash
+            .get_or_init(|| digest::short_hex(self.passphrase().as_bytes(), 10))
     }
 
-    /// What to call the network in a message: its usual name, or its passphrase in quotes.
+    /// Returns the name to use in messages: the usual alias, or the passphrase in quotes.
     pub fn display_name(&self) -> String {
         match self.passphrase() {
             PUBLIC => "mainnet".to_owned(),

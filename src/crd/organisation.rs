@@ -1,4 +1,4 @@
-//! `status.organisation`: what the operator knows of the other validators of a validator's home domain.
+//! `status.organisation`: the state of the other validators with the same home domain, which can delay a restart.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,6 @@
-//! What a StellarNode of any type may say of its pods: where they run, as whom, with what beside the main container.
+//! The pod settings that every type of StellarNode has, such as scheduling, probes and sidecars.
 //!
-//! All of it is optional. What is absent leaves the pods as the operator builds them; what is given is handed to the
-//! pods as it is written.
+//! All fields are optional, and their values are copied into the pod template unchanged.
 
 use k8s_openapi::api::core::v1::{EnvVar, LocalObjectReference, Probe, Toleration, TopologySpreadConstraint};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -72,12 +71,12 @@ pub struct Probes {
     pub startup: Option<Probe>,
 }
 
-/// An object whose fields are the API server's business: its whole schema would be longer than all of ours.
+/// Returns the schema of an arbitrary object. The full Kubernetes schema would be longer than the rest of the CRD.
 fn preserved(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "object", "nullable": true, "x-kubernetes-preserve-unknown-fields": true })
 }
 
-/// A list of containers, of which only what every container needs is described.
+/// Returns the schema of a list of containers, which describes only their required fields.
 fn containers(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "array",

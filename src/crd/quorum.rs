@@ -1,4 +1,6 @@
-//! A quorum set that the operator makes from the validators of a group.
+//! The spec and status of a generated quorum set, which the operator builds from the validators of a group.
+//!
+//! In the public names below, "made" means generated.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
@@ -17,10 +19,10 @@ pub struct GroupQuorum {
     // The API server warns of the format uint8.
     #[schemars(range(min = 51, max = 100), extend("format" = "int32"))]
     pub threshold_percent: Option<u8>,
-    /// The set that was made. It comes from the status, and is no part of the spec.
+    /// The generated set. It is not part of the stored spec: [`StellarNode::fill_made_quorum`] copies it from the status.
     #[serde(skip)]
     pub made: Option<QuorumStatus>,
-    /// Whether the validator itself is the only one in it. No part of the spec either.
+    /// Whether the generated set contains only this validator. It is filled in together with `made`.
     #[serde(skip)]
     pub is_alone: bool,
 }
@@ -46,30 +48,32 @@ pub struct QuorumStatus {
 }
 
 impl GroupQuorum {
-    /// How many percent are to agree.
+    /// Returns the percentage of validators that must agree.
     pub fn percent(&self) -> u8 {
         self.threshold_percent.unwrap_or(67)
     }
 }
 
 impl StellarNode {
-    /// Fills in the quorum set that the operator made, so that the spec alone tells what the pod is to have. Changes
-    /// nothing if the spec has a quorum set of its own, or none was made yet.
+    /// Copies the generated set from the status into the spec, so that the pod can be built from the spec alone.
+    ///
+    /// Does nothing if the spec has a written set, or if no set has been generated yet.
     pub fn fill_made_quorum(&mut self) {
-        let made = self.status.as_ref().and_then(|status| status.peers.as_ref());
+        let peers = self.status.as_ref().and_then(|status| status.peers.as_ref());
         let config = self.spec.validator_config.as_mut();
         let quorum = config.and_then(|config| config.quorum.as_mut());
-        if let (Some(quorum), Some(peers)) = (quorum, made)
-            && let Some(made) = &peers.quorum
+
+        if let (Some(quorum), Some(peers)) = (quorum, peers)
+            && let Some(set) = &peers.quorum
         {
-            quorum.made = Some(made.clone());
-            quorum.is_alone = made.validators.len() == 1 && made.validators.first() == peers.public_key.as_ref();
+            quorum.made = Some(set.clone());
+            quorum.is_alone = set.validators.len() == 1 && set.validators.first() == peers.public_key.as_ref();
         }
     }
 
-    /// Percentage and public keys of the quorum set that the operator made.
+    /// Returns the threshold percentage and the public keys of the generated set in the status.
     pub fn made_quorum(&self) -> Option<(u8, &[String])> {
-        let made = self.status.as_ref()?.peers.as_ref()?.quorum.as_ref()?;
-        Some((made.threshold_percent, &made.validators))
+        let set = self.status.as_ref()?.peers.as_ref()?.quorum.as_ref()?;
+        Some((set.threshold_percent, &set.validators))
     }
 }

@@ -1,6 +1,6 @@
-//! `status.recovery`: what the operator knows of the ledger of a validator on a private network, and what it plans.
+//! `status.recovery`: the state of a validator's ledger on a private network, and the plan for recovering from a halt.
 //!
-//! Programs read these fields. The message of the condition `Ledger` says the same for people.
+//! These fields are meant for programs. The `Ledger` condition presents the same information to users.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
-//! `status` of a StellarNode: what the operator last saw and did.
+//! The `status` of a StellarNode.
 //!
-//! A field that another version of the operator wrote and that cannot be read counts as absent.
+//! Another release of the operator may have written it, so a field that cannot be parsed is treated as absent.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
@@ -50,7 +50,7 @@ pub struct StorageStatus {
     pub retention_policy: RetentionPolicy,
 }
 
-/// A part of a status that cannot be read counts as absent: whoever wrote it must not make the whole node unreadable.
+/// Deserialises a field, falling back to its default if it is invalid, so that the rest of the node still parses.
 pub(super) fn readable<'de, D: serde::Deserializer<'de>, T: serde::de::DeserializeOwned + Default>(
     source: D,
 ) -> Result<T, D::Error> {

@@ -1,4 +1,4 @@
-//! `storage` of a StellarNode: its volume.
+//! `spec.storage`: the volume on which a node keeps its data.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub struct StorageConfig {
 }
 
 impl StorageConfig {
-    /// Where the data is kept.
+    /// Returns the storage mode, or its default.
     pub fn mode(&self) -> StorageMode {
         self.mode.unwrap_or_default()
     }

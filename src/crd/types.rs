@@ -1,4 +1,4 @@
-//! The StellarNode custom resource: one struct a block of its spec, one doc sentence a field.
+//! The spec of the StellarNode custom resource.
 //!
 //! The doc comments are what `kubectl explain` prints. Defaults that depend on other fields live with the code that
 //! uses them, not here.
@@ -201,13 +201,13 @@ pub struct ValidatorConfig {
     pub helper_resources: Option<ResourceRequirements>,
 }
 
-/// The peer port of a validator that names none: stellar-core's own default (`Config.cpp`, `DEFAULT_PEER_PORT`).
+/// Returns the default peer port, which matches stellar-core's own (`Config.cpp`, `DEFAULT_PEER_PORT`).
 pub fn default_peer_port() -> u16 {
     crate::kubernetes::core_container::DEFAULT_PEER_PORT
 }
 
 impl ValidatorConfig {
-    /// The port that the spec asks for.
+    /// Returns the configured peer port, or its default.
     pub fn peer_port(&self) -> u16 {
         self.peer_port.unwrap_or_else(default_peer_port)
     }

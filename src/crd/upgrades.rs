@@ -1,4 +1,6 @@
-//! `spec.validatorConfig.upgrades` and `status.ledger`.
+//! The spec and status of network upgrades, such as a new protocol version or base fee, which validators adopt by vote.
+//!
+//! These types are `spec.validatorConfig.upgrades` and `status.ledger`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -41,18 +43,28 @@ pub struct Upgrades {
     pub time: Option<Time>,
 }
 
-/// When a vote of this time expires, in seconds since 1970. `None` on a private network, where it is armed again.
+/// Returns when a vote that begins at `time` expires, in Unix seconds. On a private network it is renewed indefinitely.
 ///
 /// stellar-core drops a vote after 15 minutes, so that an outdated validator does not try to change the network
 /// (`Upgrades::removeUpgrades`).
 pub(crate) fn expiry(time: i64, network: &Network) -> Option<i64> {
-    (!network.is_private()).then(|| time.saturating_add(15 * 60))
+    if network.is_private() {
+        return None;
+    }
+
+    Some(time.saturating_add(15 * 60))
+}
+
+/// Returns `true` if `key` is the base64 encoding of two 32-byte hashes: of the contract, and of the settings.
+fn is_settings_key(key: &str) -> bool {
+    STANDARD.decode(key).is_ok_and(|bytes| bytes.len() == 64)
 }
 
 impl Upgrades {
-    /// The fields that cannot work on this network, each with its fix.
+    /// Returns the name of each field that is invalid on `network`, with a message that says how to fix it.
     pub(crate) fn problems(&self, network: &Network) -> Vec<(&'static str, String)> {
         let mut problems = Vec::new();
+
         if !network.is_private() {
             let name = network.display_name();
             if self.protocol_version == Some(Protocol::Newest) {
@@ -66,24 +78,28 @@ impl Upgrades {
                 problems.push(("time", message));
             }
         }
-        // Two hashes: of the contract, and of the settings.
-        let is_key = |key: &String| STANDARD.decode(key).is_ok_and(|bytes| bytes.len() == 64);
-        if !self.soroban_settings_key.iter().all(is_key) {
+
+        if self
+            .soroban_settings_key
+            .as_deref()
+            .is_some_and(|key| !is_settings_key(key))
+        {
             let message = "this is no key: write the last line that `stellar-core get-settings-upgrade-txs` prints";
             problems.push(("sorobanSettingsKey", message.to_owned()));
         }
+
         problems
     }
 
-    /// Whether stellar-core has dropped this vote for good.
+    /// Returns `true` if stellar-core has dropped this vote permanently.
     pub(crate) fn has_expired(&self, network: &Network, now: Timestamp) -> bool {
         let end = self.time.as_ref().and_then(|time| expiry(time.0.as_second(), network));
         end.is_some_and(|end| end <= now.as_second())
     }
 
-    /// The message about a protocol below that of the ledger.
-    pub(crate) fn downgrade_message(wanted: u32, ledger: u32) -> String {
-        format!("the ledger has protocol {ledger} and cannot go back to {wanted}: write {ledger} or more")
+    /// Returns the message for a desired protocol version that is older than the ledger's.
+    pub(crate) fn downgrade_message(desired: u32, ledger: u32) -> String {
+        format!("the ledger has protocol {ledger} and cannot go back to {desired}: write {ledger} or more")
     }
 }
 
@@ -92,9 +108,9 @@ impl Upgrades {
 #[serde(try_from = "IntOrString", into = "IntOrString")]
 #[non_exhaustive]
 pub enum Protocol {
-    /// Exactly this one.
+    /// A specific version.
     Number(u32),
-    /// The newest one that all nodes of a private network support.
+    /// The newest version that all nodes of a private network support.
     Newest,
 }
 
@@ -136,7 +152,7 @@ pub struct LedgerStatus {
     pub armed: Option<String>,
 }
 
-/// The column of `kubectl get -o wide`.
+/// Returns the `Protocol` column for `kubectl get -o wide`.
 pub(super) fn column() -> CustomResourceColumnDefinition {
     CustomResourceColumnDefinition {
         name: "Protocol".to_owned(),

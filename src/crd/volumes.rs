@@ -1,9 +1,9 @@
-//! `spec.volumes` and `spec.volumeMounts`.
+//! `spec.volumes` and `spec.volumeMounts`: additional volumes, such as Secrets, that the user mounts into a node's pods.
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-/// Most volumes of a spec, and most mounts.
+/// Maximum length of `spec.volumes` and of `spec.volumeMounts`.
 pub(crate) const MAX_VOLUMES: usize = 32;
 
 /// Where a container mounts a volume.
@@ -22,7 +22,7 @@ pub(crate) struct Mount {
     pub(crate) read_only: Option<bool>,
 }
 
-/// A list of volumes, of which only the name is described: the whole schema of a volume would be longer than all of ours.
+/// Returns the schema of `spec.volumes`. It describes only the name, as the full schema would be longer than the CRD.
 pub(super) fn schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "array",

@@ -1,4 +1,7 @@
-//! What a pod says of the copy of its archive in an object store.
+//! The formats in which a pod reports on its backup, a copy of its history archive in object storage.
+//!
+//! Before it starts, a pod reports the [`BackupContents`], which a recovery may restore. While it uploads or restores, it
+//! reports its [`Progress`] for the status. Field and variant names are part of the JSON format, and cannot change.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,37 +10,38 @@ use serde::{Deserialize, Serialize};
 
 use super::Ledger;
 
-/// The variable with the URL of the copy.
+/// The environment variable with the backup's URL.
 pub(crate) const URL_ENV: &str = "STELLAR_BACKUP";
-/// The variable with the `AWS_REGION` of the Secret. On EKS, a webhook sets `AWS_REGION` to the region of the cluster.
+/// The environment variable with the Secret's `AWS_REGION`. On EKS, a webhook sets `AWS_REGION` to the cluster's region.
 pub(crate) const REGION_ENV: &str = "STELLAR_BACKUP_REGION";
-/// The variable with the address at which a restore reports.
+/// The environment variable with the address on which a restore serves its progress.
 pub(crate) const LISTEN_ENV: &str = "STELLAR_RESTORE_LISTEN";
-/// Where the `history` container answers with its [`Progress`].
+/// The HTTP path at which the `history` container serves its [`Progress`].
 pub(crate) const PATH: &str = "/backup";
 
-/// Most time between two checkpoints of a running network: 64 ledgers take under six minutes.
+/// The maximum time between two checkpoints of a running network. Closing 64 ledgers takes under six minutes.
 pub(crate) const MAX_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(8 * 60);
-/// Time without a checkpoint after which a copy is stale.
+/// How long a backup may go without a new checkpoint before it counts as stale.
 pub(crate) const STALE_AFTER: Duration = Duration::from_secs(15 * 60);
 
-/// What the copy held when a pod began to wait.
+/// What a pod found in the backup before it began to wait for a start permit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub(crate) enum BackupContents {
     Empty,
     Holds {
-        /// The end of its newest whole checkpoint.
+        /// The last ledger of the newest complete checkpoint.
         ledger: Ledger,
-        /// Seconds until validators that still run would have written the next one; 0 once they are over.
+        /// Seconds until the next checkpoint is overdue, which shows that the uploaders have stopped. 0 if it already is.
         rests_in: u64,
     },
-    /// It is of another network, or has another ledger than the volume.
+    /// The backup belongs to another network, or has diverged from the volume.
     Foreign,
-    /// It lacks the ledgers that follow the one on the volume.
+    /// The backup is ahead of the volume, but lacks some of the ledgers in between.
     OutOfReach,
-    /// A variable of the Secret is invalid.
+    /// A value in the credentials Secret is invalid.
     Misconfigured,
+    /// The backup could not be read, or the pod reported a state that this release does not know.
     #[serde(other)]
     Unreadable,
 }
@@ -51,34 +55,38 @@ impl BackupContents {
     }
 }
 
-/// How far the uploads of a pod are, or its restore.
+/// The progress of a pod's uploads, or of its restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Progress {
-    /// The newest ledger of its volume that it has checked in the copy; 0 without one.
+    /// The newest ledger on the volume that the pod has verified in the backup, or 0 if there is none.
     pub(crate) ledger: u32,
-    /// The copy has all checkpoints from this ledger on.
+    /// The ledger from which the backup has every checkpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) first: Option<u32>,
-    /// Older checkpoints of the volume that it could not add.
+    /// The number of older checkpoints on the volume that could not be uploaded.
     pub(crate) uncopied: u32,
-    /// The bytes that a restore has read. Only `await-ledger` says this, while it answers in place of `health`.
+    /// The bytes that a restore has downloaded. Set only by the `await-ledger` container, before `health` takes over.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fetched: Option<u64>,
-    /// The ledger of a stellar-core that is still below `ledger`, as after that download. Only `health` says this.
+    /// stellar-core's ledger while it is still below `ledger`, as after a download. Set only by the `health` container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replayed: Option<u32>,
+    /// Why the last upload failed, if it did.
     pub(crate) obstacle: Option<UploadError>,
-    /// The variable or the file that causes the obstacle.
+    /// The Secret key or the archive file that caused the failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) culprit: Option<Name>,
-    /// Whether the copy is far behind the volume. `health` also sets it if the ledger stands still, as when `history` hangs.
+    /// Whether the backup is far behind the volume. `health` also sets this if `ledger` stalls, as when `history` hangs.
     pub(crate) is_stale: bool,
 }
 
 impl Progress {
     pub(crate) fn damaged_file(self) -> Option<Name> {
-        self.culprit.filter(|_| self.obstacle == Some(UploadError::Damaged))
+        match self.obstacle {
+            Some(UploadError::Damaged) => self.culprit,
+            _ => None,
+        }
     }
 }
 
@@ -86,26 +94,28 @@ impl Progress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum UploadError {
-    /// The copy holds another history.
+    /// The backup contains a different history.
     Foreign,
     /// The volume lacks the next checkpoint.
     Gap,
-    /// The copy lacks a sound file, and so does the volume.
+    /// Neither the backup nor the volume has an undamaged version of some file.
     Damaged,
-    /// A variable of the Secret is invalid.
+    /// A value in the credentials Secret is invalid.
     Misconfigured,
     #[serde(other)]
     Failure,
 }
 
-/// The name of a variable, or the path of a file in an archive. It is a claim, so its length and characters are limited.
+/// The name of a Secret key, or the path of a file in an archive, padded with zeros so that it can be `Copy`.
+///
+/// It comes from an untrusted pod and appears in status messages, so its length and characters are restricted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub(crate) struct Name([u8; Self::LONGEST]);
+pub(crate) struct Name([u8; Self::MAX_LENGTH]);
 
 impl Name {
     /// The path of a bucket file has 94 characters.
-    const LONGEST: usize = 95;
+    const MAX_LENGTH: usize = 95;
 }
 
 impl TryFrom<String> for Name {
@@ -115,11 +125,12 @@ impl TryFrom<String> for Name {
         let is_plain = text
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte));
-        let mut padded = [0; Self::LONGEST];
-        let start = padded.get_mut(..text.len()).filter(|_| is_plain);
-        start
-            .ok_or("it names no variable or file")?
-            .copy_from_slice(text.as_bytes());
+        if !is_plain || text.len() > Self::MAX_LENGTH {
+            return Err("it names no variable or file");
+        }
+
+        let mut padded = [0; Self::MAX_LENGTH];
+        padded[..text.len()].copy_from_slice(text.as_bytes());
         Ok(Self(padded))
     }
 }

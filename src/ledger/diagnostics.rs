@@ -1,20 +1,22 @@
-//! What the `health` container says of the room on its volume, of its backup, of its start, and of the protocols of its stellar-core.
+//! The report from which the operator diagnoses a full volume, a failing backup, a slow start or an outdated release.
 //!
-//! It answers also while stellar-core does not. The container of an earlier release has no such path.
+//! The `health` sidecar serves it even while stellar-core is unresponsive. Sidecars from older releases do not serve it.
 
 use serde::{Deserialize, Serialize};
 
 use super::backup::Progress;
 
+/// The HTTP path of the report.
 pub(crate) const PATH: &str = "/checkup";
 
-/// An absent part is unknown.
+/// A pod's diagnostics. A field that is `None` is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Diagnostics {
+    /// The space on the data volume.
     pub(crate) bytes: Option<Capacity>,
     pub(crate) inodes: Option<Capacity>,
-    /// From the last answer that stellar-core gave.
+    /// The protocol versions from stellar-core's most recent response.
     pub(crate) protocols: Option<Protocols>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<Progress>,
@@ -22,12 +24,12 @@ pub(crate) struct Diagnostics {
     pub(crate) starting: Option<StartupProgress>,
 }
 
-/// What keeps a pod busy before its stellar-core follows the ledger.
+/// What a pod is doing before its stellar-core is in sync with the network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct StartupProgress {
     pub(crate) step: Step,
-    /// From history archives, since stellar-core began.
+    /// The number of downloads from history archives that have failed since stellar-core started.
     pub(crate) failed_downloads: u64,
     /// stellar-core's own status line.
     pub(crate) note: String,
@@ -45,7 +47,7 @@ impl StartupProgress {
     }
 }
 
-/// The steps of a start in stellar-core's image, in their order.
+/// The startup steps that run in stellar-core's image, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Step {
@@ -72,7 +74,7 @@ pub(crate) enum Step {
     Exec,
 }
 
-/// Bytes or inodes of a file system, without those that only root may use.
+/// The bytes or inodes of a file system, excluding those reserved for root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Capacity {
     pub(crate) free: u64,
@@ -80,18 +82,19 @@ pub(crate) struct Capacity {
 }
 
 impl Capacity {
-    /// The free part, rounded down; `None` for a file system that sets no limit.
+    /// Returns the free percentage, rounded down, or `None` if the file system has no limit.
     pub(crate) fn percent_free(self) -> Option<u128> {
         (u128::from(self.free) * 100).checked_div(self.total.into())
     }
 }
 
+/// The Stellar protocol versions that show whether stellar-core is too old for its network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Protocols {
-    /// The newest that stellar-core supports.
+    /// The newest version that stellar-core supports.
     pub(crate) supported: u32,
-    /// That of its last closed ledger.
+    /// The version of the last closed ledger.
     pub(crate) ledger: u32,
-    /// The newest that most of its peers claim to support. Only once stellar-core neither follows nor catches up.
+    /// The newest version that most peers claim to support. Set only if stellar-core is neither in sync nor catching up.
     pub(crate) peers: Option<u32>,
 }

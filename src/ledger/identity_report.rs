@@ -1,4 +1,6 @@
-//! What the `health` container tells of a stellar-core whose config the operator does not know.
+//! The report in which the `health` sidecar of a user-managed node identifies its stellar-core.
+//!
+//! Such a node has no StellarNode spec, so this is how the operator learns its network, public key and state.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -6,17 +8,19 @@ use stellar_strkey::ed25519::PublicKey;
 
 use super::to_text;
 
+/// The HTTP path of the report.
 pub(crate) const PATH: &str = "/introduction";
-/// Most bytes of a passphrase as JSON. With more, the operator could not read its own annotation.
-const LONGEST_NETWORK: usize = 600;
+
+/// The maximum size of a passphrase as JSON. The operator stores it in an annotation, whose size it limits when reading.
+const MAX_PASSPHRASE_BYTES: usize = 600;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct IdentityReport {
     pub(crate) state: State,
-    /// `None` until stellar-core has answered.
+    /// `None` until stellar-core has responded to the sidecar.
     pub(crate) core: Option<Identity>,
-    /// The version of the mounted list, once stellar-core has taken its members.
+    /// The version of the mounted peer list, once the sidecar has passed its members to stellar-core.
     pub(crate) delivered: Option<Timestamp>,
     /// Whether stellar-core has a connection to any peer.
     pub(crate) has_peer: bool,
@@ -25,46 +29,47 @@ pub(crate) struct IdentityReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Identity {
-    /// The passphrase.
+    /// The network passphrase.
     pub(crate) network: String,
     pub(crate) public_key: String,
-    /// stellar-core shows this only once it has heard of a ledger.
+    /// `None` until stellar-core has learnt of a ledger, because it does not reveal its role before then.
     pub(crate) is_validator: Option<bool>,
-    /// The newest protocol that it supports.
+    /// The newest protocol version that stellar-core supports.
     pub(crate) protocol: Option<u32>,
-    /// Whether it holds a ledger after the first.
+    /// Whether stellar-core has any ledger after genesis.
     pub(crate) has_ledgers: bool,
 }
 
 impl Identity {
-    /// Whether a stellar-core can have said this.
+    /// Returns `true` if the passphrase and the key are well formed. Reports are untrusted input.
     pub(crate) fn is_valid(&self) -> bool {
         !self.network.is_empty()
-            && to_text(&self.network).len() <= LONGEST_NETWORK
+            && to_text(&self.network).len() <= MAX_PASSPHRASE_BYTES
             && PublicKey::from_string(&self.public_key).is_ok()
     }
 }
 
+/// The state of stellar-core, judged from its HTTP command port and its peer port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum State {
-    /// stellar-core boots, or answers on neither port.
+    /// stellar-core is booting, or responds on neither port.
     Starting,
     CommandPortClosed,
     PeerPortClosed,
-    /// It serves its peers, and closes no ledgers.
+    /// stellar-core accepts peers, but is not closing ledgers.
     Behind,
-    /// The same, without any peer and without the published list. Only the operator can tell.
+    /// Like `Behind`, but with no peers and without having received the published peer list. Set only by the operator.
     Undelivered,
-    /// It closes ledgers with its network.
+    /// stellar-core is closing ledgers with its network.
     InSync,
-    /// The `health` container gave no answer that this release knows.
+    /// The sidecar did not respond, or reported a state that this release does not know.
     #[default]
     #[serde(other)]
     Unanswered,
 }
 
 impl State {
-    /// Whether stellar-core answers on both ports. Only then is it known whether it votes.
+    /// Returns `true` if stellar-core responds on both ports. Only then is it known whether it votes.
     pub(crate) fn is_serving(self) -> bool {
         matches!(self, Self::Behind | Self::Undelivered | Self::InSync)
     }

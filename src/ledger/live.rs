@@ -1,4 +1,7 @@
-//! What the `health` container says of the ledgers of a running stellar-core, and how such reports show a fork.
+//! The report in which the `health` sidecar describes the ledgers of a running stellar-core.
+//!
+//! The operator polls it to see whether ledgers are advancing, to follow upgrades, and to detect forks. Hashes can only
+//! be compared at the same ledger number, so the sidecar remembers recent ledgers and returns them on request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,18 +11,20 @@ use serde::{Deserialize, Serialize};
 use super::Ledger;
 use super::upgrade::Vote;
 
-/// The path of the report. The query `at=5,38` asks for earlier ledgers.
+/// The HTTP path of the report. A query such as `at=5,38` requests earlier ledgers by number.
 pub(crate) const PATH: &str = "/ledger";
 
-/// After this time without a new ledger, a stellar-core stands still. An overloaded network takes 20 s for one, and
-/// stellar-core itself gives up after 35 s. A poll adds 1 s and two probes 10 s, so a pod shows a halt within 45 s.
+/// How long stellar-core may go without a new ledger before it counts as stalled.
+///
+/// An overloaded network takes 20 s per ledger, and stellar-core itself gives up after 35 s. Polling adds 1 s and two
+/// readiness probes add 10 s, so a pod shows a halt within 45 s.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(33);
 
-/// Most earlier ledgers in a report.
+/// Maximum number of earlier ledgers in a report.
 pub(crate) const MAX_REQUESTED_LEDGERS: usize = 8;
 
-/// Most ledgers that a container remembers: those of a day.
-const MOST_SEEN: usize = 17_280;
+/// Maximum number of ledgers that a sidecar remembers: one day's worth.
+const MAX_SEEN_LEDGERS: usize = 17_280;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Report {
@@ -27,10 +32,10 @@ pub(crate) struct Report {
     pub(crate) ledger: Ledger,
     /// The protocol version of that ledger.
     pub(crate) protocol: u32,
-    /// The ledgers that were asked for, as far as the container saw them.
+    /// The requested earlier ledgers, except those that the sidecar has not seen.
     #[serde(default)]
     pub(crate) earlier: Vec<Ledger>,
-    /// The last ledger that stellar-core knows its network to have closed, if it lacks ledgers before that.
+    /// The newest ledger that stellar-core knows the network to have closed. Set only while it lacks earlier ledgers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) heard: Option<u32>,
     #[serde(default, skip_serializing_if = "UpgradeReport::is_unknown")]
@@ -43,9 +48,9 @@ pub(crate) struct Report {
 pub(crate) struct UpgradeReport {
     /// The newest protocol that stellar-core supports.
     pub(crate) supported: Option<u32>,
-    /// What stellar-core votes for, in its own words.
+    /// stellar-core's own description of the upgrades that it is set to vote for.
     pub(crate) armed: Option<String>,
-    /// `None` while the pod has no parameters.
+    /// The state of the upgrade that the operator has given the pod, if any.
     pub(crate) vote: Option<Vote>,
 }
 
@@ -56,6 +61,7 @@ impl UpgradeReport {
 }
 
 impl Report {
+    /// Returns all ledgers in the report. Reports are untrusted, so the limit on earlier ledgers is enforced here too.
     pub(crate) fn ledgers(&self) -> impl Iterator<Item = Ledger> + Clone {
         self.earlier
             .iter()
@@ -65,52 +71,59 @@ impl Report {
     }
 }
 
-/// The ledgers that one container has seen.
+/// The recent ledgers that a sidecar has seen, by number.
 #[derive(Debug, Default)]
 pub(crate) struct SeenLedgers(BTreeMap<u32, Ledger>);
 
 impl SeenLedgers {
     pub(crate) fn record(&mut self, ledger: Ledger) {
         self.0.insert(ledger.number, ledger);
-        if self.0.len() > MOST_SEEN {
+        if self.0.len() > MAX_SEEN_LEDGERS {
             self.0.pop_first();
         }
     }
 
-    /// The ledgers that a query asks for.
+    /// Returns the ledgers requested by a query string such as `at=5,38`. Invalid and unknown numbers are skipped.
     pub(crate) fn query(&self, query: &str) -> Vec<Ledger> {
-        let numbers = query.strip_prefix("at=").unwrap_or_default().split(',');
-        let numbers = numbers
+        let numbers = query.strip_prefix("at=").unwrap_or_default();
+        numbers
+            .split(',')
             .take(MAX_REQUESTED_LEDGERS)
-            .filter_map(|number| number.parse().ok());
-        numbers.filter_map(|number| self.0.get(&number).copied()).collect()
+            .filter_map(|number| number.parse().ok())
+            .filter_map(|number| self.0.get(&number).copied())
+            .collect()
     }
 }
 
-/// For each validator that disagrees with another: that other one, and the number of the ledger.
+/// Finds validators that report different hashes for the same ledger number. `K` identifies a validator.
+///
+/// Maps each such validator to one that it disagrees with, and to the lowest disputed ledger number.
 pub(crate) fn find_forks<'a, K: Copy + Ord>(reports: impl Iterator<Item = (K, &'a Report)>) -> BTreeMap<K, (K, u32)> {
     let mut by_number: BTreeMap<u32, BTreeMap<u64, Vec<K>>> = BTreeMap::new();
-    for (owner, report) in reports {
-        for Ledger { number, hash } in report.ledgers() {
-            by_number
-                .entry(number)
-                .or_default()
-                .entry(hash)
-                .or_default()
-                .push(owner);
+    for (validator, report) in reports {
+        for ledger in report.ledgers() {
+            let by_hash = by_number.entry(ledger.number).or_default();
+            by_hash.entry(ledger.hash).or_default().push(validator);
         }
     }
+
     let mut forks = BTreeMap::new();
-    for (number, sides) in by_number.iter().filter(|(_, sides)| sides.len() > 1) {
-        for (hash, owners) in sides {
-            for owner in owners {
-                let others = sides.iter().filter(|(other, _)| *other != hash);
-                if let Some(other) = others.flat_map(|(_, others)| others).find(|other| *other != owner) {
-                    forks.entry(*owner).or_insert((*other, *number));
+    for (number, by_hash) in by_number.iter().filter(|(_, by_hash)| by_hash.len() > 1) {
+        for (hash, validators) in by_hash {
+            for validator in validators {
+                // A report that only contradicts itself is not a fork.
+                let opponent = by_hash
+                    .iter()
+                    .filter(|(other_hash, _)| *other_hash != hash)
+                    .flat_map(|(_, others)| others)
+                    .find(|other| *other != validator);
+                if let Some(opponent) = opponent {
+                    forks.entry(*validator).or_insert((*opponent, *number));
                 }
             }
         }
     }
+
     forks
 }
 

@@ -1,54 +1,62 @@
-//! What the `health` container says of the duties of a running validator: its organisation's vote, and its uploads.
+//! The report from which the operator decides whether a validator can be taken down for maintenance.
+//!
+//! The `health` sidecar reports whether the other members of the validator's organisation are in consensus, since they
+//! may run where the operator cannot see them. It also reports whether history is still waiting to be published.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// The path of the report.
+/// The HTTP path of the report.
 pub(crate) const PATH: &str = "/maintenance";
 
-/// The variable that names the organisation to the container. An older program ignores it, and would refuse a flag.
+/// The environment variable that lists the organisation's public keys. Older sidecars would reject an unknown flag.
 pub(crate) const MEMBERS_ENV: &str = "HEALTH_ORGANISATION";
 
-/// Most validators of an organisation that a pod reports on. Each costs stellar-core one request.
+/// Maximum number of organisation members that a pod reports on. Each costs one request to stellar-core.
 pub(crate) const MAX_MEMBERS: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct MaintenanceReport {
-    /// The ledger that it votes on; `None` while it does not vote.
+    /// The ledger that the validator is voting on, or `None` if it is not voting.
     pub(crate) ledger: Option<u32>,
-    /// The other validators of its home domain, by public key. Empty while it does not vote.
+    /// The other organisation members, by public key. Empty while the validator is not voting.
     pub(crate) colleagues: BTreeMap<String, Presence>,
-    /// The last ledger at which this pod has reported each of them as missing.
+    /// The last ledger at which this pod reported each member as missing.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) missed: BTreeMap<String, u32>,
-    /// Whether a checkpoint waits to be published.
+    /// Whether a checkpoint is waiting to be published.
     pub(crate) uploads: bool,
 }
 
-/// What a stellar-core sees of another validator of its organisation.
+/// The state of another organisation member, as this validator sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Presence {
-    /// It takes part in consensus, and both count the same validators as their organisation.
+    /// The member is in consensus, and agrees about which validators form the organisation.
     Present,
-    /// It takes part, and is not known to count the same ones.
+    /// The member is in consensus, but may count different validators as the organisation.
     OtherMembers,
     #[serde(other)]
     Missing,
 }
 
-/// The public keys of an organisation, as a pod carries them; `None` for none, or for too many.
+/// Formats public keys for [`MEMBERS_ENV`]. Returns `None` if there are none, or too many.
 pub(crate) fn format_members<'a>(keys: impl ExactSizeIterator<Item = &'a String>) -> Option<String> {
-    let fits = (1..=MAX_MEMBERS).contains(&keys.len());
-    fits.then(|| keys.map(String::as_str).collect::<Vec<_>>().join(","))
+    if !(1..=MAX_MEMBERS).contains(&keys.len()) {
+        return None;
+    }
+
+    Some(keys.map(String::as_str).collect::<Vec<_>>().join(","))
 }
 
-/// The public keys in such a text.
+/// Parses the value of [`MEMBERS_ENV`], skipping invalid keys.
 pub(crate) fn parse_members(text: &str) -> BTreeSet<String> {
-    let keys = text.split(',').take(MAX_MEMBERS);
-    let keys = keys.filter(|key| stellar_strkey::ed25519::PublicKey::from_string(key).is_ok());
-    keys.map(str::to_owned).collect()
+    text.split(',')
+        .take(MAX_MEMBERS)
+        .filter(|key| stellar_strkey::ed25519::PublicKey::from_string(key).is_ok())
+        .map(str::to_owned)
+        .collect()
 }
 
 #[cfg(test)]

@@ -1,87 +1,99 @@
-//! The file on a validator's volume that says that its ledger was compared with those of its network.
+//! The marker file, which records on a validator's volume that the operator has verified its ledger.
 //!
-//! The pod template gives the volume a name, and the operator chooses a new one whenever it doubts the volume. A marker
-//! with another name makes the pod wait. After a power cut the names agree, and the pod needs no operator.
+//! The pod template contains a name for the volume. When a pod receives a start permit, it writes that name to the
+//! marker. A later pod that finds the same name starts without a permit, so a network survives a power cut without the
+//! operator. To have a volume verified again, for example after a suspension, the operator changes the name.
 
 use serde::{Deserialize, Serialize};
 
 use super::Ledger;
 use super::start::{Role, StartPermit, VolumeReport};
 
-/// Most public keys in a marker: the present one, and earlier ones that a quorum set may still name.
+/// Maximum number of public keys in a marker: the current key, and earlier ones that a quorum set may still name.
 const MAX_KEYS: usize = 3;
 
-/// The script of formats 3 to 5 searches this file for the quoted name of the volume, and for the word `after`.
+/// The contents of the marker file, which is stored as JSON.
+///
+/// Pods from older releases (template formats 3 to 5) search the file for the quoted volume name and the word `after`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Marker {
     /// The name that the pod template gave the volume.
     volume: String,
-    /// The uid of its claim. A template of format 3 names that after a suspension.
+    /// The UID of the PVC. After a suspension, a template of format 3 uses this as the volume name.
     claim: Option<String>,
-    /// The newest ledger of its network, while the volume has none after it.
+    /// If set, the volume counts as verified only once it has a ledger with a higher number than this.
     #[serde(skip_serializing_if = "Option::is_none")]
     after: Option<u32>,
-    /// Whether the tasks of its order are open. A reboot loses their configs, so the next start needs the order again.
+    /// Whether startup steps required by the permit are unfinished. A reboot loses their config files, so the next start
+    /// needs the permit again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) unfinished: bool,
-    /// The public keys that ran with this volume, the latest first.
+    /// The public keys that have used this volume, most recent first.
     keys: Vec<String>,
 }
 
 impl Marker {
-    /// The marker of a volume that starts by this order.
-    pub(crate) fn from_permit(before: Option<Self>, volume: &str, order: &StartPermit) -> Self {
+    /// Returns the marker for a volume whose pod is starting with `permit`.
+    pub(crate) fn from_permit(previous: Option<Self>, volume: &str, permit: &StartPermit) -> Self {
+        let after = match &permit.role {
+            // A follower has forgotten its votes up to its source's ledger, so its own quorum set is safe only beyond
+            // that. If the source is still closing ledgers, that point is unknown and the next start needs a permit.
+            Role::Follow(source) => Some(source.ledger.unwrap_or(u32::MAX)),
+            // The pod may be killed before the restore finishes.
+            Role::Restore(ledger) => Some(ledger.number),
+            Role::Start | Role::Resume => None,
+        };
+
         Self {
             volume: volume.to_owned(),
-            claim: order.claim.clone(),
-            after: match &order.role {
-                // Nothing tells the pod when it has reached a source that goes on, so its next start needs an order.
-                Role::Follow(source) => Some(source.ledger.unwrap_or(u32::MAX)),
-                // The pod may end before the restore does.
-                Role::Restore(ledger) => Some(ledger.number),
-                Role::Start | Role::Resume => None,
-            },
+            claim: permit.claim.clone(),
+            after,
             unfinished: false,
-            keys: before.map(|before| before.keys).unwrap_or_default(),
+            keys: previous.map(|marker| marker.keys).unwrap_or_default(),
         }
     }
 
-    /// The same marker if it lets the volume of this name start without an order. `ledger` is what the volume holds, if
-    /// that was read.
+    /// Returns the updated marker if the pod may start without a permit.
+    ///
+    /// `volume` is the name in the pod template. `ledger` is the last ledger on the volume, if it has been read.
     pub(crate) fn admit(&self, volume: &str, ledger: Option<Ledger>) -> Option<Self> {
-        let is_named = self.volume == volume || self.claim.as_deref() == Some(volume);
-        (is_named && !self.unfinished && self.has_caught_up(ledger)).then(|| Self {
+        let name_matches = self.volume == volume || self.claim.as_deref() == Some(volume);
+        if !name_matches || self.unfinished || !self.has_caught_up(ledger) {
+            return None;
+        }
+
+        Some(Self {
             after: None,
             ..self.clone()
         })
     }
 
-    /// A follower has forgotten its votes up to the newest ledger, so its own quorum set is safe only beyond that.
     fn has_caught_up(&self, ledger: Option<Ledger>) -> bool {
         self.after
             .is_none_or(|after| ledger.is_some_and(|ledger| ledger.number > after))
     }
 
-    /// Notes that this key runs with the volume. Returns whether another one did before.
+    /// Records that `key` is now using the volume. Returns `true` if the previous pod used a different key.
     pub(crate) fn record_key(&mut self, key: &str) -> bool {
         let is_new = self.keys.first().is_some_and(|last| last != key);
         self.keys = std::iter::once(key.to_owned()).chain(self.earlier_keys(key)).collect();
         is_new
     }
 
+    /// Returns the most recent keys, other than `key`, that have used the volume.
     pub(crate) fn earlier_keys(&self, key: &str) -> Vec<String> {
         let others = self.keys.iter().filter(|other| *other != key);
         others.take(MAX_KEYS - 1).cloned().collect()
     }
 
-    /// What a volume with this marker, or with none, reports.
+    /// Builds the report for a volume that needs a permit. The caller adds the state of the archives and the backup.
     pub(crate) fn report(marker: Option<&Self>, ledger: Option<Ledger>, key: &str) -> VolumeReport {
-        let settled = marker.filter(|marker| marker.has_caught_up(ledger));
+        let verified_marker = marker.filter(|marker| marker.has_caught_up(ledger));
         VolumeReport {
             ledger,
             is_marked: marker.is_some(),
-            claim: settled.and_then(|marker| marker.claim.clone()),
+            claim: verified_marker.and_then(|marker| marker.claim.clone()),
             earlier_keys: marker.map(|marker| marker.earlier_keys(key)).unwrap_or_default(),
             archives: None,
             backup: None,

@@ -1,11 +1,12 @@
-//! What the pod of a validator and the operator tell each other about the ledger on its volume.
+//! The messages that the operator and a validator's pod exchange about the ledger.
 //!
-//! stellar-core proposes the next ledger from whatever its volume holds. So on a private network a pod whose volume is
-//! doubted reports it ([`start::VolumeReport`]) and waits for an order ([`start::StartPermit`]). A [`marker`] on the volume
-//! lets it start alone from then on. While it runs, it answers with a [`live::Report`] and a [`maintenance::MaintenanceReport`], and
-//! votes for the [`upgrade::Parameters`] that the operator gives it.
+//! stellar-core proposes the next ledger from whatever its volume contains. On a private network, a pod with an
+//! unverified volume therefore sends a [`start::VolumeReport`] and waits for a [`start::StartPermit`]. A [`marker`] file
+//! then lets later pods start without the operator. A running pod serves reports such as [`live::Report`] and
+//! [`maintenance::MaintenanceReport`], and votes for the [`upgrade::Parameters`] that the operator gives it.
 //!
-//! Both sides share this module, so the formats cannot drift apart. They only ever gain fields.
+//! Both sides use these types, but a pod may be many releases older than the operator. The formats may therefore gain
+//! fields, but nothing can be renamed or removed.
 
 pub(crate) mod backup;
 pub(crate) mod diagnostics;
@@ -25,20 +26,20 @@ use serde_json::Value;
 
 use crate::crd::ClosedLedger;
 
-/// Hexadecimal characters of a hash that are compared. They tell accidents apart; a report is a claim anyway.
+/// The number of hexadecimal digits kept from a ledger hash. That detects accidents, and reports are untrusted anyway.
 const HASH_LENGTH: usize = 16;
 
-/// A closed ledger, written `number:hash`.
+/// A closed ledger, serialised as `number:hash`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct Ledger {
     pub(crate) number: u32,
-    /// The beginning of its hash.
+    /// The first 64 bits of the ledger's hash.
     pub(crate) hash: u64,
 }
 
 impl Ledger {
-    /// The last closed ledger in the object `info` of stellar-core's `/info` or `offline-info`.
+    /// Reads the last closed ledger from the `info` object in the output of stellar-core's `/info` or `offline-info`.
     pub(crate) fn from_info(info: &Value) -> Option<Self> {
         let ledger = &info["ledger"];
         Some(Self {
@@ -47,7 +48,7 @@ impl Ledger {
         })
     }
 
-    /// The ledger in a status; `None` for one that the operator cannot have written.
+    /// Reads a ledger from a StellarNode's status. Returns `None` if the hash is malformed.
     pub(crate) fn from_status(stored: &ClosedLedger) -> Option<Self> {
         Some(Self {
             number: stored.number,
@@ -55,12 +56,12 @@ impl Ledger {
         })
     }
 
-    /// Whether it is the ledger that `new-db` makes: the volume is empty.
+    /// Returns `true` for the ledger that `stellar-core new-db` creates. A volume at this ledger counts as empty.
     pub(crate) fn is_genesis(self) -> bool {
         self.number <= 1
     }
 
-    /// Whether the two cannot belong to one history.
+    /// Returns `true` if the two ledgers prove a fork.
     pub(crate) fn conflicts_with(self, other: Self) -> bool {
         self.number == other.number && self.hash != other.hash
     }
@@ -76,10 +77,13 @@ impl TryFrom<String> for Ledger {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let parts = text.split_once(':');
-        let parsed = parts.and_then(|(number, hash)| number.parse().ok().zip(u64::from_str_radix(hash, 16).ok()));
-        let (number, hash) = parsed.ok_or("a ledger is written number:hash")?;
-        Ok(Self { number, hash })
+        const ERROR: &str = "a ledger is written number:hash";
+
+        let (number, hash) = text.split_once(':').ok_or(ERROR)?;
+        Ok(Self {
+            number: number.parse().map_err(|_| ERROR)?,
+            hash: u64::from_str_radix(hash, 16).map_err(|_| ERROR)?,
+        })
     }
 }
 
@@ -96,13 +100,13 @@ impl From<Ledger> for ClosedLedger {
     }
 }
 
-/// The text of a message of this module.
+/// Serialises a message as JSON.
 pub(crate) fn to_text(message: &impl Serialize) -> String {
     // Serialising a struct of strings and numbers cannot fail.
     serde_json::to_string(message).unwrap_or_default()
 }
 
-/// Parses a message of this module; `None` for one that is cut off or malformed.
+/// Parses a message. Returns `None` if it is truncated or malformed.
 pub(crate) fn from_text<T: DeserializeOwned>(text: &str) -> Option<T> {
     serde_json::from_str(text).ok()
 }

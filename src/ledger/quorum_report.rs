@@ -1,18 +1,21 @@
-//! What the `health` container says of the votes that its stellar-core hears.
+//! The report in which the `health` sidecar lists the validators from which its stellar-core receives no votes.
+//!
+//! Before it restarts a validator, the operator uses these reports to check that the other nodes would keep a quorum.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+/// The HTTP path of the report.
 pub(crate) const PATH: &str = "/hearing";
 
 /// The size limit of a report. It has room for a quorum set of 270 validators that are all missing.
 pub(crate) const MAX_BYTES: usize = 32 << 10;
 
-/// Only a stellar-core that follows the ledger has a report.
+/// One node's view of its quorum set. It is available only while stellar-core is in sync.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct QuorumReport {
-    /// The quorum set that it runs with.
+    /// The quorum set that stellar-core is running with.
     pub(crate) set: Set,
     /// The keys of that set that have voted in neither of the last two ledgers.
     pub(crate) missing: BTreeSet<String>,
@@ -35,6 +38,7 @@ pub(crate) enum Entry {
 }
 
 impl Set {
+    /// Returns the public keys in this set and in all nested sets.
     pub(crate) fn keys(&self) -> Vec<&String> {
         let mut keys = Vec::new();
         for entry in &self.entries {

@@ -1,8 +1,11 @@
-//! The messages between the containers `report-ledger` and `await-ledger`, and the operator.
+//! The handshake by which a pod with an unverified volume gets permission to start.
 //!
-//! The containers speak by their termination messages, and the operator by annotations of the pod. So the pod needs no
-//! API rights, and no NetworkPolicy is in the way. Both containers end with success: the kubelet keeps that message for
-//! the life of the pod, and forgets that of a failed run.
+//! 1. The `report-ledger` init container writes a [`VolumeReport`] as its termination message.
+//! 2. The operator annotates the pod with a [`StartPermit`].
+//! 3. The `await-ledger` init container reads the permit, and writes [`Started`] as its termination message.
+//!
+//! The pod therefore needs no API access, and no NetworkPolicy can interfere. Both containers exit successfully, because
+//! the kubelet keeps such a message for the life of the pod, but may forget the message of a failed run.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,63 +13,64 @@ use super::Ledger;
 use super::backup::{BackupContents, Name};
 use crate::peers::NodeId;
 
-/// The exit code with which `await-ledger` reports in a pod without `report-ledger` (`EX_TEMPFAIL` of `sysexits.h`). The
-/// kubelet starts it again, and then it waits.
+/// The exit code with which `await-ledger` sends the report in an older pod that has no `report-ledger` container.
+///
+/// This is `EX_TEMPFAIL` from `sysexits.h`. The kubelet restarts the container, which then waits for the permit.
 pub(crate) const REPORTED_EXIT_CODE: u8 = 75;
 
-/// The reason in a line of its log with which stellar-core ends.
+/// Returns the error in a line of stellar-core's log, if the line reports a fatal one.
 pub(crate) fn find_fatal_error(line: &str) -> Option<&str> {
     let marks = ["Got an exception: ", "current exception: ", "fatal error "];
     marks.iter().find_map(|mark| line.get(line.find(mark)?..))
 }
 
-/// What the volume of a waiting pod holds.
+/// The contents of a waiting pod's volume, archives and backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct VolumeReport {
-    /// `None` if stellar-core cannot read it, which does not make it empty.
+    /// The last ledger on the volume. `None` means that stellar-core cannot read the volume, not that it is empty.
     pub(crate) ledger: Option<Ledger>,
-    /// Whether it has a marker. The volume of an earlier release has none.
+    /// Whether the volume has a marker file. Older releases wrote none.
     pub(crate) is_marked: bool,
-    /// The uid of the claim under which it last ran with its own quorum set.
+    /// The UID of the PVC on which the validator last ran with this data and its own quorum set.
     pub(crate) claim: Option<String>,
-    /// Other public keys that ran with it.
+    /// The other public keys that have used the volume.
     pub(crate) earlier_keys: Vec<String>,
-    /// Absent without such archives, and up to format 4.
+    /// `None` if the validator has no external archive, or if the pod's template is of format 4 or older.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) archives: Option<Archives>,
-    /// Absent without `history.backup`.
+    /// The backup's contents. Without `history.backup`, a pod may describe its external archive here instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupContents>,
-    /// The variable or the file that keeps the backup from being read.
+    /// The Secret key or the file that prevented the backup from being read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) culprit: Option<Box<Name>>,
 }
 
-/// What the archives outside of its volume hold to which a validator would publish.
+/// The state of the external history archives to which a validator publishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Archives {
-    /// The last ledger of their newest checkpoint; 0 without one.
+    /// The last ledger of the newest checkpoint in any of the archives, or 0 if there is none.
     pub(crate) checkpoint: u32,
-    /// Whether one of them could not be read.
+    /// Whether any archive could not be read.
     pub(crate) has_unread: bool,
 }
 
-/// Lets a waiting pod start.
+/// The operator's permission for a waiting pod to start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StartPermit {
-    /// The uid of the pod: a copy from a backup must not obey.
+    /// The pod's UID, so that a pod restored from a backup does not use a copied permit.
     pub(crate) pod: String,
     /// The ledger that the pod reported.
     pub(crate) ledger: Option<Ledger>,
-    /// The uid of its claim, for the marker.
+    /// The UID of the pod's PVC, to be recorded in the marker file.
     pub(crate) claim: Option<String>,
     pub(crate) role: Role,
-    /// The digest of the request for a comparison that this order answers.
+    /// The digest of the user's request for a comparison, which this permit closes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) request: Option<String>,
-    /// The number of a ledger that the voting validators have reached, if they have told it.
+    /// A ledger number that the voting validators have reached, if they have reported one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reached: Option<u32>,
 }
@@ -81,46 +85,48 @@ impl StartPermit {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Role {
-    /// As its config says.
+    /// Start normally.
     Start,
-    /// The same, without its saved vote for the open ledger. That vote names a quorum set which may be gone.
+    /// Start without the saved vote for the ledger in progress, which may refer to a quorum set that no longer exists.
     Resume,
-    /// The same from this ledger, which it takes from its backup first.
+    /// Restore this ledger from the backup, and then start as for `Resume`.
     Restore(Ledger),
-    /// It trusts only one other validator.
+    /// Start with a quorum set that contains only the given validator.
     Follow(Source),
 }
 
-/// The validator that the others follow.
+/// The validator that a follower trusts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Source {
     pub(crate) node: NodeId,
     pub(crate) key: String,
-    /// The ledger at which it has stopped; `None` while it closes ledgers.
+    /// The ledger at which the source has halted, or `None` if it is closing ledgers.
     pub(crate) ledger: Option<u32>,
-    /// The port of the archive on its volume.
+    /// The port on which the source serves its history archive.
     pub(crate) history: Option<u16>,
-    /// Whether its backup ends at that ledger. It may have no saved votes then, and only its archive leads there.
+    /// Whether the source's backup ends at `ledger`. The source may then have no saved votes, so that followers can reach
+    /// that ledger only through its archive.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) restored: bool,
 }
 
-/// How a pod went on: the message of the container with exit code 0.
+/// How a pod has started, as reported by `await-ledger` when it exits successfully.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Started {
-    /// What its volume held; `None` if it needed no order.
+    /// The last ledger on the volume, or `None` if the pod needed no permit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ledger: Option<Ledger>,
-    /// The public key of the only validator that it trusts.
+    /// The public key of the source, if the pod is a follower.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) follows: Option<String>,
+    /// The other public keys that have used the volume, most recent first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) earlier_keys: Vec<String>,
-    /// Whether the pod before ran with the first of those.
+    /// Whether the previous pod used a different key: the first of `earlier_keys`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_new_seed: bool,
-    /// The [`Report`](crate::peers::Report) of the peers that came with its order. It replaces that of `render-config`.
+    /// The [`Report`](crate::peers::Report) for the peers that came with the permit. It supersedes `render-config`'s.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) loaded: Option<String>,
 }

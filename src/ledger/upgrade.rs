@@ -1,11 +1,14 @@
-//! The upgrades that the operator gives a validator's pod, and what the pod answers.
+//! The messages with which the operator has a validator vote for a network upgrade, such as a new protocol version.
+//!
+//! The operator passes [`Parameters`] to the pod in an annotation. The sidecar *arms* stellar-core with them, which makes
+//! it vote for those values, and reports the result as a [`Vote`].
 
 use serde::{Deserialize, Serialize};
 
 use super::to_text;
 use crate::util::digest;
 
-/// What an expired vote means, and the fix.
+/// Tells the user that a vote has expired, and what to do about it.
 pub(crate) const EXPIRED_MESSAGE: &str = "the vote has expired, since stellar-core drops it 15 minutes after its time: remove \
      upgrades, or write the next agreed time";
 
@@ -28,7 +31,7 @@ pub(crate) struct Parameters {
 }
 
 impl Parameters {
-    /// Whether both have the same values, whatever their times.
+    /// Returns `true` if both are equal apart from `time`.
     pub(crate) fn has_values_of(&self, other: &Self) -> bool {
         let time = other.time;
         Self { time, ..self.clone() } == *other
@@ -43,24 +46,24 @@ impl Parameters {
     }
 }
 
-/// How far a pod is with its parameters.
+/// A pod's progress with an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Vote {
-    /// The digest of the parameters that it has read.
+    /// The digest of the [`Parameters`] that the pod has read.
     pub(crate) parameters: String,
     pub(crate) progress: Progress,
-    /// The vote has expired without being applied. `progress` is then a refusal, for operators that lack this field.
+    /// Whether the vote expired without being applied. `progress` is then `Refused`, which older operators understand.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) expired: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Progress {
-    /// The ledger has each value, or a newer protocol.
+    /// The ledger has all of the values. A newer protocol version also counts.
     Applied,
-    /// stellar-core votes for those that the ledger lacks.
+    /// stellar-core is set to vote for the values that the ledger does not have yet.
     Armed,
-    /// Why stellar-core does not vote for one of them.
+    /// stellar-core will not vote for one of the values, for the given reason.
     Refused(String),
 }
 

@@ -1,6 +1,6 @@
-//! Counts calls to the API server as they leave the client, by verb, resource and outcome.
+//! Tower middleware that counts the operator's requests to the API server by verb, resource and outcome.
 //!
-//! Labels come from fixed sets: a resource that the operator has no rights for is `other`.
+//! To bound the number of series, all label values come from fixed sets. An unexpected resource is counted as `other`.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tower_service::Service;
 
 use super::Metrics;
 
-/// Every resource that the operator has rights for.
+/// Every resource that the operator's RBAC rules cover.
 const RESOURCES: [&str; 17] = [
     "configmaps",
     "controllerrevisions",
@@ -53,7 +53,7 @@ impl Call {
     }
 }
 
-/// Counts all calls of a client.
+/// A layer that counts every request of a Kubernetes client.
 #[derive(Clone, Debug)]
 pub struct CountCalls(pub Arc<Metrics>);
 
@@ -89,9 +89,10 @@ where
     fn call(&mut self, request: Request<A>) -> Self::Future {
         let (verb, resource) = verb_and_resource(request.method(), request.uri());
         let metrics = Arc::clone(&self.metrics);
-        let answer = self.inner.call(request);
+        let response = self.inner.call(request);
+
         Box::pin(async move {
-            let mut call = Waiting {
+            let mut in_flight = InFlight {
                 metrics,
                 call: Call {
                     verb,
@@ -99,24 +100,25 @@ where
                     outcome: "no_answer",
                 },
             };
-            let answer = answer.await;
-            if let Ok(response) = &answer {
-                call.call.outcome = outcome(response.status().as_u16());
+
+            let result = response.await;
+            if let Ok(response) = &result {
+                in_flight.call.outcome = outcome(response.status().as_u16());
             }
-            answer
+            result
         })
     }
 }
 
-/// A call in flight. Its drop counts it; a caller that gives up at its deadline drops it without an answer.
-struct Waiting {
+/// Counts a request when it is dropped, so that requests cancelled by a timeout are counted too.
+struct InFlight {
     metrics: Arc<Metrics>,
     call: Call,
 }
 
-impl Drop for Waiting {
+impl Drop for InFlight {
     fn drop(&mut self) {
-        self.metrics.called(&self.call);
+        self.metrics.count_call(&self.call);
     }
 }
 
@@ -133,6 +135,7 @@ fn outcome(code: u16) -> &'static str {
 /// Names a request as Kubernetes does (Kubernetes docs, "Authorization", "Determine the request verb").
 fn verb_and_resource(method: &Method, uri: &Uri) -> (&'static str, &'static str) {
     let parts: Vec<&str> = uri.path().trim_matches('/').split('/').collect();
+
     // Strip /api/v1 or /apis/{group}/{version}, then namespaces/{namespace} unless the namespace is the object.
     let rest = match parts.as_slice() {
         ["api", _, rest @ ..] | ["apis", _, _, rest @ ..] => rest,
@@ -148,6 +151,7 @@ fn verb_and_resource(method: &Method, uri: &Uri) -> (&'static str, &'static str)
         [resource] => ((*resource).to_owned(), false),
         [] => (String::new(), false),
     };
+
     let watches = uri
         .query()
         .is_some_and(|query| query.split('&').any(|pair| pair == "watch=true"));
@@ -161,6 +165,7 @@ fn verb_and_resource(method: &Method, uri: &Uri) -> (&'static str, &'static str)
         Method::DELETE => "delete",
         _ => "other",
     };
+
     let known = RESOURCES.iter().find(|known| **known == resource);
     (verb, known.copied().unwrap_or("other"))
 }

@@ -1,4 +1,6 @@
-//! Text formats for scrapers: OpenMetrics and the older Prometheus format.
+//! Serves metrics in the text format that the scraper accepts.
+//!
+//! prometheus-client writes only OpenMetrics, so this module converts its output to the older Prometheus format.
 
 /// Media type of OpenMetrics (OpenMetrics 1.0, "Content Negotiation").
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -34,14 +36,14 @@ impl Format {
     pub fn of(self, open_metrics: String) -> String {
         match self {
             Self::OpenMetrics => open_metrics,
-            Self::Prometheus => older(&open_metrics),
+            Self::Prometheus => to_prometheus_text(&open_metrics),
         }
     }
 }
 
 /// Converts OpenMetrics to the older format: there a counter's family is named like its samples, an info is a gauge,
 /// and `UNIT` and `EOF` do not exist.
-fn older(open_metrics: &str) -> String {
+fn to_prometheus_text(open_metrics: &str) -> String {
     let suffixes: Vec<(&str, &str)> = open_metrics
         .lines()
         .filter_map(|line| {
@@ -53,11 +55,11 @@ fn older(open_metrics: &str) -> String {
             }
         })
         .collect();
+
     let mut text = String::with_capacity(open_metrics.len());
     for line in open_metrics.lines() {
         let mut words = line.splitn(4, ' ');
-        let (mark, keyword) = (words.next(), words.next());
-        match (mark, keyword, words.next(), words.next()) {
+        match (words.next(), words.next(), words.next(), words.next()) {
             (Some("#"), Some(keyword @ ("HELP" | "TYPE")), Some(name), Some(rest)) => {
                 let suffix = suffixes.iter().find(|(family, _)| *family == name);
                 let suffix = suffix.map_or("", |(_, suffix)| suffix);
@@ -72,6 +74,7 @@ fn older(open_metrics: &str) -> String {
             _ => text.extend([line, "\n"]),
         }
     }
+
     text
 }
 

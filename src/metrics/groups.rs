@@ -1,4 +1,7 @@
-//! Gauges of each peer group, written from the last decision when a scraper asks.
+//! Exports the gauges that describe peer groups and their nodes.
+//!
+//! The gauges are rendered at scrape time from the result of the last planning cycle. A group's series therefore vanish
+//! with the group, and only the leader exports any.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,31 +17,30 @@ use prometheus_client::registry::Registry;
 use super::nodes::{LazyCounts, LazyPvcs};
 use crate::util::text::plain;
 
-/// One group in numbers.
+/// The state of one peer list. Counts cover the validators that use this ConfigMap, unless they say "whole group".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMetrics {
     pub namespace: String,
     pub config_map: String,
-    /// Addresses in its list.
+    /// Addresses in the peer list.
     pub peers: usize,
-    /// Validators that name its ConfigMap and are to run, members or not.
+    /// Validators that should be running, whether or not they are members.
     pub validators: usize,
-    /// Members that read its ConfigMap.
+    /// Validators that have joined the group.
     pub members: usize,
-    /// Voting members that read its ConfigMap.
+    /// Members that are voting.
     pub voting: usize,
-    /// Members of the whole group, including those that read its other ConfigMaps.
+    /// Members of the whole group, including joined namespaces.
     pub group_members: usize,
     /// Voting members of the whole group.
     pub group_voting: usize,
-    /// Validators of the whole group that can still fail before one that votes stops; `None` if its quorum sets are not
-    /// known.
+    /// How many more validators of the whole group can fail before a voter loses its quorum, if that is known.
     pub tolerated: Option<usize>,
-    /// Validators that name its ConfigMap and whose pod reports the public key of another pod, see `shared_keys`.
+    /// Validators whose pod reports the same public key as another pod.
     pub shared_seeds: usize,
-    /// Validators that name its ConfigMap and do not answer the operator as peers; `None` if they are not asked.
+    /// Validators that do not respond on their peer port, or `None` if the operator does not probe them.
     pub unreachable: Option<usize>,
-    /// Whether another owner has its ConfigMap.
+    /// Whether the ConfigMap belongs to someone other than the operator.
     pub not_ours: bool,
     /// Whether all members reach each other by the addresses they loaded.
     pub connected: bool,
@@ -46,8 +48,9 @@ pub struct GroupMetrics {
     pub stalled: bool,
     /// Validators that need a restart, by their first cause.
     pub pending: BTreeMap<&'static str, usize>,
-    /// Validators that name its ConfigMap and whose pod cannot run, by reason.
+    /// Validators whose pod cannot run, by reason.
     pub blocked: BTreeMap<&'static str, usize>,
+    /// The restart causes whose counters are initialised to zero.
     pub causes: Vec<&'static str>,
 }
 
@@ -89,9 +92,9 @@ impl GroupMetrics {
 
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    /// The last decision; `None` while this replica does not lead. A cycle can end after the lead is lost.
+    /// The result of the last planning cycle. `None` on a non-leader, so that a cycle that finishes late is ignored.
     last: Mutex<Option<Decision>>,
-    /// Series outlive their group: they are counters.
+    /// Unlike the gauges, these counters outlive their group.
     restarts: Family<LabelsWith, Counter>,
 }
 
@@ -102,7 +105,7 @@ struct Decision {
     nodes: Option<LazyCounts>,
     /// The namespaces whose caches have not caught up.
     awaited: Vec<String>,
-    claims: Option<LazyPvcs>,
+    pvcs: Option<LazyPvcs>,
 }
 
 impl Groups {
@@ -122,7 +125,7 @@ impl Groups {
         *self.last() = leads.then(Decision::default);
     }
 
-    /// Exports this decision instead of the last one, if this replica leads.
+    /// Replaces the exported groups and the number of slots in use, if this replica is the leader.
     pub(super) fn set_groups(&self, groups: Vec<GroupMetrics>, slots: usize) {
         if let Some(last) = &mut *self.last() {
             // Prometheus sees the first restart as an increase only if the series was there before, at 0.
@@ -131,11 +134,12 @@ impl Groups {
                     let _ = self.restarts.get_or_create(&group.labels_with("cause", cause));
                 }
             }
-            (last.groups, last.slots) = (groups, slots);
+
+            last.groups = groups;
+            last.slots = slots;
         }
     }
 
-    /// Exports these counts instead of the last ones, if this replica leads.
     pub(super) fn set_node_counts(&self, nodes: LazyCounts) {
         if let Some(last) = &mut *self.last() {
             last.nodes = Some(nodes);
@@ -148,9 +152,9 @@ impl Groups {
         }
     }
 
-    pub(super) fn set_pvcs(&self, claims: LazyPvcs) {
+    pub(super) fn set_pvcs(&self, pvcs: LazyPvcs) {
         if let Some(last) = &mut *self.last() {
-            last.claims = Some(claims);
+            last.pvcs = Some(pvcs);
         }
     }
 
@@ -168,71 +172,75 @@ impl Groups {
 impl Collector for Groups {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let last = self.last();
-        let none = Decision::default();
+        let empty = Decision::default();
         let Decision {
             groups,
             slots,
             nodes,
             awaited,
-            claims,
-        } = last.as_ref().unwrap_or(&none);
+            pvcs,
+        } = last.as_ref().unwrap_or(&empty);
+
         for (name, help, value) in GAUGES {
             let series = groups.iter().map(|group| (group.labels(), value(group)));
             encode_gauge(&mut encoder, name, help, series)?;
         }
+
         let tolerated = groups
             .iter()
             .filter_map(|group| Some((group.labels(), group.tolerated?)));
         let help = "Validators of a whole group that can still fail, by their quorum sets, before one that votes stops. Absent \
                     where that is not known, or depends on validators outside of the cluster.";
         encode_gauge(&mut encoder, "tolerated_failures", help, tolerated)?;
+
         let unreachable = groups
             .iter()
             .filter_map(|group| Some((group.labels(), group.unreachable?)));
         let help = "Validators that name a group's list and whose stellar-core does not answer the operator as a peer. Only with \
                     --probe-peers.";
         encode_gauge(&mut encoder, "unreachable_validators", help, unreachable)?;
+
         let pending = groups.iter().flat_map(|group| {
             let causes = group.pending.iter();
             causes.map(|(cause, count)| (group.labels_with("cause", cause), *count))
         });
         let help = "Validators of a group that have a reason to be restarted, by the first of their reasons.";
         encode_gauge(&mut encoder, "pending_restarts", help, pending)?;
+
         let blocked = groups.iter().flat_map(|group| {
             let reasons = group.blocked.iter();
             reasons.map(|(reason, count)| (group.labels_with("reason", reason), *count))
         });
         let help = "Validators that name a group's list and whose pod cannot run, by the reason of their condition PodBlocked.";
         encode_gauge(&mut encoder, "pods_blocked", help, blocked)?;
+
         let help = "StellarNodes of a type, or joined StatefulSets, by each condition, its status and its reason.";
-        encode_gauge(
-            &mut encoder,
-            "nodes",
-            help,
-            nodes
-                .iter()
-                .flat_map(|counts| counts.iter())
-                .map(|(labels, count)| (labels.clone(), *count)),
-        )?;
+        let series = nodes
+            .iter()
+            .flat_map(|counts| counts.iter())
+            .map(|(labels, count)| (labels.clone(), *count));
+        encode_gauge(&mut encoder, "nodes", help, series)?;
+
         let help =
             "1 for each watched namespace in which the leader writes nothing, because its caches have not caught up.";
         let series = awaited.iter().map(|name| ([("namespace", plain(name))], 1));
         encode_gauge(&mut encoder, "namespace_awaited", help, series)?;
+
         let help = "1 for the volume claim of each StellarNode, with the labels of the kubelet's metrics of volumes.";
-        let series = claims.as_deref().into_iter().flatten().map(|(namespace, name)| {
-            (
-                [("namespace", plain(namespace)), ("persistentvolumeclaim", plain(name))],
-                1,
-            )
+        let series = pvcs.as_deref().into_iter().flatten().map(|(namespace, name)| {
+            let labels = [("namespace", plain(namespace)), ("persistentvolumeclaim", plain(name))];
+            (labels, 1)
         });
         encode_gauge(&mut encoder, "volume_claim", help, series)?;
+
+        // "Turns" is the released name for restart slots.
         let help = "Slots held now: validators that the operator may have down.";
         let mut gauge = encoder.encode_descriptor("turns", help, None, MetricType::Gauge)?;
         gauge.encode_gauge(slots)
     }
 }
 
-/// Writes a gauge with its series; nothing for a gauge without series.
+/// Writes a gauge, unless it has no series.
 fn encode_gauge<L: EncodeLabelSet>(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,
@@ -243,6 +251,7 @@ fn encode_gauge<L: EncodeLabelSet>(
     if series.peek().is_none() {
         return Ok(());
     }
+
     let mut gauge = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
     series.try_for_each(|(labels, value)| gauge.encode_family(&labels)?.encode_gauge(&value))
 }

@@ -1,6 +1,7 @@
-//! What is counted, for Prometheus: names and units by its conventions, labels from small fixed sets.
+//! The operator's Prometheus metrics and its health endpoints.
 //!
-//! `run` makes one [`Metrics`] and hands it to every part that counts.
+//! The `run` command creates one [`Metrics`] and shares it with every component. Names and units follow the Prometheus
+//! conventions, and label values come from small sets to bound the number of series.
 
 mod calls;
 mod exposition;
@@ -31,7 +32,7 @@ use groups::Groups;
 use nodes::{LazyCounts, LazyPvcs};
 pub use nodes::{NodeCondition, NodeCounts};
 
-/// How a review ended.
+/// The result of an admission review.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr, strum::VariantArray)]
 #[strum(serialize_all = "snake_case")]
 pub enum Outcome {
@@ -39,13 +40,14 @@ pub enum Outcome {
     Denied,
     /// No rules exist for the kind: the object was allowed, and the API server should not have sent it.
     UnknownKind,
-    /// The body was no review, or the rules failed. The API server then applies the failure policy.
+    /// The request was not a valid review, or the rules failed. The API server then applies its failure policy.
     Undecided,
 }
 
 /// Name and value of a label.
 type Label = (&'static str, &'static str);
 
+/// All metrics of one operator replica.
 #[derive(Debug)]
 pub struct Metrics {
     reviews: Family<[Label; 2], Counter>,
@@ -66,13 +68,13 @@ const PATHS: [&str; 2] = ["mutate", "validate"];
 const WRITTEN: &str = "written";
 const FAILED: &str = "failed";
 
-fn registered<M: Metric + Clone>(registry: &mut Registry, name: &str, help: &str, metric: M) -> M {
+fn register<M: Metric + Clone>(registry: &mut Registry, name: &str, help: &str, metric: M) -> M {
     registry.register(name, help, metric.clone());
     metric
 }
 
-/// Registers a metric whose unit is the second.
-fn in_seconds<M: Metric + Clone>(registry: &mut Registry, name: &str, help: &str, metric: M) -> M {
+/// Registers a metric that is measured in seconds, and returns it.
+fn register_seconds<M: Metric + Clone>(registry: &mut Registry, name: &str, help: &str, metric: M) -> M {
     registry.register_with_unit(name, help, Unit::Seconds, metric.clone());
     metric
 }
@@ -81,69 +83,77 @@ impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::default();
         process::register(&mut registry);
-        let all = registry.sub_registry_with_prefix("stellar_operator");
+
+        let operator = registry.sub_registry_with_prefix("stellar_operator");
         let version = vec![("version", env!("CARGO_PKG_VERSION")), ("revision", crate::REVISION)];
-        all.register("build", "The running version", Info::new(version));
+        operator.register("build", "The running version", Info::new(version));
+
         let metrics = Self {
-            reviews: registered(
-                all,
+            reviews: register(
+                operator,
                 "admission_reviews",
                 "Admission reviews, by path and what became of them",
                 Family::default(),
             ),
-            review_time: in_seconds(
-                all,
+            review_time: register_seconds(
+                operator,
                 "admission_review_duration",
                 "Time from a review's headers to its answer, by path",
                 Family::new_with_constructor(|| Histogram::new(exponential_buckets(0.000_1, 4.0, 9))),
             ),
-            list_writes: registered(
-                all,
+            list_writes: register(
+                operator,
                 "list_writes",
                 "Writes of the list of known peers, by result",
                 Family::default(),
             ),
-            discovery: in_seconds(
-                all,
+            discovery: register_seconds(
+                operator,
                 "discovery_duration",
                 "Time that one decision and its writes took",
                 Histogram::new(exponential_buckets(0.001, 4.0, 8)),
             ),
-            discovery_failures: registered(
-                all,
+            discovery_failures: register(
+                operator,
                 "discovery_failures",
                 "Decisions after which something was not written; it is tried again",
                 Counter::default(),
             ),
-            certificates: in_seconds(
-                all,
+            certificates: register_seconds(
+                operator,
                 "certificate_expiry_timestamp",
                 "When the webhook's certificate (leaf) and its authority (ca) expire, since 1970",
                 Family::default(),
             ),
-            certificate_failures: registered(
-                all,
+            certificate_failures: register(
+                operator,
                 "certificate_failures",
                 "Failed checks of the webhook's certificate or registrations; each is tried again",
                 Counter::default(),
             ),
-            calls: registered(
-                all,
+            calls: register(
+                operator,
                 "api_calls",
                 "Calls to the API server, by verb, resource and what became of them",
                 Family::default(),
             ),
-            leader: registered(all, "leader", "1 while this replica leads, else 0", Gauge::default()),
-            ready: registered(
-                all,
+            leader: register(
+                operator,
+                "leader",
+                "1 while this replica leads, else 0",
+                Gauge::default(),
+            ),
+            ready: register(
+                operator,
                 "ready",
                 "1 while this replica is ready, else 0; /readyz says what it waits for",
                 Gauge::default(),
             ),
-            groups: Groups::register(all),
+            groups: Groups::register(operator),
             registry,
         };
-        // Prometheus sees the first one as an increase only if the series was there before, at 0.
+
+        // Create the counters at zero. Otherwise, Prometheus would not see their first increment as an increase.
         for path in PATHS {
             for outcome in Outcome::VARIANTS {
                 let _ = metrics
@@ -154,6 +164,7 @@ impl Default for Metrics {
         for result in [WRITTEN, FAILED] {
             let _ = metrics.list_writes.get_or_create(&[("result", result)]);
         }
+
         metrics
     }
 }
@@ -176,17 +187,17 @@ impl Metrics {
         self.groups.set_node_counts(LazyCounts::new(Box::new(count)));
     }
 
-    /// Sets the namespaces for whose caches this leader waits.
+    /// Sets the namespaces whose caches the leader is still waiting for.
     pub(crate) fn set_awaited_namespaces(&self, namespaces: &BTreeSet<String>) {
         self.groups.set_awaited_namespaces(namespaces.iter().cloned().collect());
     }
 
-    /// Sets namespace and name of each node's volume claim, while this replica leads. The next scrape calls `list`.
+    /// Sets the namespace and name of each node's PVC, while this replica leads. The next scrape calls `list`.
     pub(crate) fn set_pvcs(&self, list: impl FnOnce() -> Vec<(String, String)> + Send + 'static) {
         self.groups.set_pvcs(LazyPvcs::new(Box::new(list)));
     }
 
-    /// Counts a cycle of discovery. `done`: no write failed, and no conflict lasts.
+    /// Records a peer discovery cycle. `done` is `false` if a write failed or a conflict persisted.
     pub fn discovered(&self, took: Duration, done: bool) {
         self.discovery.observe(took.as_secs_f64());
         if !done {
@@ -194,7 +205,7 @@ impl Metrics {
         }
     }
 
-    /// Counts a review sent to `path`.
+    /// Records an admission review that was sent to `path`.
     pub fn reviewed(&self, path: &'static str, outcome: Outcome, took: Duration) {
         let path = ("path", path);
         let review = self.reviews.get_or_create(&[path, ("outcome", outcome.into())]);
@@ -209,7 +220,7 @@ impl Metrics {
         expiry.set(when.as_second());
     }
 
-    /// Counts a failed round of the certificate's upkeep.
+    /// Counts a failed attempt to check or renew the webhook's certificate.
     pub fn certificate_failed(&self) {
         self.certificate_failures.inc();
     }
@@ -219,16 +230,17 @@ impl Metrics {
         self.groups.count_restart(namespace, config_map, cause);
     }
 
+    /// Counts an attempt to write a peer list. `written` is whether it succeeded.
     pub fn list_written(&self, written: bool) {
         let result = if written { WRITTEN } else { FAILED };
         self.list_writes.get_or_create(&[("result", result)]).inc();
     }
 
-    fn called(&self, call: &Call) {
+    fn count_call(&self, call: &Call) {
         self.calls.get_or_create(call).inc();
     }
 
-    /// All metrics of a replica that is `ready` or not.
+    /// Renders all metrics, after setting the `ready` gauge.
     pub fn text(&self, format: Format, ready: bool) -> String {
         self.ready.set(i64::from(ready));
         let mut text = String::new();
@@ -256,7 +268,7 @@ mod tests {
         metrics.leading(true);
         metrics.certificate_expires("leaf", Timestamp::UNIX_EPOCH);
         metrics.discovered(Duration::from_millis(1), false);
-        metrics.called(&Call::for_test());
+        metrics.count_call(&Call::for_test());
         let pending = BTreeMap::from([("PeersChanged", 1)]);
         let group = GroupMetrics {
             namespace: "stellar".to_owned(),

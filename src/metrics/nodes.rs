@@ -1,11 +1,13 @@
-//! The conditions of StellarNodes, counted.
+//! The data behind the `nodes` and `volume_claim` gauges.
+//!
+//! Planning cycles are far more frequent than scrapes, so these values are computed only when a scrape needs them.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use prometheus_client::encoding::EncodeLabelSet;
 
-/// What the counted StellarNodes have in common. All but the namespace come from fixed sets.
+/// The labels of the `nodes` gauge. All values except the namespace come from fixed sets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, EncodeLabelSet)]
 pub struct NodeCondition {
     pub namespace: String,
@@ -18,9 +20,9 @@ pub struct NodeCondition {
 /// The number of StellarNodes with each condition.
 pub type NodeCounts = BTreeMap<NodeCondition, usize>;
 
-/// Counts that the first scrape computes. Most decisions are replaced before any scrape.
+/// Node counts that are computed by the first scrape that reads them.
 pub(super) type LazyCounts = LazyLock<NodeCounts, Box<dyn FnOnce() -> NodeCounts + Send>>;
 
-/// Namespace and name of the volume claim of each node.
-type Claims = Vec<(String, String)>;
-pub(super) type LazyPvcs = LazyLock<Claims, Box<dyn FnOnce() -> Claims + Send>>;
+/// The namespace and name of each node's PVC.
+type Pvcs = Vec<(String, String)>;
+pub(super) type LazyPvcs = LazyLock<Pvcs, Box<dyn FnOnce() -> Pvcs + Send>>;

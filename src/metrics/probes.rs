@@ -1,8 +1,8 @@
-//! `/healthz`, `/readyz` and `/metrics`, on their own port, and the conditions behind `/readyz`.
+//! Serves `/healthz`, `/readyz` and `/metrics` on a dedicated port.
 //!
-//! A process that answers is healthy: if `/healthz` depended on the API server, an outage there would restart every
-//! operator. Each part of the program requires its condition at set-up and reports it later, so a condition that was
-//! not reported yet is not met.
+//! `/healthz` always succeeds. If it depended on the API server, an outage there would restart every operator replica.
+//! `/readyz` succeeds once all [`Readiness`] conditions are met. Each component registers its condition as unmet during
+//! startup, and updates it later.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -17,10 +17,10 @@ use tracing::{info, warn};
 use super::{Format, Metrics};
 use crate::util::text::plain;
 
-/// The conditions for receiving requests. Clones share them.
+/// The conditions that must be met before the replica receives requests. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Readiness {
-    /// Condition → why it does not hold; `None`: it holds.
+    /// Maps each condition to the reason why it is unmet, or to `None` if it is met.
     conditions: Arc<RwLock<BTreeMap<&'static str, Option<String>>>>,
 }
 
@@ -30,6 +30,7 @@ impl Readiness {
         self.set(condition, Some(reason.to_owned()));
     }
 
+    /// Reports that a condition is met.
     pub fn met(&self, condition: &'static str) {
         self.set(condition, None);
     }
@@ -39,7 +40,7 @@ impl Readiness {
         self.set(condition, Some(reason.into()));
     }
 
-    /// The conditions that do not hold, sorted, each with its reason.
+    /// Returns the unmet conditions and their reasons, sorted by name.
     pub fn missing(&self) -> Vec<(&'static str, String)> {
         let conditions = self.conditions.read().unwrap_or_else(PoisonError::into_inner);
         let missing = conditions
@@ -56,7 +57,8 @@ impl Readiness {
         let mut conditions = self.conditions.write().unwrap_or_else(PoisonError::into_inner);
         let before = conditions.insert(condition, reason.clone());
         drop(conditions);
-        // Log a change of state once; a new reason is no change.
+
+        // Log only transitions between met and unmet, and not every new reason.
         match (before, reason) {
             (Some(Some(_)), None) => info!(condition, "condition of readiness met"),
             (Some(None), Some(reason)) => warn!(condition, reason, "condition of readiness no longer met"),
@@ -75,13 +77,14 @@ pub fn router(readiness: Readiness, metrics: Arc<Metrics>) -> Router {
         )
 }
 
-/// Renders for one client at a time, on a thread that answers no probe and no review.
+/// Renders the metrics for one client at a time, on a blocking thread, so that scrapes cannot delay probes or reviews.
 async fn scrape(
     State((readiness, metrics)): State<(Readiness, Arc<Mutex<Arc<Metrics>>>)>,
     headers: HeaderMap,
 ) -> impl IntoResponse {
     let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let format = Format::accepted(accept.unwrap_or_default());
+
     let metrics = metrics.lock_owned().await;
     let text = tokio::task::spawn_blocking(move || metrics.text(format, readiness.is_ready())).await;
     text.map(|text| ([(header::CONTENT_TYPE, format.content_type())], text))
@@ -93,6 +96,7 @@ async fn ready(State(readiness): State<Readiness>) -> impl IntoResponse {
     if missing.is_empty() {
         return (StatusCode::OK, "ok\n".to_owned());
     }
+
     let lines = missing
         .iter()
         .map(|(name, reason)| format!("{name}: {}\n", plain(reason)));

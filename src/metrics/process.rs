@@ -1,6 +1,6 @@
 //! The standard metrics of a process (Prometheus docs, "Writing client libraries", "Process metrics").
 //!
-//! kubert-prometheus-process exports the same, for an earlier version of prometheus-client.
+//! The kubert-prometheus-process crate provides the same metrics, but requires an older version of prometheus-client.
 
 use std::fmt;
 use std::fs;
@@ -14,10 +14,10 @@ use prometheus_client::registry::{Registry, Unit};
 
 use crate::util::clock;
 
-/// Clock ticks a second in /proc/PID/stat: `USER_HZ`, which is 100 on every architecture that the image is built for.
-const TICKS: f64 = 100.0;
+/// The unit of CPU time in /proc/PID/stat: `USER_HZ`, which is 100 on every architecture that the image is built for.
+const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Reads /proc when a scraper asks. A value that cannot be read is not exported.
+/// Reads /proc on each scrape. A value that cannot be read is not exported.
 #[derive(Debug)]
 struct Process;
 
@@ -33,57 +33,72 @@ pub(super) fn register(registry: &mut Registry) {
 
 impl Collector for Process {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let read = |file| fs::read_to_string(file).unwrap_or_default();
         if let Some(seconds) = cpu_seconds(&read("/proc/self/stat")) {
             let help = "User and system CPU time spent.";
             let mut counter = encoder.encode_descriptor("cpu", help, Some(&Unit::Seconds), MetricType::Counter)?;
             counter.encode_counter(&seconds, None::<&Exemplar<NoLabelSet, f64>>)?;
         }
-        let status = read("/proc/self/status");
-        let limits = read("/proc/self/limits");
-        // The directory itself is open while it is read.
-        let open = fs::read_dir("/proc/self/fd").map(|all| all.count().saturating_sub(1) as u64);
-        for (name, help, unit, value) in [
-            (
+
+        if let Some(size) = kibibytes(&read("/proc/self/status"), "VmRSS:") {
+            encode_gauge(
+                &mut encoder,
                 "resident_memory",
                 "Resident memory.",
-                Some(Unit::Bytes),
-                kibibytes(&status, "VmRSS:").map(|size| size * 1024),
-            ),
-            ("open_fds", "Open file descriptors.", None, open.ok()),
-            (
-                "max_fds",
-                "Largest possible number of open file descriptors.",
-                None,
-                most_files(&limits),
-            ),
-        ] {
-            if let Some(value) = value {
-                let mut gauge = encoder.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;
-                gauge.encode_gauge(&value)?;
-            }
+                Some(&Unit::Bytes),
+                size * 1024,
+            )?;
         }
+
+        if let Ok(entries) = fs::read_dir("/proc/self/fd") {
+            // Do not count the descriptor that is used to read the directory.
+            let count = entries.count().saturating_sub(1) as u64;
+            encode_gauge(&mut encoder, "open_fds", "Open file descriptors.", None, count)?;
+        }
+
+        if let Some(limit) = max_open_files(&read("/proc/self/limits")) {
+            let help = "Largest possible number of open file descriptors.";
+            encode_gauge(&mut encoder, "max_fds", help, None, limit)?;
+        }
+
         Ok(())
     }
 }
 
-/// The CPU time in /proc/PID/stat: its fields 14 and 15. The second field is the program's name in parentheses, which
-/// may contain anything.
+fn read(path: &str) -> String {
+    fs::read_to_string(path).unwrap_or_default()
+}
+
+fn encode_gauge(
+    encoder: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    unit: Option<&Unit>,
+    value: u64,
+) -> fmt::Result {
+    encoder
+        .encode_descriptor(name, help, unit, MetricType::Gauge)?
+        .encode_gauge(&value)
+}
+
+/// Parses the CPU time from fields 14 and 15 of /proc/PID/stat.
+///
+/// The second field is the program's name in parentheses, which may contain any character, so counting starts after it.
 fn cpu_seconds(stat: &str) -> Option<f64> {
     let (_, fields) = stat.rsplit_once(") ")?;
     let mut times = fields.split(' ').skip(11).take(2).map(str::parse::<u32>);
-    let (user, system) = (times.next()?.ok()?, times.next()?.ok()?);
-    Some((f64::from(user) + f64::from(system)) / TICKS)
+    let user = times.next()?.ok()?;
+    let system = times.next()?.ok()?;
+    Some((f64::from(user) + f64::from(system)) / TICKS_PER_SECOND)
 }
 
-/// A size in /proc/PID/status.
+/// Parses a size from /proc/PID/status.
 fn kibibytes(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     line.trim().strip_suffix(" kB")?.parse().ok()
 }
 
-/// The soft limit of open files in /proc/PID/limits.
-fn most_files(limits: &str) -> Option<u64> {
+/// Parses the soft limit on open files from /proc/PID/limits.
+fn max_open_files(limits: &str) -> Option<u64> {
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
     line.split_whitespace().next()?.parse().ok()
 }
@@ -99,7 +114,10 @@ mod tests {
         assert_eq!(cpu_seconds(""), None);
         assert_eq!(kibibytes("Name:\ta\nVmRSS:\t    2048 kB\n", "VmRSS:"), Some(2048));
         let limits = "Limit    Soft Limit   Hard Limit   Units\nMax open files    1024    4096    files\n";
-        assert_eq!(most_files(limits), Some(1024));
-        assert_eq!(most_files("Max open files    unlimited    unlimited    files"), None);
+        assert_eq!(max_open_files(limits), Some(1024));
+        assert_eq!(
+            max_open_files("Max open files    unlimited    unlimited    files"),
+            None
+        );
     }
 }
