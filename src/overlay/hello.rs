@@ -1,11 +1,11 @@
-//! The first message between two stellar-cores, HELLO: made with a fresh key, and read. Pure.
+//! Encodes and decodes HELLO, the first message that two stellar-core peers exchange.
 //!
-//! stellar-core reads a HELLO only if its certificate is signed for its own network, and answers with its own HELLO
-//! before it judges anything else (`Peer::recvHello`, `PeerAuth::verifyRemoteAuthCert`). A HELLO without a listening
-//! port leaves no trace in its list of peers.
+//! stellar-core accepts a HELLO only if its certificate is signed for the right network. It then responds with its own
+//! HELLO before it checks anything else (`Peer::recvHello`, `PeerAuth::verifyRemoteAuthCert`), which makes the message
+//! a useful probe.
 //!
-//! The message has this one layout (`Stellar-overlay.x`). The library with all types of Stellar would make a release
-//! build several times as long.
+//! The XDR (`Stellar-overlay.x`) is handled by hand, because the library with all of Stellar's types would make a release
+//! build take several times as long.
 
 use ring::agreement::{EphemeralPrivateKey, X25519};
 use ring::error::Unspecified;
@@ -16,38 +16,39 @@ use stellar_strkey::ed25519::PublicKey;
 use crate::crd::Network;
 use crate::util::digest::sha256;
 
-/// Largest answer: a HELLO has at most 400 bytes.
+/// The size limit for a response. A real HELLO has at most 400 bytes.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 1024;
-/// Set in the length of each message (`TCPPeer::sendMessage`): it has one fragment.
+/// A flag in the length prefix. stellar-core always sets it, as it never fragments a message (`TCPPeer::sendMessage`).
 const LAST_FRAGMENT: u32 = 1 << 31;
-/// What an `AuthenticatedMessage` with a HELLO begins with: version 0, sequence 0, type 13.
-const HELLO: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 13];
-/// `ENVELOPE_TYPE_AUTH`.
-const SIGNED_FOR_AUTH: u32 = 3;
-/// `PUBLIC_KEY_TYPE_ED25519`.
-const ED25519_KEY: u32 = 0;
-/// Versions of the ledger and of the overlay protocol that a probe has. No answer depends on them.
-const LEDGER_VERSION: u32 = 26;
-const OVERLAY_VERSIONS: (u32, u32) = (38, 40);
-/// Seconds for which a certificate is valid; stellar-core's own are valid for an hour (`PeerAuth.cpp`).
-const VALID_SECONDS: u64 = 600;
+/// The start of an `AuthenticatedMessage` that contains a HELLO: version 0, sequence number 0 and message type 13.
+const HELLO_PREFIX: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 13];
+const ENVELOPE_TYPE_AUTH: u32 = 3;
+const PUBLIC_KEY_TYPE_ED25519: u32 = 0;
 
-/// What a stellar-core says of itself.
+// The protocol versions that the probe announces. They do not affect the response.
+const LEDGER_VERSION: u32 = 26;
+const MIN_OVERLAY_VERSION: u32 = 38;
+const MAX_OVERLAY_VERSION: u32 = 40;
+
+/// How long the probe's certificate is valid. stellar-core's own certificates last an hour (`PeerAuth.cpp`).
+const CERTIFICATE_LIFETIME_SECONDS: u64 = 600;
+
+/// What a stellar-core says about itself in its HELLO.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerInfo {
-    /// Its public key, G….
+    /// The public key, in the form `G…`.
     pub(crate) key: String,
-    /// Its version, in its own words.
+    /// The software version, as free text.
     pub(crate) version: String,
-    /// The newest protocol of the ledger that it knows.
+    /// The newest supported ledger protocol.
     pub(crate) protocol: u32,
-    /// The oldest and the newest overlay protocol that it speaks.
+    /// The oldest and the newest supported overlay protocol.
     pub(crate) overlay_versions: (u32, u32),
-    /// Its `PEER_PORT`.
+    /// The configured `PEER_PORT`.
     pub(crate) port: u32,
-    /// SHA-256 of its network's passphrase.
+    /// The SHA-256 of the network passphrase.
     pub(crate) network_id: [u8; 32],
-    /// When its certificate expires, in seconds since 1970.
+    /// When the certificate expires, as a Unix timestamp.
     pub(crate) expires: u64,
 }
 
@@ -55,10 +56,10 @@ pub(crate) struct PeerInfo {
 pub(crate) enum HelloError {
     #[error("no key could be made")]
     KeyGeneration,
-    /// Something else than a stellar-core listens there, or another port of it.
+    /// The response is not a HELLO. It comes from another program, or from another port of stellar-core.
     #[error("what listens there does not speak as stellar-core does on its PEER_PORT")]
     Malformed,
-    /// The certificate of the answer does not fit the public key in it.
+    /// The certificate is not signed by the public key that the HELLO names.
     #[error("it says that its public key is {0}, and does not prove it")]
     InvalidSignature(String),
 }
@@ -69,39 +70,42 @@ impl From<Unspecified> for HelloError {
     }
 }
 
-/// A complete HELLO for a network, with the time in seconds since 1970.
+/// Builds a length-prefixed HELLO for `network`, signed with a new random key. `now` is a Unix timestamp.
 pub(crate) fn encode(network: &Network, now: u64) -> Result<Vec<u8>, HelloError> {
     let random = SystemRandom::new();
     let seed: [u8; 32] = generate(&random)?.expose();
-    let pair = Ed25519KeyPair::from_seed_unchecked(&seed).map_err(|_| Unspecified)?;
-    let session = EphemeralPrivateKey::generate(&X25519, &random)?.compute_public_key()?;
-    let session: [u8; 32] = session.as_ref().try_into().map_err(|_| Unspecified)?;
+    let key_pair = Ed25519KeyPair::from_seed_unchecked(&seed).map_err(|_| Unspecified)?;
+    let session_key = EphemeralPrivateKey::generate(&X25519, &random)?.compute_public_key()?;
+    let session_key: [u8; 32] = session_key.as_ref().try_into().map_err(|_| Unspecified)?;
+
     let network_id = sha256(network.passphrase().as_bytes());
-    let expires = now + VALID_SECONDS;
-    let signature = pair.sign(&signed(&network_id, expires, &session));
+    let expires = now + CERTIFICATE_LIFETIME_SECONDS;
+    let signature = key_pair.sign(&certificate_digest(&network_id, expires, &session_key));
     let nonce: [u8; 32] = generate(&random)?.expose();
-    let mut body = HELLO.to_vec();
-    for version in [LEDGER_VERSION, OVERLAY_VERSIONS.1, OVERLAY_VERSIONS.0] {
+
+    let mut body = HELLO_PREFIX.to_vec();
+    for version in [LEDGER_VERSION, MAX_OVERLAY_VERSION, MIN_OVERLAY_VERSION] {
         body.extend(version.to_be_bytes());
     }
     body.extend(network_id);
-    add_variable(&mut body, b"stellar-operator probe")?;
-    // No listening port.
+    write_opaque(&mut body, b"stellar-operator probe")?;
+    // Announcing listening port 0 keeps the probe out of stellar-core's list of known peers.
     body.extend(0_u32.to_be_bytes());
-    body.extend(ED25519_KEY.to_be_bytes());
-    body.extend(pair.public_key().as_ref());
-    body.extend(session);
+    body.extend(PUBLIC_KEY_TYPE_ED25519.to_be_bytes());
+    body.extend(key_pair.public_key().as_ref());
+    body.extend(session_key);
     body.extend(expires.to_be_bytes());
-    add_variable(&mut body, signature.as_ref())?;
+    write_opaque(&mut body, signature.as_ref())?;
     body.extend(nonce);
-    // A HELLO is not authenticated.
+    // The message authentication code, which is unused in a HELLO.
     body.extend([0; 32]);
+
     let length = u32::try_from(body.len()).map_err(|_| HelloError::Malformed)?;
     Ok([&(length | LAST_FRAGMENT).to_be_bytes()[..], &body].concat())
 }
 
-/// Adds bytes with their length before them, filled up to a multiple of four (RFC 4506).
-fn add_variable(body: &mut Vec<u8>, bytes: &[u8]) -> Result<(), HelloError> {
+/// Appends variable-length XDR data: the length, the bytes, and padding to a multiple of four (RFC 4506).
+fn write_opaque(body: &mut Vec<u8>, bytes: &[u8]) -> Result<(), HelloError> {
     let length = u32::try_from(bytes.len()).map_err(|_| HelloError::Malformed)?;
     body.extend(length.to_be_bytes());
     body.extend(bytes);
@@ -109,94 +113,110 @@ fn add_variable(body: &mut Vec<u8>, bytes: &[u8]) -> Result<(), HelloError> {
     Ok(())
 }
 
-/// The length of a message, from its first four bytes.
-pub(crate) fn body_length(head: [u8; 4]) -> Result<usize, HelloError> {
-    let head = u32::from_be_bytes(head);
-    let length = usize::try_from(head & !LAST_FRAGMENT).unwrap_or(usize::MAX);
-    let fits = head & LAST_FRAGMENT != 0 && length <= MAX_MESSAGE_BYTES;
-    if fits { Ok(length) } else { Err(HelloError::Malformed) }
+/// Decodes the length prefix of a message.
+pub(crate) fn body_length(prefix: [u8; 4]) -> Result<usize, HelloError> {
+    let prefix = u32::from_be_bytes(prefix);
+    let length = usize::try_from(prefix & !LAST_FRAGMENT).unwrap_or(usize::MAX);
+    if prefix & LAST_FRAGMENT == 0 || length > MAX_MESSAGE_BYTES {
+        return Err(HelloError::Malformed);
+    }
+    Ok(length)
 }
 
-/// Reads the answer to a HELLO, and checks that the owner of the key in it signed it. Whoever met that owner can repeat
-/// it.
+/// Decodes the body of a HELLO, and verifies that its certificate is signed by the key that it names.
+///
+/// This does not authenticate the sender, because anyone who has received that HELLO can replay it.
 pub(crate) fn decode(body: &[u8]) -> Result<PeerInfo, HelloError> {
-    let (answer, certificate) = fields(&mut Reader(body)).ok_or(HelloError::Malformed)?;
+    let (peer, certificate) = parse_fields(&mut Reader(body)).ok_or(HelloError::Malformed)?;
     UnparsedPublicKey::new(&ED25519, certificate.key)
         .verify(
-            &signed(&answer.network_id, answer.expires, &certificate.session),
+            &certificate_digest(&peer.network_id, peer.expires, &certificate.session_key),
             certificate.signature,
         )
-        .map_err(|_| HelloError::InvalidSignature(answer.key.clone()))?;
-    Ok(answer)
+        .map_err(|_| HelloError::InvalidSignature(peer.key.clone()))?;
+    Ok(peer)
 }
 
-/// What proves the key in a HELLO.
+/// A node's signature over its session key, the network and an expiry time.
 struct Certificate<'a> {
     key: [u8; 32],
-    /// The key of the session, which the signature is for.
-    session: [u8; 32],
+    session_key: [u8; 32],
     signature: &'a [u8],
 }
 
-/// The fields of a HELLO; `None` if it is none.
-fn fields<'a>(body: &mut Reader<'a>) -> Option<(PeerInfo, Certificate<'a>)> {
-    (body.fixed::<16>()? == HELLO).then_some(())?;
-    let (protocol, newest, oldest) = (body.number()?, body.number()?, body.number()?);
-    let network_id = body.fixed()?;
-    let version = String::from_utf8_lossy(body.variable()?).into_owned();
-    let port = body.number()?;
-    (body.number()? == ED25519_KEY).then_some(())?;
-    let (key, session) = (body.fixed()?, body.fixed()?);
-    let expires = u64::from_be_bytes(body.fixed()?);
-    let signature = body.variable()?;
-    // A nonce, and the code that authenticates later messages.
-    body.fixed::<64>()?;
-    let answer = PeerInfo {
+/// Returns `None` unless `body` is exactly one HELLO.
+fn parse_fields<'a>(body: &mut Reader<'a>) -> Option<(PeerInfo, Certificate<'a>)> {
+    if body.read_array::<16>()? != HELLO_PREFIX {
+        return None;
+    }
+
+    let protocol = body.read_u32()?;
+    let max_overlay_version = body.read_u32()?;
+    let min_overlay_version = body.read_u32()?;
+    let network_id = body.read_array()?;
+    let version = String::from_utf8_lossy(body.read_opaque()?).into_owned();
+    let port = body.read_u32()?;
+
+    if body.read_u32()? != PUBLIC_KEY_TYPE_ED25519 {
+        return None;
+    }
+    let key = body.read_array()?;
+    let session_key = body.read_array()?;
+    let expires = u64::from_be_bytes(body.read_array()?);
+    let signature = body.read_opaque()?;
+
+    // Skip the nonce and the message authentication code.
+    body.read_array::<64>()?;
+    if !body.0.is_empty() {
+        return None;
+    }
+
+    let peer = PeerInfo {
         key: PublicKey(key).to_string().as_str().to_owned(),
         version,
         protocol,
-        overlay_versions: (oldest, newest),
+        overlay_versions: (min_overlay_version, max_overlay_version),
         port,
         network_id,
         expires,
     };
     let certificate = Certificate {
         key,
-        session,
+        session_key,
         signature,
     };
-    body.0.is_empty().then_some((answer, certificate))
+    Some((peer, certificate))
 }
 
-/// The rest of a message. Each method takes bytes from its front, or returns `None` if there are too few.
+/// The unread part of a message. Each method consumes bytes from the front, or returns `None` if there are too few.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    fn fixed<const N: usize>(&mut self) -> Option<[u8; N]> {
+    fn read_array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (bytes, rest) = self.0.split_first_chunk()?;
         self.0 = rest;
         Some(*bytes)
     }
 
-    fn number(&mut self) -> Option<u32> {
-        self.fixed().map(u32::from_be_bytes)
+    fn read_u32(&mut self) -> Option<u32> {
+        self.read_array().map(u32::from_be_bytes)
     }
 
-    fn variable(&mut self) -> Option<&'a [u8]> {
-        let length = usize::try_from(self.number()?).ok()?;
+    fn read_opaque(&mut self) -> Option<&'a [u8]> {
+        let length = usize::try_from(self.read_u32()?).ok()?;
         let (bytes, rest) = self.0.split_at_checked(length.checked_next_multiple_of(4)?)?;
         self.0 = rest;
         bytes.get(..length)
     }
 }
 
-/// What the certificate of a HELLO signs (`makeAuthCert`).
-fn signed(network_id: &[u8; 32], expires: u64, session: &[u8; 32]) -> [u8; 32] {
+/// Returns the digest that a certificate signs, as in stellar-core's `makeAuthCert`.
+fn certificate_digest(network_id: &[u8; 32], expires: u64, session_key: &[u8; 32]) -> [u8; 32] {
     let parts: [&[u8]; 4] = [
         network_id,
-        &SIGNED_FOR_AUTH.to_be_bytes(),
+        &ENVELOPE_TYPE_AUTH.to_be_bytes(),
         &expires.to_be_bytes(),
-        session,
+        session_key,
     ];
     sha256(&parts.concat())
 }
@@ -216,7 +236,7 @@ mod tests {
 
     fn bytes(text: &str) -> Vec<u8> {
         let pairs = text.as_bytes().chunks(2);
-        let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
+        let byte = |key_pair: &[u8]| u8::from_str_radix(std::str::from_utf8(key_pair).unwrap(), 16).unwrap();
         pairs.map(byte).collect()
     }
 
@@ -224,15 +244,10 @@ mod tests {
     fn the_answer_of_a_real_stellar_core_is_read() {
         let mut recorded = bytes(RECORDED);
         assert_eq!(body_length(0x8000_0124_u32.to_be_bytes()).unwrap(), recorded.len());
-        let answer = decode(&recorded).unwrap();
-        assert!(answer.key.starts_with('G') && answer.key.len() == 56, "{answer:?}");
+        let peer = decode(&recorded).unwrap();
+        assert!(peer.key.starts_with('G') && peer.key.len() == 56, "{peer:?}");
         assert_eq!(
-            (
-                answer.version.as_str(),
-                answer.protocol,
-                answer.overlay_versions,
-                answer.port
-            ),
+            (peer.version.as_str(), peer.protocol, peer.overlay_versions, peer.port),
             ("v26.1.0-private", 26, (38, 40), 11625)
         );
         recorded[100] ^= 1;

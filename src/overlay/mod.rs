@@ -1,6 +1,7 @@
-//! The first message between two stellar-cores: who listens at an address, and on which network.
+//! Finds out which stellar-core is listening at an address, and whether it belongs to a given network.
 //!
-//! A call opens a connection as a peer does, sends one HELLO and reads the answer. It needs no key of anybody.
+//! [`handshake`] performs the first step of Stellar's peer-to-peer (*overlay*) protocol: it connects as a peer would, sends
+//! a HELLO message and reads the HELLO in response. It uses a throwaway key, so it needs no validator's seed.
 
 mod hello;
 
@@ -17,56 +18,56 @@ use crate::util::digest::sha256;
 use hello::HelloError;
 pub(crate) use hello::PeerInfo;
 
-/// Time limit for one connection and its answer. stellar-core answers a HELLO at once.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The time limit for connecting and receiving the response. stellar-core responds to a HELLO immediately.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Nobody at an address answered as a stellar-core of the network does.
+/// The address did not respond like a stellar-core on the expected network.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
     #[error("no connection")]
     Connect(#[source] io::Error),
-    #[error("no answer within {} s", PATIENCE.as_secs())]
+    #[error("no answer within {} s", HANDSHAKE_TIMEOUT.as_secs())]
     Timeout,
-    /// stellar-core does so where the certificate is for another network.
+    /// stellar-core closes the connection if the HELLO is signed for another network.
     #[error("it closed the connection: it is not on {0}, or it has no room for a peer")]
     Closed(String),
+    /// The response is signed correctly, but has expired or is for another network. It may be a recording.
     #[error("its answer is for another network, or an old one of somebody else")]
     Replayed,
     #[error(transparent)]
     Hello(#[from] HelloError),
 }
 
-/// Sends a HELLO to `HOST:PORT` and returns the answer of the stellar-core there.
+/// Sends a HELLO to `address` (`HOST:PORT`), and returns what the stellar-core there says about itself.
 pub(crate) async fn handshake(address: &str, network: &Network) -> Result<PeerInfo, HandshakeError> {
-    let answer = timeout(PATIENCE, exchange(address, network)).await;
-    let answer = answer.map_err(|_| HandshakeError::Timeout)??;
-    answer.ok_or_else(|| HandshakeError::Closed(network.display_name()))
+    let result = timeout(HANDSHAKE_TIMEOUT, exchange(address, network)).await;
+    let peer = result.map_err(|_| HandshakeError::Timeout)??;
+    peer.ok_or_else(|| HandshakeError::Closed(network.display_name()))
 }
 
-/// Sends a HELLO and reads the answer; `None` if the other side closes the connection without one.
+/// Exchanges HELLO messages. Returns `None` if the peer closes the connection without a complete response.
 async fn exchange(address: &str, network: &Network) -> Result<Option<PeerInfo>, HandshakeError> {
     let mut stream = TcpStream::connect(address).await.map_err(HandshakeError::Connect)?;
     let now = u64::try_from(clock::now().as_second()).unwrap_or_default();
     let hello = hello::encode(network, now)?;
-    let mut head = [0; 4];
-    let answered = async {
-        stream.write_all(&hello).await?;
-        stream.read_exact(&mut head).await
-    };
-    if answered.await.is_err() {
+    if stream.write_all(&hello).await.is_err() {
         return Ok(None);
     }
-    let mut body = vec![0; hello::body_length(head)?];
+
+    let mut length_prefix = [0; 4];
+    if stream.read_exact(&mut length_prefix).await.is_err() {
+        return Ok(None);
+    }
+    let mut body = vec![0; hello::body_length(length_prefix)?];
     if stream.read_exact(&mut body).await.is_err() {
         return Ok(None);
     }
-    let answer = hello::decode(&body)?;
-    let is_for_us = answer.network_id == sha256(network.passphrase().as_bytes()) && answer.expires >= now;
-    if is_for_us {
-        Ok(Some(answer))
-    } else {
-        Err(HandshakeError::Replayed)
+
+    let peer = hello::decode(&body)?;
+    if peer.network_id != sha256(network.passphrase().as_bytes()) || peer.expires < now {
+        return Err(HandshakeError::Replayed);
     }
+    Ok(Some(peer))
 }
 
 #[cfg(test)]
@@ -100,8 +101,8 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn only_a_stellar_core_of_the_network_answers() {
         let address = stellar_core("testnet").await;
-        let answer = handshake(&address, &Network::parse("testnet")).await.unwrap();
-        assert!(answer.key.starts_with('G'), "{answer:?}");
+        let peer = handshake(&address, &Network::parse("testnet")).await.unwrap();
+        assert!(peer.key.starts_with('G'), "{peer:?}");
         let error = handshake(&address, &Network::parse("mainnet")).await.unwrap_err();
         assert!(matches!(error, HandshakeError::Closed(_)), "{error:?}");
     }

@@ -1,4 +1,7 @@
-//! The two forms of peer address that the operator writes. A record with any other form comes from another writer.
+//! Validates the addresses in a peer list.
+//!
+//! A tenant may be able to edit the list, and its addresses end up in stellar-core's config. Only the two forms that the
+//! operator itself writes are therefore accepted.
 
 use std::net::Ipv4Addr;
 
@@ -6,18 +9,21 @@ use super::NodeId;
 use crate::kubernetes::names::{SUBDOMAIN_LIMIT, is_subdomain};
 use crate::labels;
 
-/// The port of an address in the operator's form, `IPv4:port` or `{DNS name of the node's pod}:port`. `None` for any
-/// other text.
+/// Returns the port if `address` is `IPv4:port` or `{DNS name of the node's pod}:port`, and `None` for any other text.
 pub fn port_of_address(node: &NodeId, address: &str) -> Option<u16> {
     let (host, digits) = address.rsplit_once(':')?;
     let port: u16 = digits.parse().ok().filter(|port| *port != 0)?;
-    let is_written_so = !digits.starts_with(['+', '0']);
-    let is_host = host.parse::<Ipv4Addr>().is_ok() || is_name_of(node, host);
-    (is_written_so && is_host).then_some(port)
+
+    let is_canonical_port = !digits.starts_with(['+', '0']);
+    let is_valid_host = host.parse::<Ipv4Addr>().is_ok() || is_pod_dns_name(node, host);
+    if !is_canonical_port || !is_valid_host {
+        return None;
+    }
+    Some(port)
 }
 
-/// Whether a host is the DNS name of the validator's pod, in any cluster domain.
-fn is_name_of(node: &NodeId, host: &str) -> bool {
+/// Returns `true` if `host` is the DNS name of the validator's pod, in any cluster domain.
+fn is_pod_dns_name(node: &NodeId, host: &str) -> bool {
     let pod = labels::pod_host(&node.name, &node.namespace);
     let domain = host.strip_prefix(&pod).and_then(|rest| rest.strip_prefix(".svc."));
     host.len() <= SUBDOMAIN_LIMIT && domain.is_some_and(is_subdomain)

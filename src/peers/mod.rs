@@ -1,8 +1,9 @@
-//! The list of known peers, each validator's view of it, and the report of what a pod loaded.
+//! The formats of peer discovery: the [`PeerList`], each validator's [`View`] of it, and the [`Report`] of what a pod loaded.
 //!
-//! The controller writes the list and reads the reports. `render-config`, inside the validators' pods, reads the list
-//! and writes the reports. Both sides share this module, so the formats cannot drift apart. Init images stay in use for
-//! months, so either format only ever gains fields.
+//! The controller writes the list and reads the reports. `render-config`, in the validators' pods, reads the list and writes
+//! the reports. A pod may run an older version of this code for months, so both formats may only gain fields.
+//!
+//! A tenant may be able to edit the list, so parsing drops anything that the operator would not have written.
 
 #![warn(missing_docs)]
 
@@ -53,7 +54,7 @@ pub struct NodeId {
 }
 
 impl NodeId {
-    /// The validator `name` in `namespace`.
+    /// Returns the ID of the validator `name` in `namespace`.
     pub fn new(namespace: impl Into<String>, name: impl Into<String>) -> Self {
         Self {
             namespace: namespace.into(),
@@ -104,7 +105,7 @@ pub struct PeerRecord {
     pub port: u16,
     /// Peer address, `host:port`. It is absent once the validator has had no pod for longer than the grace period.
     pub address: Option<String>,
-    /// Since when the member has this address.
+    /// When the member got this address.
     pub since: Timestamp,
     /// Port of the pod's history archive; absent if the pod serves none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -112,37 +113,45 @@ pub struct PeerRecord {
 }
 
 impl PeerRecord {
-    /// Whether the operator could have written this record.
-    fn is_sound(&self) -> bool {
-        self.port != 0 && self.history != Some(0) && self.address.as_ref().is_none_or(|address| self.is_at(address))
+    /// Returns `true` if the operator could have written this record.
+    fn is_valid(&self) -> bool {
+        self.port != 0
+            && self.history != Some(0)
+            && self
+                .address
+                .as_ref()
+                .is_none_or(|address| self.is_valid_address(address))
     }
 
-    fn is_at(&self, address: &str) -> bool {
+    fn is_valid_address(&self, address: &str) -> bool {
         port_of_address(&self.node, address) == Some(self.port)
     }
 
     /// Drops the fields that the operator cannot have written. The member stays in the list without them.
-    fn believed(mut self) -> Self {
+    fn sanitised(mut self) -> Self {
         Self {
-            address: self.address.take().filter(|address| self.is_at(address)),
+            address: self.address.take().filter(|address| self.is_valid_address(address)),
             history: self.history.filter(|port| *port != 0),
             ..self
         }
     }
 }
 
-/// Most dropped items of a list that are described.
-const MOST_NOTES: usize = 50;
+/// How many invalid entries [`PeerList::parse_noting`] describes.
+const MAX_DESCRIBED_ENTRIES: usize = 50;
+/// How much of an invalid entry is quoted.
+const MAX_QUOTE_LENGTH: usize = 120;
 
-/// The content of `peers.json`: the members of a peer group, sorted. Each address has a form that the operator writes,
-/// or is absent.
+/// The content of `peers.json`: the members of a peer group.
+///
+/// The type parameter lets the parser read the members as raw JSON first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerList<M = PeerRecord> {
-    /// Format of the document, 1.
+    /// The version of the file format, which is always 1.
     pub format: u32,
-    /// Time of the first write of this content. It grows with each change of the content and only then.
+    /// When this content was first written. It increases whenever the content changes, and only then.
     pub version: Timestamp,
-    /// Passphrase of the members' network; absent in lists of older programs.
+    /// The passphrase of the members' network. Older releases of the operator omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<String>,
     /// The members, sorted by node.
@@ -150,9 +159,9 @@ pub struct PeerList<M = PeerRecord> {
 }
 
 impl PeerList {
-    /// A list of these members, sorted and without duplicates, without a network. Drops addresses of any other form.
+    /// Creates a list without a network. Members are sorted and deduplicated, and invalid addresses are dropped.
     pub fn new(version: Timestamp, members: Vec<PeerRecord>) -> Self {
-        let mut members: Vec<PeerRecord> = members.into_iter().map(PeerRecord::believed).collect();
+        let mut members: Vec<PeerRecord> = members.into_iter().map(PeerRecord::sanitised).collect();
         members.sort_by(|a, b| a.node.cmp(&b.node));
         members.dedup_by(|a, b| a.node == b.node);
         Self {
@@ -163,7 +172,7 @@ impl PeerList {
         }
     }
 
-    /// The network of this list, if it differs from `passphrase`: a validator of that network must ignore the list.
+    /// Returns the list's network if it differs from `passphrase`, in which case the caller must ignore the list.
     pub fn other_network(&self, passphrase: &str) -> Option<&str> {
         self.network.as_deref().filter(|network| *network != passphrase)
     }
@@ -174,55 +183,57 @@ impl PeerList {
         Ok(Self::parse_noting(json)?.0)
     }
 
-    /// Like [`parse`](Self::parse), with a description of the first dropped items.
+    /// Like [`parse`](Self::parse), but also returns descriptions of the first entries and addresses that were dropped.
     pub fn parse_noting(json: &str) -> Result<(Self, Vec<String>), PeersError> {
         let list = match serde_json::from_str::<Self>(json) {
             Ok(list) if list.format != LIST_FORMAT => return Err(PeersError::Format(list.format)),
-            Ok(list) if list.is_sound() => return Ok((list, Vec::new())),
-            // One bad entry must not cost another one: parse the entries one by one.
+            Ok(list) if list.is_valid() => return Ok((list, Vec::new())),
+            // Parse the entries one by one, so that an invalid entry does not affect the others.
             Ok(_) | Err(_) => serde_json::from_str::<PeerList<&RawValue>>(json)?,
         };
         if list.format != LIST_FORMAT {
             return Err(PeersError::Format(list.format));
         }
-        let (mut members, mut left_out) = (Vec::new(), Vec::new());
+
+        let mut members = Vec::new();
+        let mut descriptions = Vec::new();
         for entry in list.members {
-            // Only a few notes, whatever the number of entries.
-            let mut note = |what: &str| {
-                let is_noted = left_out.len() < MOST_NOTES;
-                left_out.extend(is_noted.then(|| format!("{what} {}", shown(entry))));
-            };
-            let record = serde_json::from_str(entry.get()).ok();
-            match record.filter(|record: &PeerRecord| record.port != 0) {
-                Some(record) => {
-                    if !record.is_sound() {
-                        note("the address of the entry");
-                    }
+            let dropped_part = match serde_json::from_str::<PeerRecord>(entry.get()) {
+                Ok(record) if record.is_valid() => {
                     members.push(record);
+                    continue;
                 }
-                None => note("the entry"),
+                // The member is kept, and `Self::new` removes its invalid fields.
+                Ok(record) if record.port != 0 => {
+                    members.push(record);
+                    "the address of the entry"
+                }
+                Ok(_) | Err(_) => "the entry",
+            };
+            if descriptions.len() < MAX_DESCRIBED_ENTRIES {
+                descriptions.push(format!("{dropped_part} {}", quote_entry(entry)));
             }
         }
-        let network = list.network;
+
         let list = Self {
-            network,
+            network: list.network,
             ..Self::new(list.version, members)
         };
-        Ok((list, left_out))
+        Ok((list, descriptions))
     }
 
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let is_sorted = self.members.is_sorted_by(|a, b| a.node < b.node);
-        is_sorted && self.members.iter().all(PeerRecord::is_sound)
+        is_sorted && self.members.iter().all(PeerRecord::is_valid)
     }
 
-    /// The text of `peers.json`. Equal lists give equal bytes.
+    /// Returns the text of `peers.json`. Equal lists give identical bytes.
     pub fn to_json(&self) -> String {
         // Serialising a struct of strings and numbers cannot fail.
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// All addresses, sorted and without duplicates.
+    /// Returns all addresses, sorted and without duplicates.
     pub fn addresses(&self) -> Vec<&str> {
         let mut addresses: Vec<&str> = self
             .members
@@ -234,29 +245,29 @@ impl PeerList {
         addresses
     }
 
-    /// The number of [`addresses`](Self::addresses). It sorts nothing.
+    /// Returns the number of distinct [`addresses`](Self::addresses), without the cost of sorting them.
     pub fn peer_count(&self) -> usize {
         let mut addresses = AHashSet::with_capacity(self.members.len());
         addresses.extend(self.members.iter().filter_map(|member| member.address.as_deref()));
         addresses.len()
     }
 
-    /// The members other than `node`.
+    /// Returns the members other than `node`.
     pub fn others<'a>(&'a self, node: &'a NodeId) -> impl Iterator<Item = &'a PeerRecord> {
         self.members.iter().filter(move |member| member.node != *node)
     }
 
-    /// The view of `node`.
+    /// Returns the view that `node` has of the other members.
     pub fn view_of(&self, node: &NodeId) -> View {
         View::of(self.others(node).map(|member| (&member.node, member.port)))
     }
 
-    /// Whether both lists give each member the same view.
+    /// Returns `true` if both lists have the same members and ports, and so give each member the same view.
     pub fn has_views_of(&self, other: &Self) -> bool {
         self.identities().eq(other.identities())
     }
 
-    /// The view of every member, by node. Cheaper than [`Self::view_of`] for each.
+    /// Returns every member's view. This is cheaper than calling [`Self::view_of`] for each member.
     pub fn views(&self) -> Views {
         let nodes = self.members.iter().map(|member| member.node.clone());
         nodes.zip(View::for_each_member(self.identities())).collect()
@@ -267,10 +278,9 @@ impl PeerList {
     }
 }
 
-/// An entry on one line of bounded length. JSON escapes control characters.
-fn shown(entry: &RawValue) -> String {
-    const LONGEST: usize = 120;
-    let text: String = entry.get().chars().take(LONGEST).collect();
+/// Returns the beginning of an entry for the log, with control characters escaped.
+fn quote_entry(entry: &RawValue) -> String {
+    let text: String = entry.get().chars().take(MAX_QUOTE_LENGTH).collect();
     text.escape_debug().to_string().replace("\\\"", "\"")
 }
 

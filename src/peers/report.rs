@@ -1,25 +1,33 @@
-//! The report of what a pod loaded at its start, in at most 1,024 bytes.
+//! The report in which a pod tells the operator which peers it loaded at startup, and what its public key is.
+//!
+//! The report is a container's termination message, so it has to be short. It consists of words separated by spaces:
+//!
+//! ```text
+//! FORMAT LENGTH VIEW VERSION PEERS PUBLIC_KEY
+//! ```
+//!
+//! `LENGTH` is the size of the whole message, which reveals a truncation by the kubelet. `PEERS` is `=` followed by a short
+//! hash of each peer. A missing value is written as `-`. Later releases may append more words.
 
 use jiff::Timestamp;
 
 use super::{NodeId, PeerList, View};
 use crate::util::digest;
 
-/// First word of a report. There is only one format.
 const REPORT_FORMAT: &str = "1";
-/// Longest report. The kubelet shares 12,288 bytes among all containers of a pod and truncates silently; this length
-/// always fits.
+/// The size limit of a report. The kubelet divides 12,288 bytes among all containers of a pod, and silently truncates
+/// messages that exceed their share.
 pub const REPORT_LIMIT: usize = 1024;
-/// Longest message that the kubelet keeps of one container (`MaxContainerTerminationMessageLength`).
+/// The longest message that the kubelet keeps for any container (`MaxContainerTerminationMessageLength`).
 const MESSAGE_LIMIT: usize = 4096;
-/// Hexadecimal characters of a peer's hash.
+/// The length of a peer's hash, in hexadecimal characters.
 const PEER_HASH_LENGTH: usize = 8;
-/// Hexadecimal characters of a view.
+/// The length of a view, in hexadecimal characters.
 const VIEW_LENGTH: usize = 64;
-/// Characters of a public key (SEP-23).
+/// The length of an encoded public key (SEP-23).
 const KEY_LENGTH: usize = 56;
 
-/// A short hash of one peer and its address.
+/// Returns a short hash of a peer and its address.
 pub fn peer_hash(node: &NodeId, address: &str) -> String {
     digest::short_hex(format!("{node} {address}").as_bytes(), PEER_HASH_LENGTH)
 }
@@ -29,19 +37,19 @@ pub fn peer_hash(node: &NodeId, address: &str) -> String {
 pub enum Report {
     /// The pod loaded a list, or found none.
     Loaded {
-        /// View of the list; [`ClusterView::empty`] without a list.
+        /// The hash of the other members in the list, or [`View::empty`] if there was no list.
         view: View,
         /// Version of the list; `None` without a list.
         version: Option<Timestamp>,
         /// [`peer_hash`] of each loaded peer; `None` if the hashes did not fit.
         peers: Option<Vec<String>>,
     },
-    /// The list was unreadable. The pod started with the user's own peers only.
+    /// The list was unreadable, so the pod started with only the user-supplied peers.
     Unreadable,
 }
 
 impl Report {
-    /// The report of `node` after it loaded this list.
+    /// Returns the report of `node` after it has loaded `list`.
     pub fn of_list(list: &PeerList, node: &NodeId) -> Self {
         let peers = list
             .others(node)
@@ -54,7 +62,7 @@ impl Report {
         }
     }
 
-    /// The report of a node that found no list.
+    /// Returns the report of a node that found no list.
     pub fn of_nothing() -> Self {
         Self::Loaded {
             view: View::empty(),
@@ -63,8 +71,7 @@ impl Report {
         }
     }
 
-    /// The termination message, with the validator's public key, in at most [`REPORT_LIMIT`] bytes. Leaves out the
-    /// peers if they do not fit.
+    /// Formats the termination message. The peers are left out if they would make it exceed [`REPORT_LIMIT`].
     pub fn to_message(&self, public_key: &str) -> String {
         let (view, version, peers) = match self {
             Self::Unreadable => ("-".to_owned(), "-".to_owned(), "-".to_owned()),
@@ -76,6 +83,7 @@ impl Report {
                     .map_or_else(|| "-".to_owned(), |peers| format!("={}", peers.concat())),
             ),
         };
+
         let with_peers = framed(&format!("{view} {version} {peers} {public_key}"));
         if with_peers.len() <= REPORT_LIMIT {
             with_peers
@@ -84,15 +92,19 @@ impl Report {
         }
     }
 
-    /// Parses a termination message. `None` for a truncated message or an unknown format; such a report causes no
-    /// restart.
+    /// Parses a termination message. Returns `None` if it is truncated, malformed or in an unknown format.
+    ///
+    /// The operator does not restart a pod because of such a message.
     pub fn parse(message: &str) -> Option<Self> {
         let mut words = words(message)?;
-        let (view, version, peers) = (words.next()?, words.next()?, words.next()?);
+        let view = words.next()?;
+        let version = words.next()?;
+        let peers = words.next()?;
         if view == "-" {
             return Some(Self::Unreadable);
         }
-        // A pod can write any text.
+
+        // The message is untrusted, because a pod can write any text.
         if view.len() != VIEW_LENGTH || !is_hex(view) {
             return None;
         }
@@ -102,14 +114,9 @@ impl Report {
         };
         let peers = match peers.strip_prefix('=') {
             None => None,
-            Some(text) if is_hex(text) && text.len().is_multiple_of(PEER_HASH_LENGTH) => Some(
-                text.as_bytes()
-                    .chunks(PEER_HASH_LENGTH)
-                    .map(|hash| String::from_utf8_lossy(hash).into_owned())
-                    .collect(),
-            ),
-            Some(_) => return None,
+            Some(hashes) => Some(parse_peer_hashes(hashes)?),
         };
+
         Some(Self::Loaded {
             view: View(view.to_owned()),
             version,
@@ -118,38 +125,52 @@ impl Report {
     }
 }
 
-/// The public key in a termination message; `None` if the message is truncated or comes from a program that reported no
-/// key.
+fn parse_peer_hashes(text: &str) -> Option<Vec<String>> {
+    if !is_hex(text) || !text.len().is_multiple_of(PEER_HASH_LENGTH) {
+        return None;
+    }
+
+    let hashes = text.as_bytes().chunks(PEER_HASH_LENGTH);
+    Some(hashes.map(|hash| String::from_utf8_lossy(hash).into_owned()).collect())
+}
+
+/// Returns the public key in a termination message, or `None` if the message is invalid or predates that field.
 pub fn reported_public_key(message: &str) -> Option<&str> {
     let key = words(message)?.nth(3)?;
     let is_key = key.len() == KEY_LENGTH
         && key
             .bytes()
             .all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit());
-    is_key.then_some(key)
+    if is_key { Some(key) } else { None }
 }
 
 fn is_hex(text: &str) -> bool {
-    let is_digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-    text.bytes().all(is_digit)
+    text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-/// The words after format and length of a message that is not truncated. Later programs may append words.
+/// Checks the format and the length of a message, and returns the words that follow them.
 fn words(message: &str) -> Option<impl Iterator<Item = &str>> {
     if message.len() > MESSAGE_LIMIT {
         return None;
     }
+
     let mut words = message.split(' ');
-    let whole = words.next() == Some(REPORT_FORMAT) && words.next()?.parse() == Ok(message.len());
-    whole.then_some(words)
+    let format = words.next()?;
+    let length: usize = words.next()?.parse().ok()?;
+    if format != REPORT_FORMAT || length != message.len() {
+        return None;
+    }
+    Some(words)
 }
 
-/// Prepends format and total length, so that a reader detects a truncated message.
+/// Prepends the format and the total length to `body`.
 fn framed(body: &str) -> String {
-    let rest = REPORT_FORMAT.len() + 1 + 1 + body.len();
-    // The length includes its own digits. One correction is enough: adding a digit never adds a second one.
-    let mut length = rest + rest.to_string().len();
-    length = rest + length.to_string().len();
+    const SPACES: usize = 2;
+    let other_bytes = REPORT_FORMAT.len() + SPACES + body.len();
+
+    // The length counts its own digits, which can make it one digit longer. A single correction is always enough.
+    let estimate = other_bytes + other_bytes.to_string().len();
+    let length = other_bytes + estimate.to_string().len();
     format!("{REPORT_FORMAT} {length} {body}")
 }
 

@@ -1,7 +1,9 @@
-//! A validator's view of its group: one hash of all other members.
+//! A validator's *view* of its group: a single hash that identifies all the other members.
 //!
-//! A group of n members has n views. Each one is the sum of all members' hashes minus one of them; hashing the text of
-//! the others instead would take n texts of n lines.
+//! A pod reports the view that it loaded at startup. If the current view differs, the membership has changed since then.
+//!
+//! A group of n members has n different views, so hashing each separately would take quadratic time. Instead, the members'
+//! hashes are added up once, and each view is derived by subtracting one member from that sum.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,79 +13,85 @@ use crate::util::digest;
 /// Prefix of the hashed text. Change it whenever a view covers something else.
 const FORMAT: &str = "view 1";
 
-/// Hash of the *identities* of the other members of a group: their nodes and ports, never their addresses.
+/// A hash of the names and peer ports of a group's other members.
 ///
-/// A restart changes the validator's address and no view, so restarts converge (rule R2).
+/// Addresses are left out on purpose. A restart changes a pod's address, and must not cause further restarts (rule R2).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct View(pub(super) String);
 
 impl View {
-    /// The view of these members, in any order.
+    /// Returns the view that consists of `members`, each with its peer port. Their order does not matter.
     pub fn of<'a>(members: impl Iterator<Item = (&'a NodeId, u16)>) -> Self {
-        Sum::of(members.map(|(node, port)| hash(node, port))).view()
+        HashSum::new(members.map(|(node, port)| member_hash(node, port))).to_view()
     }
 
-    /// The view that each of these members has of the others, in their order.
+    /// Returns each member's view of the other members, in the order of `members`.
     pub(super) fn for_each_member<'a>(members: impl Iterator<Item = (&'a NodeId, u16)>) -> impl Iterator<Item = Self> {
-        let hashes: Vec<_> = members.map(|(node, port)| hash(node, port)).collect();
-        let all = Sum::of(hashes.iter().copied());
-        hashes.into_iter().map(move |hash| all.without(hash))
+        let hashes: Vec<_> = members.map(|(node, port)| member_hash(node, port)).collect();
+        let total = HashSum::new(hashes.iter().copied());
+        hashes.into_iter().map(move |hash| total.without(hash).to_view())
     }
 
-    /// The view of a validator without other members.
+    /// Returns the view of a validator whose group has no other members.
     pub fn empty() -> Self {
         Self::of(std::iter::empty())
     }
 
-    /// The hash, 64 hexadecimal characters.
+    /// Returns the hash as 64 hexadecimal characters.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// The number of members, and the sum of their hashes modulo 2²⁵⁶. The order does not matter, and a member can be
-/// subtracted.
+/// A 256-bit integer, least significant limb first.
+type U256 = [u64; 4];
+
+/// The number of members, and the sum of their hashes modulo 2²⁵⁶.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sum {
+struct HashSum {
     count: usize,
-    /// Least significant limb first.
-    limbs: [u64; 4],
+    sum: U256,
 }
 
-impl Sum {
-    fn of(hashes: impl Iterator<Item = [u64; 4]>) -> Self {
-        hashes.fold(Self::default(), |sum, hash| sum.with(hash, 1))
-    }
-
-    /// The view of a member whose hash is part of the sum.
-    fn without(self, hash: [u64; 4]) -> View {
-        let negated = hash.map(|limb| !limb);
-        let mut rest = self.with(negated, 1).with([1, 0, 0, 0], 0);
-        rest.count = self.count.saturating_sub(1);
-        rest.view()
-    }
-
-    fn with(mut self, addend: [u64; 4], members: usize) -> Self {
-        let mut carry = false;
-        for (limb, addend) in self.limbs.iter_mut().zip(addend) {
-            let (sum, first) = limb.overflowing_add(addend);
-            let (sum, second) = sum.overflowing_add(u64::from(carry));
-            (*limb, carry) = (sum, first || second);
+impl HashSum {
+    fn new(hashes: impl Iterator<Item = U256>) -> Self {
+        let mut total = Self::default();
+        for hash in hashes {
+            total.count += 1;
+            total.sum = wrapping_add(total.sum, hash);
         }
-        self.count += members;
-        self
+        total
     }
 
-    fn view(self) -> View {
-        let [a, b, c, d] = self.limbs;
-        View(digest::sha256_hex(
-            format!("{FORMAT} {} {d:016x}{c:016x}{b:016x}{a:016x}", self.count).as_bytes(),
-        ))
+    /// Removes a member by adding the two's complement of its hash.
+    fn without(self, hash: U256) -> Self {
+        let negated = wrapping_add(hash.map(|limb| !limb), [1, 0, 0, 0]);
+        Self {
+            count: self.count.saturating_sub(1),
+            sum: wrapping_add(self.sum, negated),
+        }
+    }
+
+    fn to_view(self) -> View {
+        let [a, b, c, d] = self.sum;
+        let text = format!("{FORMAT} {} {d:016x}{c:016x}{b:016x}{a:016x}", self.count);
+        View(digest::sha256_hex(text.as_bytes()))
     }
 }
 
-fn hash(node: &NodeId, port: u16) -> [u64; 4] {
+fn wrapping_add(mut total: U256, addend: U256) -> U256 {
+    let mut carry = false;
+    for (limb, addend) in total.iter_mut().zip(addend) {
+        let (sum, addend_overflowed) = limb.overflowing_add(addend);
+        let (sum, carry_overflowed) = sum.overflowing_add(u64::from(carry));
+        *limb = sum;
+        carry = addend_overflowed || carry_overflowed;
+    }
+    total
+}
+
+fn member_hash(node: &NodeId, port: u16) -> U256 {
     let bytes = digest::sha256(format!("{node}:{port}").as_bytes());
     let mut limbs = [0; 4];
     for (limb, bytes) in limbs.iter_mut().zip(bytes.as_chunks::<8>().0) {

@@ -1,4 +1,8 @@
-//! The names of the files of a history archive, and what its states say (stellar-core, `docs/history.md`). Pure.
+//! The file paths of a history archive, and the format of its state files (see `docs/history.md` in stellar-core).
+//!
+//! An archive stores ledgers in checkpoints, each numbered by its last ledger. A checkpoint has one compressed XDR file per
+//! *category* (`ledger`, `transactions`, `results`, `scp`), and a JSON *state* file. The state lists the *buckets* that hold
+//! all ledger entries at that point. Bucket files are named after their hashes, and shared between checkpoints.
 
 use std::path::Path;
 
@@ -6,29 +10,31 @@ use serde_json::Value;
 
 use crate::util::digest::sha256;
 
-/// The file that says how far an archive goes (stellar-core, `HistoryArchiveState::wellKnownRemoteName`).
+/// The *root state*: a copy of the newest checkpoint's state (`HistoryArchiveState::wellKnownRemoteName`).
 pub(crate) const ROOT_STATE_URL_PATH: &str = "/.well-known/stellar-history.json";
-/// The same as a relative path. This root state is a copy of the newest one, and `new-hist` overwrites it.
+/// The path of the root state without the leading slash. `stellar-core new-hist` resets this file to ledger 0.
 pub(crate) const ROOT_STATE: &str = ROOT_STATE_URL_PATH.split_at(1).1;
-/// Most bytes of such a state, which has some 6,000.
+/// The size limit of a state file. A typical state takes about 6 kB.
 pub(crate) const MAX_STATE_BYTES: usize = 64 * 1024;
 
-/// A SHA-256.
+/// A SHA-256 hash.
 pub(crate) type Hash = [u8; 32];
 
-/// The state of a checkpoint.
+/// The content of a state file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct State {
+    /// The last ledger of the checkpoint.
     pub(crate) ledger: u32,
-    /// The state of an old release has none.
+    /// The network passphrase, which old releases of stellar-core omit.
     pub(crate) passphrase: Option<String>,
+    /// The hashes of all buckets, in hexadecimal.
     pub(crate) buckets: Vec<String>,
-    /// The hash of its bucket lists; `None` for a version that may compute it otherwise.
+    /// The combined hash of the buckets, as in the ledger header. `None` if the state has an unknown version.
     pub(crate) bucket_list: Option<Hash>,
 }
 
 impl State {
-    /// For a caller that copies or deletes by the buckets: a state that names none is damaged.
+    /// Like [`Self::parse`], but rejects a state without buckets. Use this before copying or deleting bucket files.
     pub(crate) fn parse_with_buckets(text: &[u8]) -> Option<Self> {
         Self::parse(text).filter(|state| !state.buckets.is_empty())
     }
@@ -36,53 +42,73 @@ impl State {
     pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         let mut state: Value = serde_json::from_slice(text).ok()?;
         let ledger = state["currentLedger"].as_u64()?.try_into().ok()?;
-        // It is taken out, because it may look like a hash.
+
+        // The passphrase is removed from the document, so that it cannot be mistaken for a bucket hash.
         let passphrase: Option<String> = serde_json::from_value(state["networkPassphrase"].take()).ok()?;
         let mut buckets = Vec::new();
         collect_hashes(&state, &mut buckets);
+
         Some(Self {
             ledger,
             passphrase: passphrase.filter(|passphrase| !passphrase.is_empty()),
             buckets,
-            bucket_list: bucket_list(&state),
+            bucket_list: combined_bucket_hash(&state),
         })
     }
 
-    /// stellar-core publishes without a look at the passphrase (`PutSnapshotFilesWork`).
+    /// Returns `true` if both passphrases are known and differ.
+    ///
+    /// stellar-core does not check this before it publishes to an archive (`PutSnapshotFilesWork`).
     pub(crate) fn belongs_to_other_network(&self, passphrase: Option<&str>) -> bool {
-        self.passphrase
-            .as_deref()
-            .zip(passphrase)
-            .is_some_and(|(own, other)| own != other)
+        match (self.passphrase.as_deref(), passphrase) {
+            (Some(actual), Some(expected)) => actual != expected,
+            _ => false,
+        }
     }
 }
 
-/// As `HistoryArchiveState::getBucketListHash`. A level that cannot be read gives a hash that no ledger has.
-fn bucket_list(state: &Value) -> Option<Hash> {
-    let of_level = |level: &Value| {
-        let hashes = ["curr", "snap"]
-            .into_iter()
-            .filter_map(|key| parse_hash(level[key].as_str()?));
-        sha256(&hashes.flatten().collect::<Vec<_>>())
-    };
-    let of_list = |key: &str| {
-        let levels = state[key].as_array().into_iter().flatten();
-        sha256(&levels.flat_map(of_level).collect::<Vec<_>>())
-    };
+/// Computes the hash as `HistoryArchiveState::getBucketListHash` does. A malformed state gives a hash that no ledger has.
+fn combined_bucket_hash(state: &Value) -> Option<Hash> {
     match state["version"].as_u64()? {
-        1 => Some(of_list("currentBuckets")),
-        2 => Some(sha256(&["currentBuckets", "hotArchiveBuckets"].map(of_list).concat())),
+        1 => Some(bucket_list_hash(&state["currentBuckets"])),
+        2 => {
+            let live = bucket_list_hash(&state["currentBuckets"]);
+            let hot_archive = bucket_list_hash(&state["hotArchiveBuckets"]);
+            Some(sha256(&[live, hot_archive].concat()))
+        }
         _ => None,
     }
 }
 
-fn parse_hash(hex: &str) -> Option<Hash> {
-    let (high, low) = hex.split_at_checked(32).filter(|_| hex.len() == 64)?;
-    let [high, low] = [high, low].map(|half| u128::from_str_radix(half, 16).ok().map(u128::to_be_bytes));
-    [high?, low?].concat().try_into().ok()
+fn bucket_list_hash(list: &Value) -> Hash {
+    let levels = list.as_array().into_iter().flatten();
+    let level_hashes: Vec<u8> = levels.flat_map(level_hash).collect();
+    sha256(&level_hashes)
 }
 
-/// Any hash counts as a bucket, wherever it stands: protocol 23 added a second list, and a later one may add a third.
+fn level_hash(level: &Value) -> Hash {
+    let bucket_hashes: Vec<u8> = ["curr", "snap"]
+        .into_iter()
+        .filter_map(|key| parse_hash(level[key].as_str()?))
+        .flatten()
+        .collect();
+    sha256(&bucket_hashes)
+}
+
+fn parse_hash(hex: &str) -> Option<Hash> {
+    if hex.len() != 64 {
+        return None;
+    }
+
+    let (high, low) = hex.split_at_checked(32)?;
+    let high = u128::from_str_radix(high, 16).ok()?;
+    let low = u128::from_str_radix(low, 16).ok()?;
+    [high.to_be_bytes(), low.to_be_bytes()].concat().try_into().ok()
+}
+
+/// Appends every string in `value` that looks like a hash.
+///
+/// Field names are ignored on purpose: protocol 23 added a second bucket list, and a later protocol may add a third.
 pub(crate) fn collect_hashes(value: &Value, hashes: &mut Vec<String>) {
     match value {
         Value::String(text) if text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
@@ -94,17 +120,21 @@ pub(crate) fn collect_hashes(value: &Value, hashes: &mut Vec<String>) {
     }
 }
 
-/// The place of a file, by its number or hash in at least six hexadecimal digits.
+/// Returns the path of a file. `hex` is its checkpoint number or hash, and must have at least six digits.
 pub(super) fn file_path(category: &str, hex: &str, suffix: &str) -> String {
-    let (first, second, third) = (&hex[..2], &hex[2..4], &hex[4..6]);
-    format!("{category}/{first}/{second}/{third}/{category}-{hex}.{suffix}")
+    format!(
+        "{category}/{}/{}/{}/{category}-{hex}.{suffix}",
+        &hex[..2],
+        &hex[2..4],
+        &hex[4..6]
+    )
 }
 
 pub(crate) fn bucket_path(hash: &str) -> String {
     file_path("bucket", hash, "xdr.gz")
 }
 
-/// The hash in the path of a bucket file; `None` for any other file.
+/// Returns the hash in the path of a bucket file, or `None` for any other file.
 pub(crate) fn parse_bucket_path(path: &str) -> Option<Hash> {
     parse_hash(path.strip_suffix(".xdr.gz")?.rsplit_once("/bucket-")?.1)
 }
@@ -117,9 +147,12 @@ pub(crate) fn state_path(ledger: u32) -> String {
     file_path("history", &format!("{ledger:08x}"), "json")
 }
 
-/// The ledger whose state has exactly this path.
+/// Returns the checkpoint whose state file has exactly this path, or `None` for any other file.
 pub(crate) fn parse_state_path(path: &Path) -> Option<u32> {
     let hex = path.file_stem()?.to_str()?.strip_prefix("history-")?;
     let ledger = u32::from_str_radix(hex, 16).ok()?;
-    (path == Path::new(&state_path(ledger))).then_some(ledger)
+    if path != Path::new(&state_path(ledger)) {
+        return None;
+    }
+    Some(ledger)
 }

@@ -1,7 +1,10 @@
-//! One archive for those of all other members: each file comes from a present member that has it.
+//! Presents the history archives of all other group members as a single archive to the programs in this pod.
 //!
-//! stellar-core reads its archives from its config, once, and picks one at random for each attempt. The members change,
-//! and the archive of one that joined later or lost its volume has holes.
+//! stellar-core reads its list of archives only at startup, and picks one at random for each download. That works badly in
+//! a group: members come and go, and a member that joined late or lost its volume lacks some checkpoints. This proxy instead
+//! fetches each file from a current member that has it.
+//!
+//! It also serves `/checkpoint`, a probe that keeps Horizon and Stellar RPC waiting until there is history to start from.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +18,8 @@ use futures::{StreamExt as _, stream};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::layout::State;
-use super::{MAX_STATE_BYTES, ROOT_STATE_URL_PATH, relay};
+use super::layout::{MAX_STATE_BYTES, ROOT_STATE_URL_PATH, State};
+use super::relay;
 use crate::core_config::archive_host;
 use crate::core_config::pod_paths::{CHECKPOINT_PATH, PEERS_ARCHIVE_PATH};
 use crate::peers::{NodeId, PeerList};
@@ -24,131 +27,165 @@ use crate::pod::group_args::GroupArgs;
 use crate::util::http::Permit;
 use crate::util::http::client::request;
 
-/// Most members that are asked for one file, and how many at once.
-const MOST_MEMBERS: usize = 32;
-const AT_ONCE: usize = 4;
+/// How many members are asked for one file.
+const MAX_SERVERS: usize = 32;
+const MAX_CONCURRENT_REQUESTS: usize = 4;
 
-/// How long the answer of `/checkpoint` is reused. The kubelet asks once a second.
+/// How long the result of `/checkpoint` is cached. This is just below the kubelet's probe interval of one second.
 const CHECKPOINT_TTL: Duration = Duration::from_millis(900);
 
-/// Host and port of an archive.
+/// The host and port of a member's `history` sidecar.
 type Server = (String, u16);
 
-/// The routes that ask other members. A client outside the pod must not multiply its requests through them.
+/// Returns the routes that contact other members.
+///
+/// One request can cause many, which a client outside the pod must not be able to exploit. Files are therefore served only
+/// over loopback. The probe has to accept any client, because the kubelet's address is unknown, so its result is cached.
 pub(super) fn router(group: GroupArgs) -> Router {
-    let (asked, published) = (group.clone(), Published::default());
+    let cache = CheckpointCache::default();
+    let probed_group = group.clone();
     let checkpoint = get(move || async move {
-        match published.get(has_checkpoint(asked)).await {
-            true => (StatusCode::OK, "published\n"),
-            false => (
+        if cache.get(has_checkpoint(probed_group)).await {
+            (StatusCode::OK, "published\n")
+        } else {
+            (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "no member has published a checkpoint\n",
-            ),
+            )
         }
     });
+
     let files = get(
-        move |Extension(permit): Extension<Permit>, method: Method, uri: Uri| async move {
-            match permit.client().is_loopback() {
-                true => answer(listed(&group).await.unwrap_or_default(), method, uri.path()).await,
-                false => (StatusCode::FORBIDDEN, "only this pod may ask\n").into_response(),
+        move |Extension(connection): Extension<Permit>, method: Method, uri: Uri| async move {
+            if !connection.client().is_loopback() {
+                return (StatusCode::FORBIDDEN, "only this pod may ask\n").into_response();
             }
+            let servers = read_servers(&group).await.unwrap_or_default();
+            proxy_file(servers, method, uri.path()).await
         },
     );
+
     Router::new()
         .route(CHECKPOINT_PATH, checkpoint)
         .nest_service(PEERS_ARCHIVE_PATH, files)
 }
 
-/// The answer for a file of an archive, by its path with a leading slash.
-async fn answer(servers: Vec<Server>, method: Method, path: &str) -> Response {
-    match find(servers, path).await {
+/// Responds with a file from one of `servers`. `path` is its path in the archive, with a leading slash.
+async fn proxy_file(servers: Vec<Server>, method: Method, path: &str) -> Response {
+    match find_server(servers, path).await {
         Some((host, port)) => relay::stream_file(method, (&host, port), path).await,
         None => StatusCode::NOT_FOUND.into_response(),
     }
 }
 
-/// Whether a member has published a checkpoint. Horizon and Stellar RPC begin with one.
+/// Returns `true` if any other member has published a checkpoint.
 async fn has_checkpoint(group: GroupArgs) -> bool {
-    let servers = listed(&group).await.unwrap_or_default();
-    matches!(furthest(servers).await, Some((Some(1..), _)))
+    let servers = read_servers(&group).await.unwrap_or_default();
+    let newest = newest_archive(servers).await;
+    newest.is_some_and(|archive| archive.last_ledger > Some(0))
 }
 
-/// The last answer of `/checkpoint`, and when it was found. The kubelet's address is unknown, so any client may ask.
+/// The time and the result of the last check for `/checkpoint`.
 #[derive(Clone, Default)]
-struct Published(Arc<Mutex<Option<(Instant, bool)>>>);
+struct CheckpointCache(Arc<Mutex<Option<(Instant, bool)>>>);
 
-impl Published {
-    /// Runs one `check` at a time, and none while the last answer is fresh.
+impl CheckpointCache {
+    /// Returns the cached result if it is fresh, and otherwise runs `check`. Only one check runs at a time.
     async fn get(self, check: impl Future<Output = bool> + Send + 'static) -> bool {
-        let mut last = self.0.lock_owned().await;
-        if let Some((found, is_published)) = *last
-            && found.elapsed() < CHECKPOINT_TTL
+        let mut cached = self.0.lock_owned().await;
+        if let Some((checked_at, is_published)) = *cached
+            && checked_at.elapsed() < CHECKPOINT_TTL
         {
             return is_published;
         }
-        // In a task: a client that hangs up must not end the check, or its next request would start another.
-        let checking = tokio::spawn(async move {
+
+        // The check gets its own task. Otherwise, a client could cancel it by disconnecting, and start another at once.
+        let task = tokio::spawn(async move {
             let is_published = check.await;
-            *last = Some((Instant::now(), is_published));
+            *cached = Some((Instant::now(), is_published));
             is_published
         });
-        checking.await.unwrap_or(false)
+        task.await.unwrap_or(false)
     }
 }
 
-async fn listed(group: &GroupArgs) -> Option<Vec<Server>> {
+/// Reads the current servers from the mounted peer list. Returns `None` if there is no usable list.
+async fn read_servers(group: &GroupArgs) -> Option<Vec<Server>> {
     let text = tokio::fs::read_to_string(group.peers.as_ref()?).await.ok()?;
-    let (node, domain) = group.node.as_ref().zip(group.cluster_domain.as_ref())?;
+    let node = group.node.as_ref()?;
+    let domain = group.cluster_domain.as_ref()?;
     Some(servers(&PeerList::parse(&text).ok()?, node, domain))
 }
 
-/// The archives of the others, beginning after this validator, so that members spread their requests.
+/// Returns the other members that serve an archive. The order starts after `node`, which spreads the group's requests.
 fn servers(list: &PeerList, node: &NodeId, domain: &str) -> Vec<Server> {
     let (before, after): (Vec<_>, Vec<_>) = list.others(node).partition(|member| member.node < *node);
-    let members = after.into_iter().chain(before);
-    let servers = members.filter_map(|member| archive_host(&member.node, domain).zip(member.history));
-    servers.take(MOST_MEMBERS).collect()
+    after
+        .into_iter()
+        .chain(before)
+        .filter_map(|member| Some((archive_host(&member.node, domain)?, member.history?)))
+        .take(MAX_SERVERS)
+        .collect()
 }
 
-/// The server that has a file. For the state of an archive, the one that goes furthest.
-async fn find(servers: Vec<Server>, path: &str) -> Option<Server> {
-    match path {
-        ROOT_STATE_URL_PATH => furthest(servers).await.map(|(_, server)| server),
-        _ if is_file_of_archive(path) => Some(answers(servers, Method::HEAD, path).next().await?.0),
-        _ => None,
+/// Returns the first server to confirm that it has the file.
+///
+/// The root state names an archive's newest checkpoint, so that file comes from the server that is furthest ahead.
+async fn find_server(servers: Vec<Server>, path: &str) -> Option<Server> {
+    if path == ROOT_STATE_URL_PATH {
+        return newest_archive(servers).await.map(|archive| archive.server);
     }
+    if !is_archive_file(path) {
+        return None;
+    }
+
+    let (server, _) = request_all(servers, Method::HEAD, path).next().await?;
+    Some(server)
 }
 
-/// The archive that goes furthest, and its last ledger.
-async fn furthest(servers: Vec<Server>) -> Option<(Option<u32>, Server)> {
-    let newest = |body: &str| State::parse(body.as_bytes()).map(|state| state.ledger);
-    let all = answers(servers, Method::GET, ROOT_STATE_URL_PATH).map(|(server, body)| (newest(&body), server));
-    all.collect::<Vec<_>>().await.into_iter().max()
+/// A member's archive, ordered by how far ahead it is.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct MemberArchive {
+    /// `None` if the root state is invalid.
+    last_ledger: Option<u32>,
+    server: Server,
 }
 
-/// The successful answers of these servers, as they arrive.
-fn answers(servers: Vec<Server>, method: Method, path: &str) -> BoxStream<'static, (Server, String)> {
+async fn newest_archive(servers: Vec<Server>) -> Option<MemberArchive> {
+    let archives = request_all(servers, Method::GET, ROOT_STATE_URL_PATH).map(|(server, body)| MemberArchive {
+        last_ledger: State::parse(body.as_bytes()).map(|state| state.ledger),
+        server,
+    });
+    archives.collect::<Vec<_>>().await.into_iter().max()
+}
+
+/// Sends the same request to all `servers`, and yields the bodies of the successful responses as they arrive.
+fn request_all(servers: Vec<Server>, method: Method, path: &str) -> BoxStream<'static, (Server, String)> {
     let path = path.to_owned();
-    let ask = move |server: Server| {
-        let (method, path) = (method.clone(), path.clone());
-        async move {
-            let answer = request(method, (&server.0, server.1), &path, MAX_STATE_BYTES).await;
-            answer.ok().map(|body| (server, body))
-        }
-    };
-    let answers = stream::iter(servers).map(ask).buffer_unordered(AT_ONCE);
-    answers.filter_map(std::future::ready).boxed()
+    stream::iter(servers)
+        .map(move |server| request_one(server, method.clone(), path.clone()))
+        .buffer_unordered(MAX_CONCURRENT_REQUESTS)
+        .filter_map(std::future::ready)
+        .boxed()
 }
 
-/// Only these are asked for: a member must not be sent on to the next.
-fn is_file_of_archive(path: &str) -> bool {
+async fn request_one((host, port): Server, method: Method, path: String) -> Option<(Server, String)> {
+    let body = request(method, (&host, port), &path, MAX_STATE_BYTES).await.ok()?;
+    Some(((host, port), body))
+}
+
+/// Returns `true` for a path inside an archive. Other paths are not forwarded, as they could reach a member's own proxy.
+fn is_archive_file(path: &str) -> bool {
     let directories = ["history", "ledger", "transactions", "results", "scp", "bucket"];
-    let mut parts = path.split('/').skip(1);
-    let is_plain = |part: &str| {
-        let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
-        !part.starts_with('.') && part.bytes().all(is_letter)
-    };
-    parts.next().is_some_and(|first| directories.contains(&first)) && parts.all(is_plain)
+    let mut segments = path.split('/').skip(1);
+    segments.next().is_some_and(|first| directories.contains(&first)) && segments.all(is_plain_segment)
+}
+
+fn is_plain_segment(segment: &str) -> bool {
+    !segment.starts_with('.')
+        && segment
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
 }
 
 #[cfg(test)]
@@ -191,10 +228,10 @@ mod tests {
             archive(0, false).await,
         );
         let all = || vec![empty.clone(), new.clone(), old.clone()];
-        assert_eq!(find(all(), FILE).await, Some(old.clone()));
-        assert_eq!(find(all(), ROOT_STATE_URL_PATH).await, Some(new.clone()));
+        assert_eq!(find_server(all(), FILE).await, Some(old.clone()));
+        assert_eq!(find_server(all(), ROOT_STATE_URL_PATH).await, Some(new.clone()));
         for other in ["/ledger/none", "/alive", "/ledger/../alive", "/peers/ledger/x", ""] {
-            assert_eq!(find(all(), other).await, None, "{other}");
+            assert_eq!(find_server(all(), other).await, None, "{other}");
         }
     }
 
@@ -202,7 +239,7 @@ mod tests {
     async fn a_file_is_passed_on_with_its_length() {
         let member = archive(63, true).await;
         for (method, content) in [(Method::GET, "content"), (Method::HEAD, "")] {
-            let (head, body) = answer(vec![member.clone()], method, FILE).await.into_parts();
+            let (head, body) = proxy_file(vec![member.clone()], method, FILE).await.into_parts();
             assert_eq!(
                 (head.status, &head.headers["content-length"]),
                 (StatusCode::OK, &7.into())
@@ -216,7 +253,7 @@ mod tests {
         let (host, port) = archive(63, true).await;
         let redirect = axum::response::Redirect::temporary(&format!("http://{host}:{port}{FILE}"));
         let member = serve(Router::new().route(FILE, get(|| async { redirect }).head(|| async {}))).await;
-        let answer = answer(vec![member], Method::GET, FILE).await;
+        let answer = proxy_file(vec![member], Method::GET, FILE).await;
         assert_eq!(answer.status(), StatusCode::BAD_GATEWAY);
         assert_eq!(answer.headers().get("location"), None);
     }
@@ -272,10 +309,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn clients_share_one_check_also_if_the_first_hangs_up() {
-        let published = Published::default();
-        assert_eq!(published.clone().get(async { true }).now_or_never(), None);
-        assert!(published.clone().get(async { false }).await);
+        let cache = CheckpointCache::default();
+        assert_eq!(cache.clone().get(async { true }).now_or_never(), None);
+        assert!(cache.clone().get(async { false }).await);
         tokio::time::advance(CHECKPOINT_TTL).await;
-        assert!(!published.get(async { false }).await);
+        assert!(!cache.get(async { false }).await);
     }
 }

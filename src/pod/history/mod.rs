@@ -1,8 +1,11 @@
-//! The `history` sidecar: serves the history archive on a validator's volume to the other members of its group.
+//! The `history` sidecar, which serves the history archive on a validator's volume to the other members of its group.
 //!
-//! Read-only: GET and HEAD of regular files, with ranges, without listings, and confined to the directory (`beneath`).
-//! The directory may appear later; until then every file is 404. The sidecar has no rights at the API server.
-//! It changes the directory only with `--keep-ledgers` (`prune`), and with `--backup` after a restore.
+//! The server is read-only. It supports GET and HEAD requests for regular files inside the archive, with ranges but without
+//! directory listings. Until the directory exists, every file is a 404. The sidecar also:
+//!
+//! - Proxies the other members' archives for the programs in its own pod.
+//! - With `--backup`, uploads checkpoints to an object store, and downloads the older history after a restore.
+//! - With `--keep-ledgers`, deletes old checkpoints.
 
 mod confined_dir;
 pub(super) mod layout;
@@ -21,7 +24,7 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
-use axum::routing::get;
+use axum::routing::{MethodRouter, get};
 use tower_http::services::ServeDir;
 use tracing::{debug, info};
 
@@ -32,26 +35,24 @@ use crate::ledger::{backup, to_text};
 use crate::util::http::{self, PlainLimits, serve_within};
 use crate::util::telemetry::LogFormat;
 use confined_dir::ConfinedDir;
-use layout::{MAX_STATE_BYTES, ROOT_STATE_URL_PATH};
 
-/// Limits for the members of a group, each with a few `curl`s at once. If all are slow, their buffers in this process
-/// and in the kernel must fit into the container's 64Mi.
+/// Connection limits for a group whose members each run a few `curl` downloads at once. Even if all clients are slow, their
+/// buffers in this process and in the kernel must fit into the container's 64 MiB.
 const LIMITS: PlainLimits = PlainLimits {
     connections: 128,
     per_client: 32,
-    // A `curl` sends one request.
+    // `curl` sends only one request per connection.
     idle: Duration::from_secs(10),
     buffer: 16 * 1024,
     write_timeout: Duration::from_secs(30),
     // A large bucket may take any time. The write timeout ends a download that makes no progress.
     lifetime: None,
 };
-/// Bytes of one read.
 const READ_CHUNK_BYTES: usize = 32 * 1024;
-/// A download moves about this many bytes in each round trip.
+/// The size of the kernel's socket buffers. A download transfers about this much per round trip.
 const SOCKET_BUFFER_BYTES: usize = 48 * 1024;
-/// Time for open connections at shutdown.
-const DRAIN: Duration = Duration::from_secs(5);
+/// How long running downloads may continue at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serve a history archive over HTTP, read-only: GET and HEAD of the files of a directory, and GET /alive.
 #[derive(Debug, Clone, clap::Args)]
@@ -75,6 +76,7 @@ pub struct History {
     pub log_format: LogFormat,
 }
 
+/// The sidecar cannot serve the archive.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
     /// The address is in use, or not one of this pod's.
@@ -89,7 +91,7 @@ pub enum HistoryError {
 }
 
 impl History {
-    /// Serves until a termination signal.
+    /// Runs the sidecar until it receives SIGTERM or SIGINT.
     pub async fn run(self) -> Result<(), HistoryError> {
         let Self { listen, dir, group, .. } = self;
         let listener = http::listen(listen).map_err(|source| HistoryError::Listen {
@@ -99,39 +101,45 @@ impl History {
         let address = listener.local_addr()?;
         let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
         info!(%address, dir = %dir.display(), "serving the history archive");
-        let handle = axum_server::Handle::new();
         http::limit_socket_buffers(&listener, SOCKET_BUFFER_BYTES)?;
+
         let mut app = router(dir.clone()).merge(members::router(group));
-        let copy = self.backup.map(|url| Arc::new(LazyBackup::new(url, dir.clone())));
-        if let Some(copy) = copy.clone() {
-            let (sender, progress) = tokio::sync::watch::channel(backup::Progress::default());
-            let failures = sender.clone();
-            tokio::spawn(task::supervise(
-                "backup",
-                move || upload::run(Arc::clone(&copy), self.keep_ledgers, sender.clone()),
-                move || failures.send_modify(|progress| progress.obstacle = Some(backup::UploadError::Failure)),
-            ));
-            app = app.route(
-                backup::PATH,
-                get(move || std::future::ready(to_text(&*progress.borrow()))),
-            );
+        let shared_backup = self.backup.map(|url| Arc::new(LazyBackup::new(url, dir.clone())));
+        if let Some(shared_backup) = &shared_backup {
+            let progress_route = spawn_uploader(Arc::clone(shared_backup), self.keep_ledgers);
+            app = app.route(backup::PATH, progress_route);
         }
-        if let Some(ledgers) = self.keep_ledgers {
-            prune::start(dir, ledgers, copy)?;
+        if let Some(kept_ledgers) = self.keep_ledgers {
+            prune::start(dir, kept_ledgers, shared_backup)?;
         }
+
+        let handle = axum_server::Handle::new();
         let mut serving = std::pin::pin!(serve_within(listener, app, handle.clone(), LIMITS));
         tokio::select! {
             result = &mut serving => return Ok(result?),
             _ = terminate.recv() => {}
             result = tokio::signal::ctrl_c() => result?,
         }
-        // Lets downloads in progress continue for a moment.
-        handle.graceful_shutdown(Some(DRAIN));
+
+        handle.graceful_shutdown(Some(SHUTDOWN_TIMEOUT));
         Ok(serving.await?)
     }
 }
 
-/// The archive, and `/alive`, which is not the name of any file in an archive.
+/// Starts the task that uploads to the backup, and returns the route that reports its progress.
+fn spawn_uploader(shared_backup: Arc<LazyBackup>, kept_ledgers: Option<u32>) -> MethodRouter {
+    let (sender, progress) = tokio::sync::watch::channel(backup::Progress::default());
+    let panic_sender = sender.clone();
+    tokio::spawn(task::supervise(
+        "backup",
+        move || upload::run(Arc::clone(&shared_backup), kept_ledgers, sender.clone()),
+        move || panic_sender.send_modify(|progress| progress.obstacle = Some(backup::UploadError::Failure)),
+    ));
+
+    get(move || std::future::ready(to_text(&*progress.borrow())))
+}
+
+/// Returns the routes for the archive's files and for `/alive`, a name that no archive uses.
 fn router(dir: PathBuf) -> Router {
     let files: ServeDir<_, _> = ServeDir::with_backend("", ConfinedDir::new(dir))
         .append_index_html_on_directories(false)
@@ -143,20 +151,21 @@ fn router(dir: PathBuf) -> Router {
         .layer(from_fn(set_content_type))
 }
 
-/// Sets the content type and logs the request. A `.gz` file is sent as is: it is the requested file, not an encoding of
-/// another one.
+/// Sets the content type and logs the request. A `.gz` file gets no `Content-Encoding`, as clients need it compressed.
 async fn set_content_type(request: Request, next: Next) -> Response {
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let method = request.method().clone();
+    let path = request.uri().path().to_owned();
     let mut response = next.run(request).await;
     debug!(%method, path, status = response.status().as_u16(), "answered");
+
     if response.status().is_success() && path != "/alive" {
-        let kind = if path.ends_with(".json") {
+        let content_type = if path.ends_with(".json") {
             "application/json"
         } else {
             "application/octet-stream"
         };
         let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     }
     response
 }

@@ -1,7 +1,10 @@
-//! Deletes the old checkpoints of an archive, and the buckets that only they name.
+//! Deletes old checkpoints from the history archive on the volume, so that the archive does not grow forever.
 //!
-//! An empty node starts from the buckets of a recent checkpoint and needs no earlier one (stellar-core,
-//! `calculateCatchupRange`). Age counts in ledgers, so a halted network loses nothing.
+//! A new node starts from the buckets of a recent checkpoint, and needs no earlier history (stellar-core's
+//! `calculateCatchupRange`). Age is measured in ledgers rather than time, so a halted network loses nothing.
+//!
+//! Each checkpoint has a state file that lists its buckets. Checkpoints share bucket files, so a bucket is deleted only if
+//! no remaining state lists it. A pass can be interrupted at any point, and the next pass finishes the work.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read as _};
@@ -15,21 +18,19 @@ use cap_std::fs::Dir;
 use tokio::runtime::Handle;
 use tracing::{error, info, warn};
 
-use super::layout::{
-    MAX_STATE_BYTES, ROOT_STATE_URL_PATH, State, bucket_path, checkpoint_path, parse_state_path, state_path,
-};
+use super::layout::{MAX_STATE_BYTES, ROOT_STATE, State, bucket_path, checkpoint_path, parse_state_path, state_path};
 use crate::pod::backup::LazyBackup;
 
-/// Time between two passes. Each reads the states of all checkpoints that stay.
-const PERIOD: Duration = Duration::from_secs(3600);
-/// The same after a first pass that waits for the backup. It doubles up to [`PERIOD`].
-const FIRST_PAUSE: Duration = Duration::from_secs(5);
-/// Most checkpoints that are deleted together. The names of their buckets take a few MiB.
-const BATCH: usize = 4096;
-/// The files of a checkpoint beside its state (stellar-core, `docs/history.md`).
+/// The interval between passes. A pass is expensive, because it reads the states of all remaining checkpoints.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
+/// The delay after a first pass that has to wait for the backup. It doubles with every pass, up to [`PRUNE_INTERVAL`].
+const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// How many checkpoints are deleted together. The hashes of their buckets take a few MiB of memory.
+const BATCH_SIZE: usize = 4096;
+/// The files that a checkpoint has besides its state and buckets (see `docs/history.md` in stellar-core).
 const CATEGORIES: [&str; 4] = ["ledger", "transactions", "results", "scp"];
 
-/// A pass ended early. The next one continues it.
+/// An error that ends the current pass.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} {}", path.display())]
 struct PruneError {
@@ -43,111 +44,143 @@ fn cannot(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Err
     move |source| PruneError { action, path, source }
 }
 
-/// Prunes now and after each period. The thread ends with the process: a pass may stop anywhere.
+/// Starts a thread that prunes the archive at once and then periodically, until the process exits.
 ///
-/// With a backup, it deletes only the checkpoints that the copy holds.
+/// If there is a backup, a checkpoint is deleted only after it has been verified there.
 pub(super) fn start(dir: PathBuf, kept_ledgers: u32, backup: Option<Arc<LazyBackup>>) -> io::Result<()> {
     let runtime = Handle::current();
-    let passes = move || {
-        let mut pause = FIRST_PAUSE;
-        loop {
-            let mut waits = false;
-            let may_delete = |ledger| {
-                let Some(backup) = &backup else { return Ok(true) };
-                let is_held = runtime.block_on(async { Box::pin(backup.get().await?.is_backed_up(ledger)).await });
-                waits |= !matches!(is_held, Ok(true));
-                is_held.map_err(io::Error::other)
-            };
-            match catch_unwind(AssertUnwindSafe(|| prune(&dir, kept_ledgers, may_delete, BATCH))) {
-                Ok(Ok(0)) => {}
-                Ok(Ok(checkpoints)) => info!(checkpoints, "old checkpoints deleted"),
-                Ok(Err(error)) => warn!(error = &error as &dyn std::error::Error, "the archive is not pruned"),
-                Err(_) => error!("pruning has failed, and starts again"),
-            }
-            std::thread::sleep(if waits { pause } else { PERIOD });
-            pause = PERIOD.min(pause * 2);
-        }
-    };
-    std::thread::Builder::new().spawn(passes).map(drop)
+    std::thread::Builder::new().spawn(move || prune_forever(&dir, kept_ledgers, backup.as_deref(), &runtime))?;
+    Ok(())
 }
 
-/// Returns the number of checkpoints that it deleted.
+fn prune_forever(dir: &Path, kept_ledgers: u32, backup: Option<&LazyBackup>, runtime: &Handle) {
+    let mut retry_delay = INITIAL_RETRY_DELAY;
+    loop {
+        let mut waits_for_backup = false;
+        let may_delete = |checkpoint| {
+            let Some(backup) = backup else { return Ok(true) };
+            let result = runtime.block_on(async { Box::pin(backup.get().await?.is_backed_up(checkpoint)).await });
+            waits_for_backup |= !matches!(result, Ok(true));
+            result.map_err(io::Error::other)
+        };
+
+        match catch_unwind(AssertUnwindSafe(|| prune(dir, kept_ledgers, may_delete, BATCH_SIZE))) {
+            Ok(Ok(0)) => {}
+            Ok(Ok(checkpoints)) => info!(checkpoints, "old checkpoints deleted"),
+            Ok(Err(error)) => warn!(error = &error as &dyn std::error::Error, "the archive is not pruned"),
+            Err(_) => error!("pruning has failed, and starts again"),
+        }
+
+        std::thread::sleep(if waits_for_backup { retry_delay } else { PRUNE_INTERVAL });
+        retry_delay = PRUNE_INTERVAL.min(retry_delay * 2);
+    }
+}
+
+/// Runs one pass, and returns the number of deleted checkpoints.
 fn prune(
     dir: &Path,
     kept_ledgers: u32,
     mut may_delete: impl FnMut(u32) -> io::Result<bool>,
-    batch: usize,
+    batch_size: usize,
 ) -> Result<usize, PruneError> {
     let archive = Archive(Dir::open_ambient_dir(dir, ambient_authority()).map_err(cannot("open", dir))?);
-    let first_kept = archive
-        .state(ROOT_STATE_URL_PATH.trim_start_matches('/'))?
-        .ledger
-        .saturating_sub(kept_ledgers);
+    let first_kept = archive.state(ROOT_STATE)?.ledger.saturating_sub(kept_ledgers);
+
     let mut expired = Vec::new();
-    archive.each_checkpoint(Path::new("history"), &mut |ledger| {
-        // The state of ledger 0 marks an initialised archive.
-        expired.extend((1..first_kept).contains(&ledger).then_some(ledger));
+    archive.for_each_checkpoint(Path::new("history"), &mut |checkpoint| {
+        // The state of ledger 0 stays, because it marks the archive as initialised.
+        if (1..first_kept).contains(&checkpoint) {
+            expired.push(checkpoint);
+        }
         Ok(())
     })?;
     expired.sort_unstable();
+
     let mut deleted = 0;
-    for candidates in expired.chunks(batch) {
-        let mut old = BTreeSet::new();
-        for &ledger in candidates {
-            if may_delete(ledger).map_err(cannot("check the backup of", state_path(ledger)))? {
-                old.insert(ledger);
+    for candidates in expired.chunks(batch_size) {
+        let mut batch = BTreeSet::new();
+        for &checkpoint in candidates {
+            if may_delete(checkpoint).map_err(cannot("check the backup of", state_path(checkpoint)))? {
+                batch.insert(checkpoint);
             }
         }
-        if !old.is_empty() {
-            archive.delete_checkpoints(&old, first_kept)?;
+
+        if !batch.is_empty() {
+            archive.delete_checkpoints(&batch, first_kept)?;
         }
-        deleted += old.len();
+        deleted += batch.len();
     }
     Ok(deleted)
 }
 
-/// The directory of an archive. No link leads out of it.
+/// The directory of an archive. cap-std ensures that no symbolic link leads out of it.
 struct Archive(Dir);
 
 impl Archive {
-    fn delete_checkpoints(&self, old: &BTreeSet<u32>, first_kept: u32) -> Result<(), PruneError> {
-        let root = ROOT_STATE_URL_PATH.trim_start_matches('/');
-        let modified = |path: &str| self.0.metadata(path)?.modified();
-        let published = modified(root).map_err(cannot("read", root))?;
-        let newest = self.state(root)?;
-        // An old state that cannot be read leaves its buckets behind. One that stays ends the pass.
-        let states = old.iter().filter_map(|ledger| self.state(&state_path(*ledger)).ok());
-        let mut unused = BTreeSet::new();
-        states.for_each(|state| unused.extend(state.buckets));
-        let mut keep = |state: State| state.buckets.iter().for_each(|hash| _ = unused.remove(hash));
-        keep(newest);
-        self.each_checkpoint(Path::new("history"), &mut |ledger| {
-            if ledger > 0 && !old.contains(&ledger) {
-                match self.state(&state_path(ledger)) {
-                    Err(_) if ledger < first_kept => {}
-                    state => keep(state?),
-                }
-            }
-            Ok(())
-        })?;
-        for path in unused.iter().map(|hash| bucket_path(hash)) {
-            // A bucket can return, and stellar-core writes it before the state that names it.
-            if modified(&path).is_ok_and(|written| written < published) {
+    fn delete_checkpoints(&self, batch: &BTreeSet<u32>, first_kept: u32) -> Result<(), PruneError> {
+        // A new checkpoint can reuse an old bucket, and stellar-core writes the bucket before the state that lists it.
+        // A bucket that was written since the last complete checkpoint may therefore be in use.
+        let published_at = self.modified_at(ROOT_STATE).map_err(cannot("read", ROOT_STATE))?;
+        for hash in self.buckets_used_only_by(batch, first_kept)? {
+            let path = bucket_path(&hash);
+            if self
+                .modified_at(&path)
+                .is_ok_and(|written_at| written_at < published_at)
+            {
                 self.delete(&path)?;
             }
         }
-        for ledger in old {
+
+        for &checkpoint in batch {
             for category in CATEGORIES {
-                self.delete(&checkpoint_path(category, *ledger))?;
+                self.delete(&checkpoint_path(category, checkpoint))?;
             }
-            // Last, because the next pass finds the rest by it.
-            self.delete(&state_path(*ledger))?;
+            // The state goes last, because it is how the next pass finds a partly deleted checkpoint.
+            self.delete(&state_path(checkpoint))?;
         }
         Ok(())
     }
 
-    /// Visits the last ledger of each checkpoint that has a state below `dir`.
-    fn each_checkpoint(
+    /// Returns the hashes of the buckets that the checkpoints in `batch` list, and no other checkpoint does.
+    ///
+    /// Fails if a state from `first_kept` on is unreadable, since it could list any bucket. Older unreadable states are
+    /// ignored, which may leave their buckets behind.
+    fn buckets_used_only_by(&self, batch: &BTreeSet<u32>, first_kept: u32) -> Result<BTreeSet<String>, PruneError> {
+        let root_state = self.state(ROOT_STATE)?;
+
+        let mut unused = BTreeSet::new();
+        for &checkpoint in batch {
+            if let Ok(state) = self.state(&state_path(checkpoint)) {
+                unused.extend(state.buckets);
+            }
+        }
+
+        for hash in &root_state.buckets {
+            unused.remove(hash);
+        }
+        self.for_each_checkpoint(Path::new("history"), &mut |checkpoint| {
+            if checkpoint == 0 || batch.contains(&checkpoint) {
+                return Ok(());
+            }
+            let state = match self.state(&state_path(checkpoint)) {
+                Err(_) if checkpoint < first_kept => return Ok(()),
+                result => result?,
+            };
+            for hash in &state.buckets {
+                unused.remove(hash);
+            }
+            Ok(())
+        })?;
+
+        Ok(unused)
+    }
+
+    fn modified_at(&self, path: &str) -> io::Result<cap_std::time::SystemTime> {
+        self.0.metadata(path)?.modified()
+    }
+
+    /// Calls `visit` with the number of each checkpoint that has a state file below `dir`.
+    fn for_each_checkpoint(
         &self,
         dir: &Path,
         visit: &mut dyn FnMut(u32) -> Result<(), PruneError>,
@@ -156,7 +189,7 @@ impl Archive {
             let entry = entry.map_err(cannot("list", dir))?;
             let path = dir.join(entry.file_name());
             if entry.file_type().map_err(cannot("list", dir))?.is_dir() {
-                self.each_checkpoint(&path, visit)?;
+                self.for_each_checkpoint(&path, visit)?;
             } else if let Some(ledger) = parse_state_path(&path) {
                 visit(ledger)?;
             }
@@ -165,23 +198,29 @@ impl Archive {
     }
 
     fn state(&self, path: &str) -> Result<State, PruneError> {
-        let read = || {
-            let mut text = Vec::new();
-            self.0.open(path)?.take(MAX_STATE_BYTES as u64).read_to_end(&mut text)?;
-            State::parse_with_buckets(&text).ok_or_else(|| io::Error::other("it is no state of an archive"))
-        };
-        read().map_err(cannot("read", path))
+        self.read_state(path).map_err(cannot("read", path))
     }
 
-    /// Deletes a file, and the directories that this empties: they take half of an archive's inodes.
+    fn read_state(&self, path: &str) -> io::Result<State> {
+        let mut text = Vec::new();
+        self.0.open(path)?.take(MAX_STATE_BYTES as u64).read_to_end(&mut text)?;
+        State::parse_with_buckets(&text).ok_or_else(|| io::Error::other("it is no state of an archive"))
+    }
+
+    /// Deletes a file and any directories that become empty. Directories account for half of an archive's inodes.
     fn delete(&self, path: &str) -> Result<(), PruneError> {
-        match self.0.remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(cannot("delete", path)(error)),
-            _ => {}
+        if let Err(error) = self.0.remove_file(path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            return Err(cannot("delete", path)(error));
         }
-        // It fails for a directory with other files.
-        let mut parents = Path::new(path).ancestors().skip(1).take(3);
-        _ = parents.try_for_each(|parent| self.0.remove_dir(parent));
+
+        // Paths have the form `CATEGORY/aa/bb/cc/FILE`. Removing a directory fails if it still has other entries.
+        for parent in Path::new(path).ancestors().skip(1).take(3) {
+            if self.0.remove_dir(parent).is_err() {
+                break;
+            }
+        }
         Ok(())
     }
 }

@@ -73,7 +73,7 @@ const CHECKPOINTS: [(u32, [u8; 3]); 5] = [
 #[test]
 fn a_pruned_archive_equals_one_that_began_later() {
     for (kept, deleted) in [(u32::MAX, 0), (1024, 0), (1023, 1), (512, 2), (0, 4)] {
-        for batch in [1, BATCH] {
+        for batch in [1, BATCH_SIZE] {
             let dir = archive(&CHECKPOINTS);
             assert_eq!(prune(dir.path(), kept, |_| Ok(true), batch).unwrap(), deleted);
             assert_eq!(
@@ -92,7 +92,7 @@ fn nothing_is_deleted_while_a_state_that_stays_cannot_be_read() {
             let dir = archive(&CHECKPOINTS);
             write(dir.path(), path, content, 1087);
             let before = tree(dir.path());
-            let error = prune(dir.path(), 512, |_| Ok(true), BATCH).unwrap_err();
+            let error = prune(dir.path(), 512, |_| Ok(true), BATCH_SIZE).unwrap_err();
             assert_eq!(error.to_string(), format!("cannot read {path}"));
             assert_eq!(tree(dir.path()), before);
         }
@@ -103,7 +103,7 @@ fn nothing_is_deleted_while_a_state_that_stays_cannot_be_read() {
 fn a_bucket_of_the_checkpoint_that_is_being_published_stays() {
     let dir = archive(&CHECKPOINTS);
     write(dir.path(), &bucket_path(3), "", 1150);
-    prune(dir.path(), 512, |_| Ok(true), BATCH).unwrap();
+    prune(dir.path(), 512, |_| Ok(true), BATCH_SIZE).unwrap();
     assert!(dir.path().join(bucket_path(3)).exists());
     assert!(!dir.path().join(bucket_path(4)).exists());
 }
@@ -116,14 +116,14 @@ fn a_pass_continues_an_interrupted_one_and_leaves_other_files() {
         write(expected.path(), other, "", 1);
     }
     fs::remove_file(dir.path().join("scp/00/00/01/scp-0000013f.xdr.gz")).unwrap();
-    assert_eq!(prune(dir.path(), 512, |_| Ok(true), BATCH).unwrap(), 2);
+    assert_eq!(prune(dir.path(), 512, |_| Ok(true), BATCH_SIZE).unwrap(), 2);
     assert_eq!(tree(dir.path()), tree(expected.path()));
 }
 
 #[test]
 fn a_checkpoint_that_the_backup_lacks_stays_with_its_buckets() {
     for copied in [&[][..], &[575, 831], &[63, 575], &[319]] {
-        for batch in [1, BATCH] {
+        for batch in [1, BATCH_SIZE] {
             let dir = archive(&CHECKPOINTS);
             prune(dir.path(), 0, |ledger| Ok(copied.contains(&ledger)), batch).unwrap();
             let mut rest = CHECKPOINTS.to_vec();

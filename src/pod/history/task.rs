@@ -1,14 +1,16 @@
-//! Keeps the background work of the sidecar running. The process must not end: its validator would not be Ready.
+//! Restarts a background task of the `history` sidecar after a panic.
+//!
+//! Exiting instead would make the validator's pod unready, although stellar-core itself is healthy.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
 use tracing::error;
 
-const AFTER_PANIC: Duration = Duration::from_secs(20);
+const RESTART_DELAY: Duration = Duration::from_secs(20);
 
-/// Runs a task, and after a panic calls `report` and starts it again.
-pub(super) async fn supervise<F>(name: &str, start: impl Fn() -> F, report: impl Fn()) -> Infallible
+/// Runs the task that `start` creates, which never returns. If it panics, calls `on_panic` and later starts it again.
+pub(super) async fn supervise<F>(name: &str, start: impl Fn() -> F, on_panic: impl Fn()) -> Infallible
 where
     F: Future<Output = Infallible> + Send + 'static,
 {
@@ -16,9 +18,9 @@ where
         let Err(error) = tokio::spawn(start()).await;
         if error.is_panic() {
             error!(task = name, %error, "a task has failed, and starts again");
-            report();
+            on_panic();
         }
-        tokio::time::sleep(AFTER_PANIC).await;
+        tokio::time::sleep(RESTART_DELAY).await;
     }
 }
 
@@ -32,7 +34,7 @@ mod tests {
     async fn a_panic_is_reported_and_the_task_starts_again() {
         let reports = Cell::new(0);
         let task = supervise("test", || async { panic!("a bug") }, || reports.set(reports.get() + 1));
-        let _ = tokio::time::timeout(AFTER_PANIC * 3 / 2, task).await;
+        let _ = tokio::time::timeout(RESTART_DELAY * 3 / 2, task).await;
         assert_eq!(reports.get(), 2);
     }
 }
