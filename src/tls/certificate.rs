@@ -92,8 +92,8 @@ impl Certificate {
         now < self.expires
     }
 
-    /// Returns `true` if the certificate is not yet valid at `now`, because the issuer's clock was more than [`BACKDATE`]
-    /// ahead.
+    /// Returns `true` if the certificate is not yet valid at `now`, because the issuer's clock was more than
+    /// [`BACKDATE`] ahead.
     pub fn is_early_at(&self, now: Timestamp) -> bool {
         self.issued.duration_since(now) > BACKDATE
     }

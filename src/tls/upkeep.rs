@@ -3,9 +3,9 @@
 //! - [`Follower`] runs on every replica. It serves the certificate from the Secret or from files, and sets readiness.
 //! - [`Keeper`] runs on the leader. It creates and rotates the certificates in the Secret, and updates `caBundle`.
 //!
-//! A replica also runs its own keeper until the API server trusts its certificate. During an upgrade, the old leader may
-//! use a different webhook configuration or certificate source, and it keeps leading until the new replica is ready.
-//! Concurrent keepers are safe, because every write has a precondition and the loser reads again.
+//! A replica also runs its own keeper until the API server trusts its certificate. During an upgrade, the old leader
+//! may use a different webhook configuration or certificate source, and it keeps leading until the new replica is
+//! ready. Concurrent keepers are safe, because every write has a precondition and the loser reads again.
 //!
 //! Both loops sleep until an object or a file changes, or the next rotation step is due.
 

@@ -1,8 +1,9 @@
 //! Decides when a validator may restart, relative to the other members of its organisation.
 //!
 //! A bad version can fail minutes after it starts. A new template therefore waits until every other member has been in
-//! consensus for [`Spacing`] ledgers. This also catches a member that crashes intermittently, or that was updated outside
-//! its window. Both functions return a status message while the validator has to wait, and `None` once it may restart.
+//! consensus for [`Spacing`] ledgers. This also catches a member that crashes intermittently, or that was updated
+//! outside its window. Both functions return a status message while the validator has to wait, and `None` once it may
+//! restart.
 
 use jiff::Timestamp;
 

@@ -18,7 +18,8 @@ use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
 use crate::core_config::QuorumSet;
 
-/// The maximum number of voting observers per peer list, and of non-voting ones. A tenant can create any number of pods.
+/// The maximum number of voting observers per peer list, and of non-voting ones. A tenant can create any number of
+/// pods.
 const MAX_OBSERVERS: usize = 32;
 
 /// A pod whose quorum report the next planning cycle needs.

@@ -1,8 +1,8 @@
 //! Determines how far the restart in a slot has progressed.
 //!
 //! The Lease does not store progress. It is read from the holder's StatefulSet and pod, so a new leader can continue
-//! any restart. A restart is first *triggered* by a write, then the pod is *replaced*, and finally the restart is *done*
-//! when the new pod works as well as the old pod did.
+//! any restart. A restart is first *triggered* by a write, then the pod is *replaced*, and finally the restart is
+//! *done* when the new pod works as well as the old pod did.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -212,7 +212,8 @@ fn voting_since(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validat
         Some(node) if changed.key.is_none() || node.lacks_sidecar => {
             node.availability(validator.pod.as_ref()).up_since()?
         }
-        // A user-managed pod's new key may be a config mistake. A StellarNode's is intended, as its spec names the seed.
+        // A user-managed pod's new key may be a config mistake. A StellarNode's is intended, as its spec names the
+        // seed.
         Some(_) if validator.public_key != changed.key => return None,
         _ => validator.pod.as_ref()?.voting_since?,
     };

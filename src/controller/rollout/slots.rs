@@ -140,7 +140,8 @@ fn joined_lists(network: &str, groups: &[Group<'_>]) -> BTreeSet<(ListId, ListId
         .collect()
 }
 
-/// Builds the plan for one network. Predicates that take `&mut self` also schedule a cycle for when their result changes.
+/// Builds the plan for one network. Predicates that take `&mut self` also schedule a cycle for when their result
+/// changes.
 struct Planner<'a, 'b> {
     gate: &'a Gate<'b>,
     snapshot: &'a Snapshot,
@@ -290,8 +291,8 @@ impl<'a> Planner<'a, '_> {
 
     /// Returns `true` if the slot may be renewed to apply a changed template.
     ///
-    /// Restarts for peers or a generated quorum set pass the gate more easily, and no pod votes straight after a restart.
-    /// A pending template must not use that gap to bypass the gate.
+    /// Restarts for peers or a generated quorum set pass the gate more easily, and no pod votes straight after a
+    /// restart. A pending template must not use that gap to bypass the gate.
     fn may_take_template(&mut self, slot: &Slot, holder: &Validator, need: &Need) -> bool {
         if slot.voting && slot.cause != Cause::SpecChanged {
             self.wake_at(later(slot.since, self.options.propagation));
@@ -352,7 +353,8 @@ impl<'a> Planner<'a, '_> {
         })
     }
 
-    /// Returns `true` if the group is halted, and another validator needs the slot for a template that may end the halt.
+    /// Returns `true` if the group is halted, and another validator needs the slot for a template that may end the
+    /// halt.
     ///
     /// That template is either a new quorum set or the correction of a failed change.
     fn waits_for_templates(&mut self, slot: &Slot, holder: &Validator) -> bool {
@@ -367,7 +369,8 @@ impl<'a> Planner<'a, '_> {
         // If this slot is the holder's first attempt at a change, that change is the likely cause of the halt.
         let holder_is_suspect = slot.began.is_none()
             && record::changed_validators(self.gate).any(|changed| record::is_in_slot(&changed, &[slot]));
-        // The record misses templates applied during a suspension, so after the deadline any validator may be the cause.
+        // The record misses templates applied during a suspension, so after the deadline any validator may be the
+        // cause.
         let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
 
         let another_needs_slot = validators.any(|other| {
@@ -440,7 +443,8 @@ impl<'a> Planner<'a, '_> {
         }
     }
 
-    /// Returns the validator's first need that may go ahead now. If there is none, records why the validator is waiting.
+    /// Returns the validator's first need that may go ahead now. If there is none, records why the validator is
+    /// waiting.
     fn first_allowed_need(&mut self, validator: &Validator, others: &[&Slot]) -> Option<&'a Need> {
         let mut first_wait = None;
         let mut first_hold: Option<Hold> = None;

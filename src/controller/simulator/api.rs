@@ -1,4 +1,6 @@
-//! The API server: objects as JSON, with versions and preconditions. A copy of it shares all that has not changed.
+//! Simulates the Kubernetes API server, storing objects as JSON and enforcing `resourceVersion` preconditions.
+//!
+//! The search clones the cluster at every branch, so clones share all objects and top-level fields that are unchanged.
 
 use std::collections::BTreeMap;
 use std::ops::Index;
@@ -21,14 +23,17 @@ use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::peers::NodeId;
 
-/// Generations differ between all copies of the cluster, so that those can share the operator's conversions.
+/// The next `metadata.generation`. It is unique across all clones, so that they can share one conversion cache.
 static GENERATION: AtomicU64 = AtomicU64::new(1);
 
 thread_local! {
+/// Owns the operator's cache of converted objects.
     static SHARED: Objects = Objects::default();
 }
 
+/// One immutable version of a stored object, which the operator's cache would hold as a `K`.
 pub(super) struct Object<K> {
+    /// The top-level fields, such as `metadata` and `spec`.
     fields: BTreeMap<String, Arc<Value>>,
     cached: OnceLock<Arc<K>>,
 }
@@ -58,6 +63,7 @@ impl<K> Object<K> {
         self["metadata"]["uid"].as_str().unwrap()
     }
 
+    /// Returns the UID of the object's first owner.
     pub(super) fn owner(&self) -> Option<&str> {
         self["metadata"]["ownerReferences"][0]["uid"].as_str()
     }
@@ -68,7 +74,7 @@ impl<K> Object<K> {
 }
 
 impl<K: Cached + DeserializeOwned> Object<K> {
-    /// The object as the operator's cache holds it.
+    /// Returns the object parsed and trimmed, as the operator's cache would hold it.
     pub(super) fn cached(&self) -> Arc<K> {
         Arc::clone(self.cached.get_or_init(|| {
             let mut object: K = self.parse();
@@ -100,11 +106,12 @@ impl<K> Store<K> {
         self.all.get(id).cloned()
     }
 
-    /// Returns false if the name is taken.
+    /// Creates an object. Returns `false` if the name is taken.
     pub(super) fn create(&mut self, id: &NodeId, mut object: Value, now: Timestamp) -> bool {
         if self.all.contains_key(id) {
             return false;
         }
+
         let uid = format!(
             "{}-{}-{}",
             object["kind"].as_str().unwrap_or_default(),
@@ -121,22 +128,21 @@ impl<K> Store<K> {
         let Value::Object(fields) = object else {
             panic!("{object}")
         };
-        self.store(
-            id,
-            fields
-                .into_iter()
-                .map(|(name, value)| (name, Arc::new(value)))
-                .collect(),
-        );
+        let fields = fields
+            .into_iter()
+            .map(|(name, value)| (name, Arc::new(value)))
+            .collect();
+        self.store(id, fields);
     }
 
-    /// Applies a merge patch. Returns false if the object is gone, or has another version than the patch names.
+    /// Applies a merge patch. Returns `false` if the object is gone or the patch's `resourceVersion` is stale.
     pub(super) fn patch(&mut self, id: &NodeId, patch: &Value) -> bool {
         let Some(stored) = self.get(id) else { return false };
         let version = &patch["metadata"]["resourceVersion"];
         if !version.is_null() && *version != stored["metadata"]["resourceVersion"] {
             return false;
         }
+
         let mut fields = stored.fields.clone();
         for (name, change) in patch.as_object().unwrap() {
             json_patch::merge(Arc::make_mut(fields.entry(name.clone()).or_default()), change);
@@ -145,7 +151,7 @@ impl<K> Store<K> {
         true
     }
 
-    /// Replaces one field of the top level, such as the status.
+    /// Replaces one top-level field, such as the status.
     pub(super) fn set(&mut self, id: &NodeId, field: &str, value: Value) {
         if let Some(stored) = self.get(id).filter(|stored| stored[field] != value) {
             let mut fields = stored.fields.clone();
@@ -155,20 +161,26 @@ impl<K> Store<K> {
     }
 
     pub(super) fn remove(&mut self, id: &NodeId) {
-        self.version += u64::from(self.all.remove(id).is_some());
+        if self.all.remove(id).is_some() {
+            self.version += 1;
+        }
     }
 
     pub(super) fn retain(&mut self, keep: impl Fn(&Object<K>) -> bool) {
         let before = self.all.len();
         self.all.retain(|_, object| keep(object));
-        self.version += u64::from(self.all.len() < before);
+        if self.all.len() < before {
+            self.version += 1;
+        }
     }
 
+    /// Stores a new version of the object, unless nothing has changed.
     fn store(&mut self, id: &NodeId, mut fields: BTreeMap<String, Arc<Value>>) {
         let stored = self.get(id);
         if stored.as_ref().is_some_and(|stored| stored.fields == fields) {
             return;
         }
+
         self.version += 1;
         let has_new_spec = stored.is_none_or(|stored| stored.fields.get("spec") != fields.get("spec"));
         let metadata = Arc::make_mut(fields.get_mut("metadata").unwrap());
@@ -176,6 +188,7 @@ impl<K> Store<K> {
         if has_new_spec {
             metadata["generation"] = json!(GENERATION.fetch_add(1, Ordering::Relaxed));
         }
+
         self.all.insert(
             id.clone(),
             Arc::new(Object {
@@ -192,11 +205,13 @@ impl<K: Cached + DeserializeOwned> Store<K> {
     }
 }
 
+/// The contents of the API server. Every kind is keyed by [`NodeId`], which is just a namespace and a name.
 #[derive(Clone, Default)]
 pub(super) struct Api {
     pub(super) nodes: Store<CachedNode>,
     pub(super) sets: Store<StatefulSet>,
     pub(super) pods: Store<Pod>,
+    /// The peer lists.
     pub(super) lists: Store<ConfigMap>,
     pub(super) budgets: Store<PodDisruptionBudget>,
     pub(super) leases: Store<Lease>,
@@ -206,7 +221,7 @@ pub(super) struct Api {
 }
 
 impl Api {
-    /// The number of writes to what discovery watches.
+    /// Returns the number of writes to the kinds that peer discovery watches.
     pub(super) fn version(&self) -> u64 {
         self.nodes.version
             + self.sets.version
@@ -216,6 +231,7 @@ impl Api {
             + self.leases.version
     }
 
+    /// Returns what the operator would observe if its caches were up to date with this state.
     pub(super) fn observe(&self, now: Timestamp) -> Observed {
         let nodes = self.nodes.cached();
         let watched = self
@@ -223,6 +239,7 @@ impl Api {
             .all
             .values()
             .filter(|pod| pod.label(labels::JOINED).or(pod.label(labels::INSTANCE)).is_some());
+
         let objects = Objects {
             nodes: base_nodes(&nodes),
             stateful_sets: self.sets.cached(),

@@ -1,4 +1,6 @@
-//! Which stellar-cores reach each other and close ledgers, and what their sidecars answer. The model of quorums is its own.
+//! Simulates stellar-core and its sidecar: which pods are connected, which close ledgers, and what they report.
+//!
+//! The quorum model shares no code with the operator, so that a bug there cannot hide itself.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -12,11 +14,15 @@ use crate::crd::Network;
 use crate::ledger::identity_report::{Identity, IdentityReport, State};
 use crate::ledger::maintenance::{MaintenanceReport, Presence};
 use crate::ledger::quorum_report::{Entry, QuorumReport, Set};
+use crate::peers::PeerList;
 
-/// How long stellar-core takes to miss a validator, with ledgers of 5 s.
+/// How long stellar-core takes to report a validator as missing, with a ledger every 5 s.
 pub(super) const MISSED_AFTER: Millis = 9_000;
 
-/// A number below 128.
+/// A number below 128 that stands for a key pair.
+///
+/// Keys below 64 form eight blocks of eight. The first seven keys of a block belong to the pods of one release (a
+/// StellarNode or a user's StatefulSet), and the last to a validator outside the cluster. A replaced key is 64 higher.
 pub(super) type Key = u8;
 
 pub(super) fn public_key(key: Key) -> &'static str {
@@ -24,21 +30,29 @@ pub(super) fn public_key(key: Key) -> &'static str {
     &ALL[usize::from(key)]
 }
 
+/// A set of keys, stored as a bit mask.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Keys(u128);
 
 impl Keys {
-    /// Each of eight releases has seven keys, and each eighth key is outside the cluster.
+    /// Returns the key of the first pod of the release at `index`.
     pub(super) fn first_of_release(index: usize) -> Key {
         (8 * index).try_into().unwrap()
     }
 
+    /// Returns the keys of the first `count` validators outside the cluster.
     pub(super) fn outside(count: u8) -> Self {
         (0..count).map(|index| 8 * index + 7).collect()
     }
 
+    /// Returns the key that a validator has after its seed is replaced.
     pub(super) fn replacement_for(key: Key) -> Key {
         key + 64
+    }
+
+    /// Returns the key that the same validator had before any replacement.
+    pub(super) fn original(key: Key) -> Key {
+        key % 64
     }
 
     pub(super) fn single(key: Key) -> Self {
@@ -87,25 +101,24 @@ impl FromIterator<Key> for Keys {
 pub(super) struct QuorumModel {
     threshold: usize,
     entries: Vec<Keys>,
-    /// The keys of its home domain.
+    /// The keys that share the owner's home domain.
     pub(super) organisation: Keys,
 }
 
 impl QuorumModel {
-    /// As stellar-core's `Config::loadQset` and `generateQuorumSet` do for flat sets and for one quality.
-    pub(super) fn from_config(config: &str, own: Key) -> Arc<Self> {
+    /// Reads the quorum set from the config of the node with `node_key`.
+    ///
+    /// This follows stellar-core's `Config::loadQset` for flat sets, and `generateQuorumSet` for a single quality
+    /// level.
+    pub(super) fn from_config(config: &str, node_key: Key) -> Arc<Self> {
         let config = parse_untrusted("config", config).unwrap();
-        let key = |text: &toml::Value| {
-            (0..128)
-                .find(|key| text.as_str().unwrap().starts_with(public_key(*key)))
-                .unwrap_or(own)
-        };
+
         if let Some(set) = config.get("QUORUM_SET") {
             let entries: Vec<Keys> = set["VALIDATORS"]
                 .as_array()
                 .unwrap()
                 .iter()
-                .map(key)
+                .map(|entry| parse_key(entry).unwrap_or(node_key))
                 .map(Keys::single)
                 .collect();
             let percent = usize::try_from(set["THRESHOLD_PERCENT"].as_integer().unwrap()).unwrap();
@@ -115,10 +128,12 @@ impl QuorumModel {
                 organisation: Keys::default(),
             });
         }
-        let mut domains = BTreeMap::from([(HOME_DOMAIN, Keys::single(own))]);
+
+        let mut domains = BTreeMap::from([(HOME_DOMAIN, Keys::single(node_key))]);
         for entry in config["VALIDATORS"].as_array().unwrap() {
+            let key = parse_key(&entry["PUBLIC_KEY"]).unwrap_or(node_key);
             let keys = domains.entry(entry["HOME_DOMAIN"].as_str().unwrap()).or_default();
-            *keys = keys.union(Keys::single(key(&entry["PUBLIC_KEY"])));
+            *keys = keys.union(Keys::single(key));
         }
         Arc::new(Self {
             threshold: domains.len() - (domains.len() - 1) / 3,
@@ -132,65 +147,85 @@ impl QuorumModel {
     }
 
     pub(super) fn is_met_by(&self, voters: Keys) -> bool {
-        self.entries
+        let agreeing = self
+            .entries
             .iter()
-            .filter(|keys| 2 * keys.intersection(voters).count() > keys.count())
-            .count()
-            >= self.threshold
+            .filter(|keys| 2 * keys.intersection(voters).count() > keys.count());
+        agreeing.count() >= self.threshold
     }
 
     fn to_report(&self) -> Set {
-        let entry = |keys: &Keys| {
-            let mut entries: Vec<Entry> = keys.iter().map(|key| Entry::Key(public_key(key).to_owned())).collect();
-            match entries.len() {
-                1 => entries.remove(0),
-                count => Entry::Inner(Set {
-                    threshold: count / 2 + 1,
-                    entries,
-                }),
-            }
-        };
         Set {
             threshold: self.threshold,
-            entries: self.entries.iter().map(entry).collect(),
+            entries: self.entries.iter().copied().map(report_entry).collect(),
         }
     }
 }
 
+/// Returns `None` for an entry that is not a public key, such as `$self`.
+fn parse_key(entry: &toml::Value) -> Option<Key> {
+    (0..128).find(|key| entry.as_str().unwrap().starts_with(public_key(*key)))
+}
+
+fn report_entry(keys: Keys) -> Entry {
+    let mut entries: Vec<Entry> = keys.iter().map(|key| Entry::Key(public_key(key).to_owned())).collect();
+    match entries.len() {
+        1 => entries.remove(0),
+        count => Entry::Inner(Set {
+            threshold: count / 2 + 1,
+            entries,
+        }),
+    }
+}
+
+/// Returns `true` if `from` knows the address of `to`. `live_list` is the peer list that its sidecar dials, if any.
+fn dials(from: &Process, live_list: Option<&PeerList>, to: &Process) -> bool {
+    // The config of a user-managed node names all of its peers.
+    !from.is_stellar_node
+        || from.dials.contains(&to.address)
+        || live_list.is_some_and(|list| list.members.iter().any(|member| member.node == to.set))
+}
+
+/// The state of the Stellar network, and the faults that a test has injected into it.
 #[derive(Clone, Default)]
 pub(super) struct Consensus {
-    /// The validators outside the cluster that run. All reach them.
+    /// The running validators outside the cluster. Every pod can reach them.
     pub(super) outside: Keys,
-    /// The version that has stopped voting in all its pods.
+    /// A version that has stopped voting in all of its pods.
     pub(super) hung: Option<Version>,
-    /// Whether pods know only the peers that they had at their start.
+    /// Whether pods know only the peers that they loaded at startup.
     pub(super) sidecars_do_not_dial: bool,
-    /// Whether each validator needs most of its group in place of its quorum set, as if people kept all sets up to date.
+    /// Whether a majority of the group replaces each quorum set, as if the user always kept the sets up to date.
     pub(super) needs_majority: bool,
-    /// Whether the operator reaches no sidecar.
+    /// Whether the operator is unable to reach any sidecar.
     pub(super) is_port_blocked: bool,
-    /// The key of a pod that claims to hear every vote.
+    /// The key of a pod that falsely reports receiving every vote.
     pub(super) liar: Option<Key>,
-    /// When each key could last vote.
+    /// When each key was last able to vote.
     pub(super) last_votes: BTreeMap<Key, Millis>,
 }
 
 impl World {
+    /// Determines which pods close ledgers: those that are healthy and connected to a quorum.
     pub(super) fn close_ledgers(&mut self) {
-        let parts = self.connect();
-        let all: Vec<&Process> = self.processes.values().collect();
-        let mut follows = vec![false; all.len()];
-        for part in (0..all.len()).filter(|index| parts[*index] == *index) {
-            let indices = || (0..all.len()).filter(|index| parts[*index] == part);
-            let linked: Vec<&Process> = indices().map(|index| all[index]).collect();
-            let voters = self.voters(&linked);
-            for index in indices().filter(|index| all[*index].is_healthy) {
-                follows[index] = match self.consensus.needs_majority {
-                    true => self.has_majority(all[index], &linked),
-                    false => all[index].quorum_set.as_ref().unwrap().is_met_by(voters),
+        let components = self.connect();
+        let processes: Vec<&Process> = self.processes.values().collect();
+
+        let mut follows = vec![false; processes.len()];
+        for root in (0..processes.len()).filter(|index| components[*index] == *index) {
+            let indices = (0..processes.len()).filter(|index| components[*index] == root);
+            let connected: Vec<&Process> = indices.clone().map(|index| processes[index]).collect();
+            let voters = self.voters(&connected);
+
+            for index in indices.filter(|index| processes[*index].is_healthy) {
+                follows[index] = if self.consensus.needs_majority {
+                    self.has_majority(processes[index], &connected)
+                } else {
+                    processes[index].quorum_set.as_ref().unwrap().is_met_by(voters)
                 };
             }
         }
+
         for ((name, process), follows) in self.processes.iter_mut().zip(follows) {
             process.follows = follows;
             if follows {
@@ -208,14 +243,12 @@ impl World {
             .extend(self.consensus.outside.iter().map(|key| (key, self.now)));
     }
 
-    /// The largest quorum among these pods and the validators outside.
+    /// Returns the largest quorum that these pods can form together with the validators outside the cluster.
     pub(super) fn voters(&self, pods: &[&Process]) -> Keys {
         let mut pods: Vec<&&Process> = pods.iter().filter(|pod| pod.can_vote()).collect();
         loop {
-            let (voters, before) = (
-                self.consensus.outside.union(pods.iter().map(|pod| pod.key).collect()),
-                pods.len(),
-            );
+            let voters = self.consensus.outside.union(pods.iter().map(|pod| pod.key).collect());
+            let before = pods.len();
             pods.retain(|pod| pod.quorum_set.as_ref().unwrap().is_met_by(voters));
             if pods.len() == before {
                 return voters;
@@ -223,78 +256,80 @@ impl World {
         }
     }
 
-    /// Whether a pod reaches most of those of its group that have voted before, or in a new group of those that serve.
-    fn has_majority(&self, own: &Process, linked: &[&Process]) -> bool {
+    /// Returns `true` if `connected` contains a majority of the pod's group.
+    ///
+    /// Only validators that have voted before count, or, in a new group, those that accept peers.
+    fn has_majority(&self, process: &Process, connected: &[&Process]) -> bool {
+        let namespace = process.set.namespace.as_str();
         let group = self.releases.iter().filter(|other| {
-            let is_near =
-                other.id.namespace == own.set.namespace || other.peer_group.contains(&own.set.namespace.as_str());
-            other.exists
-                && other.replicas > 0
-                && is_near
-                && other.network == own.program.network
-                && other.list == own.program.list
+            other.is_active()
+                && (other.id.namespace == namespace || other.peer_group.contains(&namespace))
+                && other.network == process.program.network
+                && other.list == process.program.list
         });
-        let mut group: Vec<_> = group.map(|other| (&other.id, other.pod(0))).collect();
-        let has_voted = |pod: &_| self.hosts.get(pod).is_some_and(|place| place.has_voted);
-        match group.iter().any(|(_, pod)| has_voted(pod)) {
-            true => group.retain(|(_, pod)| has_voted(pod)),
-            false => group.retain(|(_, pod)| self.processes.get(pod).is_some_and(|other| other.serves)),
+
+        let mut members: Vec<_> = group
+            .clone()
+            .filter(|other| self.hosts.get(&other.pod(0)).is_some_and(|host| host.has_voted))
+            .collect();
+        if members.is_empty() {
+            members = group
+                .filter(|other| self.processes.get(&other.pod(0)).is_some_and(|pod| pod.serves))
+                .collect();
         }
-        2 * group
+
+        let reachable = members
             .iter()
-            .filter(|(id, _)| linked.iter().any(|other| other.set == **id))
-            .count()
-            > group.len()
+            .filter(|member| connected.iter().any(|pod| pod.set == member.id));
+        2 * reachable.count() > members.len()
     }
 
-    /// For each pod, the index of one pod of its connected part. Two that serve connect if one dials the other, and both store
-    /// the address. A sidecar dials the present address of each member on its list, and a user's own config names all peers.
+    /// Connects each pair of serving pods of which one dials the other.
+    ///
+    /// Returns each pod's connected component, identified by the index of one pod in it.
     fn connect(&mut self) -> Vec<usize> {
-        let all: Vec<_> = self.processes.iter().collect();
-        let live_list = |process: &Process| match process.has_sidecar && !self.consensus.sidecars_do_not_dial {
-            true => self.mounted_list(process, self.now),
-            false => None,
-        };
-        let lists: Vec<_> = all.iter().map(|(_, process)| live_list(process)).collect();
-        let dials = |from: usize, to: &Process| {
-            let is_listed = || {
-                lists[from]
-                    .iter()
-                    .flat_map(|list| &list.members)
-                    .any(|member| member.node == to.set)
-            };
-            !all[from].1.is_stellar_node || all[from].1.dials.contains(&to.address) || is_listed()
-        };
-        let mut parts: Vec<usize> = (0..all.len()).collect();
-        for (one, &(a_name, a)) in all.iter().enumerate() {
-            for (other, &(b_name, b)) in all.iter().enumerate().skip(one + 1) {
-                if !a.serves
-                    || !b.serves
-                    || a.program.network != b.program.network
-                    || !(dials(one, b) || dials(other, a))
-                {
+        let pods: Vec<_> = self.processes.iter().collect();
+        let live_lists: Vec<_> = pods.iter().map(|(_, process)| self.live_list(process)).collect();
+
+        let mut components: Vec<usize> = (0..pods.len()).collect();
+        for (i, &(a_name, a)) in pods.iter().enumerate() {
+            for (j, &(b_name, b)) in pods.iter().enumerate().skip(i + 1) {
+                let can_connect = a.serves && b.serves && a.program.network == b.program.network;
+                let is_connected =
+                    can_connect && (dials(a, live_lists[i].as_deref(), b) || dials(b, live_lists[j].as_deref(), a));
+                if !is_connected {
                     continue;
                 }
+
+                // Both sides store the address in their peer database, which outlives the pod.
                 if self.consensus.sidecars_do_not_dial {
-                    for (own, name, peer) in [(a_name, b_name, b), (b_name, a_name, a)] {
-                        self.hosts
-                            .get_mut(own)
-                            .unwrap()
-                            .database
-                            .insert(name.clone(), peer.address.clone());
+                    for (name, peer_name, peer) in [(a_name, b_name, b), (b_name, a_name, a)] {
+                        let host = self.hosts.get_mut(name).unwrap();
+                        host.database.insert(peer_name.clone(), peer.address.clone());
                     }
                 }
-                let (was, is) = (parts[other], parts[one]);
-                parts
-                    .iter_mut()
-                    .filter(|part| **part == was)
-                    .for_each(|part| *part = is);
+
+                let kept = components[i];
+                let merged = components[j];
+                for component in &mut components {
+                    if *component == merged {
+                        *component = kept;
+                    }
+                }
             }
         }
-        parts
+        components
     }
 
-    /// The keys that stellar-cores count as present.
+    /// Returns the peer list whose members the pod's sidecar dials at their current addresses.
+    fn live_list(&self, process: &Process) -> Option<Arc<PeerList>> {
+        if !process.has_sidecar || self.consensus.sidecars_do_not_dial {
+            return None;
+        }
+        self.mounted_list(process, self.now)
+    }
+
+    /// Returns the keys that have voted recently enough for stellar-core to count them as present.
     pub(super) fn recent_voters(&self) -> Keys {
         let recent = self
             .consensus
@@ -304,7 +339,7 @@ impl World {
         recent.map(|(key, _)| *key).collect()
     }
 
-    fn answers(&self, process: &Process) -> bool {
+    fn sidecar_responds(&self, process: &Process) -> bool {
         process.has_sidecar
             && !self.consensus.is_port_blocked
             && process.program.version != Version::Silent
@@ -312,10 +347,10 @@ impl World {
     }
 
     pub(super) fn serves_quorum_report(&self, process: &Process) -> bool {
-        self.answers(process) && !process.has_old_sidecar && process.reports_in_sync(self.now)
+        self.sidecar_responds(process) && !process.has_old_sidecar && process.reports_in_sync(self.now)
     }
 
-    /// The keys that a pod reports as missing; `None` without a report.
+    /// Returns the keys that the pod reports as missing, or `None` if it serves no quorum report.
     pub(super) fn missed_by(&self, process: &Process) -> Option<Keys> {
         if !self.serves_quorum_report(process) {
             return None;
@@ -323,11 +358,12 @@ impl World {
         if self.consensus.liar == Some(process.key) {
             return Some(Keys::default());
         }
-        let heard = match process.program.version {
+
+        let received = match process.program.version {
             Version::Watcher(_) => self.recent_voters().without(Keys::single(process.key)),
             _ => self.recent_voters().union(Keys::single(process.key)),
         };
-        Some(process.quorum_set.as_ref()?.keys().without(heard))
+        Some(process.quorum_set.as_ref()?.keys().without(received))
     }
 
     pub(super) fn quorum_report(&self, process: &Process) -> Option<QuorumReport> {
@@ -342,33 +378,34 @@ impl World {
         })
     }
 
+    /// Returns the current ledger number, which depends only on the time.
     pub(super) fn ledger(&self) -> u32 {
         (self.now / 5_000).try_into().unwrap()
     }
 
     pub(super) fn maintenance_report(&self, process: &Process) -> Option<MaintenanceReport> {
-        if !self.answers(process) {
+        if !self.sidecar_responds(process) {
             return None;
         }
         if !process.reports_in_sync(self.now) {
             return Some(MaintenanceReport::default());
         }
-        let presence = |key| {
-            if self.recent_voters().contains(key) {
-                Presence::Present
-            } else {
-                Presence::Missing
-            }
-        };
-        let others = process
-            .quorum_set
-            .as_ref()?
-            .organisation
-            .without(Keys::single(process.key));
-        let colleagues = others
+
+        let organisation = process.quorum_set.as_ref()?.organisation;
+        let voters = self.recent_voters();
+        let colleagues = organisation
+            .without(Keys::single(process.key))
             .iter()
-            .map(|key| (public_key(key).to_owned(), presence(key)))
+            .map(|key| {
+                let presence = if voters.contains(key) {
+                    Presence::Present
+                } else {
+                    Presence::Missing
+                };
+                (public_key(key).to_owned(), presence)
+            })
             .collect();
+
         Some(MaintenanceReport {
             ledger: Some(self.ledger()),
             colleagues,
@@ -377,7 +414,7 @@ impl World {
     }
 
     pub(super) fn sidecar_state(&self, process: &Process) -> State {
-        if !self.answers(process) {
+        if !self.sidecar_responds(process) {
             State::Unanswered
         } else if !process.serves {
             State::Starting
@@ -389,20 +426,24 @@ impl World {
     }
 
     pub(super) fn identity_report(&self, process: &Process) -> IdentityReport {
-        let (state, version) = (self.sidecar_state(process), process.program.version);
+        let state = self.sidecar_state(process);
+        let version = process.program.version;
         let network = if version == Version::OtherNetwork {
             "Another"
         } else {
             &process.program.network
         };
+
         let core = Identity {
             network: Network::parse(network).passphrase().to_owned(),
             public_key: public_key(process.key).to_owned(),
+            // stellar-core reveals whether it validates only once it is in sync.
             is_validator: (state == State::InSync).then_some(!matches!(version, Version::Watcher(_))),
             protocol: Some(27),
             has_ledgers: true,
         };
         let delivered = self.mounted_list(process, self.now).map(|list| list.version);
+
         IdentityReport {
             state,
             core: state.is_serving().then_some(core),

@@ -1,11 +1,11 @@
-//! Takes a check out, to show that some test fails without it.
+//! Proves that every gate check is tested, by rerunning one test with that check disabled and expecting it to fail.
 
 use std::process::Command;
 
 use crate::controller::rollout::gate::CHECKS;
 use crate::controller::rollout::gate::disabled_checks::VARIABLE;
 
-/// No check of the gate: without it, a pod that has no sidecar is taken to have a PVC.
+/// A safeguard outside the gate that the search can disable too. Pods without a sidecar are then assumed to have a PVC.
 pub(super) const OWN_VOLUMES: &str = "own volumes";
 
 #[test]
@@ -29,12 +29,13 @@ fn a_test_fails_without_each_check_of_the_gate() {
         ("closed budget",     "a_slot_is_used_only_once_the_budget"),
     ];
     assert_eq!(tests.map(|(check, _)| check), CHECKS.map(|check| check.name));
+
     for (check, test) in tests {
         let run = Command::new(std::env::current_exe().unwrap())
             .arg(test)
             .envs([(VARIABLE, check), ("RUST_BACKTRACE", "0")])
             .output();
-        let said = String::from_utf8(run.unwrap().stdout).unwrap();
-        assert!(said.contains("0 passed; 1 failed"), "{check}: {said}");
+        let output = String::from_utf8(run.unwrap().stdout).unwrap();
+        assert!(output.contains("0 passed; 1 failed"), "{check}: {output}");
     }
 }

@@ -1,4 +1,6 @@
-//! The networks of the search, and what people do or suffer during a rollout.
+//! Defines what the search explores: the networks that it starts from, and the events that can interrupt a rollout.
+//!
+//! A *release* is one manifest that the user applies, either a StellarNode or a user-managed StatefulSet.
 
 use serde_json::json;
 use strum::VariantArray;
@@ -8,11 +10,12 @@ use super::user::{Kind, Quorum, Values};
 use super::world::{Version, World};
 use crate::labels;
 
+/// The shape of a healthy network before the rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
 pub(super) enum Layout {
     /// Four StellarNodes with a generated quorum set, as `init` writes them.
     Generated,
-    /// Three protected releases, and one validator outside.
+    /// Three protected StatefulSets, and one validator outside the cluster.
     Releases,
     /// A protected StatefulSet of two pods, and two StellarNodes with written sets.
     Mixed,
@@ -20,71 +23,85 @@ pub(super) enum Layout {
     Organisation,
     /// Three StellarNodes that need each other.
     Three,
-    /// Three protected releases on a public network that needs none of them.
+    /// Three protected StatefulSets on a public network that needs none of them.
     PublicReleases,
-    /// Four releases without the label. The rollout brings it.
+    /// Four StatefulSets without the join label, which the rollout adds.
     Unlabelled,
-    /// One release without a PVC and without the label.
+    /// One StatefulSet with neither a PVC nor the join label.
     WithoutClaim,
 }
 
 impl Layout {
+    /// Builds the network, and runs it until it is idle.
     pub(super) fn world(self) -> World {
-        let releases = |count: usize| (0..count).map(Keys::first_of_release).collect::<Keys>();
-        let public = |ours: Keys| {
-            move |values: &mut Values| {
-                (values.network, values.quorum) = (
-                    "testnet",
-                    Quorum::Organisation {
-                        ours,
-                        others: Keys::outside(4).without(ours),
-                    },
-                );
-            }
-        };
         let mut world = match self {
             Self::Generated => World::new(&[], 4, 0, |values| values.quorum = Quorum::Generated),
             Self::Releases => World::new(&[1; 3], 0, 1, |_| {}),
             Self::Mixed => World::new(&[2], 2, 0, |_| {}),
-            Self::Organisation => World::new(&[], 2, 4, public(releases(2).union(Keys::outside(1)))),
+            Self::Organisation => {
+                let members = release_keys(2).union(Keys::outside(1));
+                World::new(&[], 2, 4, |values| join_testnet(values, members))
+            }
             Self::Three => World::new(&[], 3, 0, |_| {}),
-            Self::PublicReleases => World::new(&[1; 3], 0, 4, public(releases(3))),
+            Self::PublicReleases => World::new(&[1; 3], 0, 4, |values| join_testnet(values, release_keys(3))),
             Self::Unlabelled => World::new(&[1; 4], 0, 0, |values| values.joins = false),
-            Self::WithoutClaim => World::new(&[1], 0, 0, |values| (values.joins, values.has_pvc) = (false, false)),
+            Self::WithoutClaim => World::new(&[1], 0, 0, |values| {
+                values.joins = false;
+                values.has_pvc = false;
+            }),
         };
         assert!(world.is_done(), "{self:?} does not start\n{}", world.describe());
+
         world.timing.sync_timeout = 33_000;
         world
     }
 }
 
-/// A rollout begins at the first release. An event for one validator meets that one, unless its name says otherwise.
+/// Returns the keys of the first `count` releases.
+fn release_keys(count: usize) -> Keys {
+    (0..count).map(Keys::first_of_release).collect()
+}
+
+/// Puts a release on a public network, as part of the organisation with these `members`.
+fn join_testnet(values: &mut Values, members: Keys) {
+    values.network = "testnet";
+    values.quorum = Quorum::Organisation {
+        ours: members,
+        others: Keys::outside(4).without(members),
+    };
+}
+
+/// A user action or a failure.
+///
+/// An event that affects one validator affects the first release, where the rollout begins, unless stated otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Event {
-    /// All get this version. `Good(0)` is a revert.
+    /// Sets the version of every release. `Good(0)` is the original version, and so a revert.
     Upgrade(Version),
     /// Suspends a StellarNode, or scales a StatefulSet to 0.
     Stop,
     StopLast,
     Delete,
-    /// Resumes, scales up or creates again what was stopped or deleted.
+    /// Resumes, scales up or recreates everything that was stopped or deleted.
     BringBack,
     AddValidator,
-    /// Deletes the StatefulSet without its pods. A user's own returns with a PVC, the label and protection.
+    /// Deletes the StatefulSet but not its pods. A user-managed one is recreated with a PVC, the label and protection.
     Recreate,
     RemoveLabel,
     AddLabel,
-    /// A drain asks for the last pod now, and again just when the operator stops another.
+    /// A drain tries to evict the last pod. If refused, it retries just as the operator stops another pod.
     Evict,
     LoseLastMachine,
     /// The last validator hangs, and its pod stays.
     LastHangs,
-    /// The last validator falls behind, and at first still says that it votes.
+    /// The last validator falls behind, but at first still reports that it is voting.
     LastLags,
+    /// A validator outside the cluster stops.
     OutsiderStops,
     NewLeader,
-    /// The running pods, their templates and the Lease are as an earlier release left them.
+    /// Puts the running pods, their templates and the Lease in the state that an older operator would have left.
     EarlierRelease,
+    /// The operator can no longer reach any sidecar.
     BlockSidecars,
 }
 
@@ -98,13 +115,15 @@ impl Event {
         Self::NewLeader, Self::EarlierRelease, Self::BlockSidecars,
     ];
 
+    /// The most common events, for searches that are too deep to try all of them.
     #[rustfmt::skip]
     pub(super) const LIKELIEST: [Self; 9] = [
         Self::Upgrade(Version::Good(0)), Self::Upgrade(Version::Good(2)), Self::Upgrade(Version::Mute),
         Self::Stop, Self::Delete, Self::BringBack, Self::Evict, Self::LoseLastMachine, Self::NewLeader,
     ];
 
-    /// Whether a healthy network stays healthy, so that its rollout must end without a person.
+    /// Returns `true` if a healthy network stays healthy, in which case the rollout must finish without the user's
+    /// help.
     pub(super) fn is_harmless(self) -> bool {
         use Event::*;
         matches!(
@@ -113,35 +132,35 @@ impl Event {
         )
     }
 
-    /// Whether it changes anything in this world.
+    /// Returns `true` if the event would change something that this simulator covers.
     pub(super) fn applies_to(self, world: &World) -> bool {
-        let (first, last) = (&world.releases[0], world.releases.last().unwrap());
-        let runs = |values: &Values| values.exists && values.replicas > 0;
-        let is_labelled = first.kind == Kind::UserManaged;
-        let last_is_sound = runs(last)
+        let first = &world.releases[0];
+        let last = world.releases.last().unwrap();
+        let is_user_managed = first.kind == Kind::UserManaged;
+        let are_all_active = world.releases.iter().all(Values::is_active);
+        let is_last_healthy = last.is_active()
             && world
                 .hosts
                 .get(&last.pod(0))
-                .is_some_and(|place| !place.broken && !place.no_machine && place.lags_since.is_none());
+                .is_some_and(|host| !host.broken && !host.no_machine && host.lags_since.is_none());
+
         match self {
-            // Without the label, Kubernetes rolls a version out.
+            // Without the join label, Kubernetes would roll the version out, not the operator.
             Self::Upgrade(version) if version == first.version || !first.joins => false,
             Self::Upgrade(Version::Watcher(_)) => last.kind == Kind::UserManaged,
-            // A new seed in a generated set doubts the volume: the search for forks has that.
+            // With a generated set, a new seed makes the volume unverified. The recovery simulator covers that.
             Self::Upgrade(Version::OtherKey) => first.quorum != Quorum::Generated,
             Self::Upgrade(_) | Self::NewLeader => true,
-            Self::Stop | Self::Recreate => runs(first),
+            Self::Stop | Self::Recreate => first.is_active(),
             Self::Delete => first.exists,
-            Self::StopLast => runs(last),
-            Self::BringBack => !world.releases.iter().all(runs),
+            Self::StopLast => last.is_active(),
+            Self::BringBack => !are_all_active,
             Self::AddValidator => !matches!(last.quorum, Quorum::Organisation { .. }) && last.joins,
-            Self::RemoveLabel => is_labelled && first.joins,
-            Self::AddLabel => is_labelled && !first.joins,
-            Self::Evict | Self::LoseLastMachine | Self::LastHangs | Self::LastLags => last_is_sound,
+            Self::RemoveLabel => is_user_managed && first.joins,
+            Self::AddLabel => is_user_managed && !first.joins,
+            Self::Evict | Self::LoseLastMachine | Self::LastHangs | Self::LastLags => is_last_healthy,
             Self::OutsiderStops => world.consensus.outside.intersection(Keys::outside(1)).count() > 0,
-            Self::EarlierRelease => {
-                world.processes.values().all(|process| !process.has_old_sidecar) && world.releases.iter().all(runs)
-            }
+            Self::EarlierRelease => are_all_active && world.processes.values().all(|process| !process.has_old_sidecar),
             Self::BlockSidecars => !world.consensus.is_port_blocked,
         }
     }
@@ -159,12 +178,19 @@ impl World {
             Event::AddValidator => self.add(|_| {}),
             Event::Recreate => {
                 self.orphan(0);
-                self.upgrade(0, |values| (values.has_pvc, values.joins) = (true, true));
+                self.upgrade(0, |values| {
+                    values.has_pvc = true;
+                    values.joins = true;
+                });
             }
             Event::RemoveLabel => self.upgrade_all(|values| values.joins = false),
             Event::AddLabel => self.upgrade_all(|values| values.joins = true),
-            Event::Evict if self.evict(&self.pod(last)) => {}
-            Event::Evict => self.operator.racing_eviction = Some(self.pod(last)),
+            Event::Evict => {
+                let pod = self.pod(last);
+                if !self.evict(&pod) {
+                    self.operator.racing_eviction = Some(pod);
+                }
+            }
             Event::LoseLastMachine => {
                 self.host(last).no_machine = true;
                 self.delete(&self.pod(last));
@@ -173,26 +199,29 @@ impl World {
             Event::LastLags => self.host(last).lags_since = Some(self.now),
             Event::OutsiderStops => self.consensus.outside = self.consensus.outside.without(Keys::outside(1)),
             Event::NewLeader => self.lose_leader(15),
-            Event::EarlierRelease => self.come_from_earlier_release(),
+            Event::EarlierRelease => self.simulate_older_operator(),
             Event::BlockSidecars => self.consensus.is_port_blocked = true,
         }
     }
 
-    fn come_from_earlier_release(&mut self) {
-        self.processes
-            .values_mut()
-            .for_each(|process| process.has_old_sidecar = true);
+    /// Removes the quorum reports and annotations that older operators lack, then starts a new leader.
+    fn simulate_older_operator(&mut self) {
+        for process in self.processes.values_mut() {
+            process.has_old_sidecar = true;
+        }
         for id in self.api.leases.all.clone().keys() {
             self.api
                 .leases
                 .patch(id, &json!({ "metadata": { "annotations": { labels::ROLLOUT: null } } }));
         }
+
         for (id, set) in self.api.sets.all.clone() {
             let metadata = json!({ "annotations": { labels::SPEC_HASH_WITHOUT_QUORUM: null } });
             self.api
                 .sets
                 .patch(&id, &json!({ "spec": { "template": { "metadata": metadata } } }));
-            // Its pods are of that template already.
+
+            // Keep the revision, as if the pods had been created from this template. Otherwise they would be replaced.
             if let Some(revision) = set["status"]["updateRevision"].as_str()
                 && set["status"]["observedGeneration"] == set["metadata"]["generation"]
             {
@@ -204,20 +233,23 @@ impl World {
                 self.controllers.rename_template(&older, revision);
             }
         }
+
         self.forget_ended_slots();
         self.lose_leader(0);
     }
 
-    /// People end each fault, bring each validator back, and revert a bad version.
+    /// Clears every fault, brings every validator back, including those `outside` the cluster, and reverts a bad
+    /// version.
     pub(super) fn repair(&mut self, outside: Keys) {
-        (
-            self.consensus.outside,
-            self.consensus.is_port_blocked,
-            self.operator.racing_eviction,
-        ) = (outside, false, None);
-        for place in self.hosts.values_mut() {
-            (place.broken, place.no_machine, place.lags_since) = (false, false, None);
+        self.consensus.outside = outside;
+        self.consensus.is_port_blocked = false;
+        self.operator.racing_eviction = None;
+        for host in self.hosts.values_mut() {
+            host.broken = false;
+            host.no_machine = false;
+            host.lags_since = None;
         }
+
         self.upgrade_all(|values| {
             bring_back(values);
             if !values.version.is_good() {
@@ -228,5 +260,7 @@ impl World {
 }
 
 fn bring_back(values: &mut Values) {
-    (values.exists, values.replicas) = (true, values.replicas.max(1 + u8::from(values.has_distinct_seeds)));
+    let min_replicas = if values.has_distinct_seeds { 2 } else { 1 };
+    values.exists = true;
+    values.replicas = values.replicas.max(min_replicas);
 }

@@ -25,12 +25,13 @@ impl World {
             .iter()
             .find(|(_, hold)| hold.check == check);
         let (node, hold) = hold.unwrap_or_else(|| panic!("{check} holds nothing\n{}", self.describe()));
-        let said = self
+        let notice = self
             .operator
             .notices()
             .into_iter()
-            .find(|said| said.node == *node && said.message.contains(hold.wait.reason()));
-        said.unwrap_or_else(|| panic!("no status says it\n{}", self.describe()))
+            .find(|notice| notice.node == *node && notice.message.contains(hold.wait.reason()));
+        notice
+            .unwrap_or_else(|| panic!("no status says it\n{}", self.describe()))
             .message
     }
 

@@ -1,4 +1,7 @@
-//! Groups of StellarNodes with the default options and short steps, for the tests of peers, links and slots.
+//! Helpers for tests of peer lists, reconnection and slots, which simulate groups of StellarNodes.
+//!
+//! These tests use the operator's default timeouts and half-second steps. A validator is identified by its index in
+//! [`World::releases`], which is the order of creation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,14 +18,15 @@ use crate::controller::model::snapshot::Snapshot;
 use crate::labels;
 use crate::peers::{NodeId, PeerList};
 
-/// The namespaces of a group in two namespaces.
+/// The namespaces used by [`in_two_namespaces`].
 pub(super) const NAMESPACES: [&str; 2] = ["stellar", "stellar-b"];
 
+/// Converts minutes to the seconds that [`World::run`] takes.
 pub(super) fn minutes(count: i64) -> i64 {
     60 * count
 }
 
-/// The operator counts members, because these validators need a majority in place of their quorum sets.
+/// Returns options with the quorum guard off. Validators then need a majority of their group instead of a quorum set.
 pub(super) fn options(restart: RestartMode) -> Options {
     Options {
         restart,
@@ -31,22 +35,26 @@ pub(super) fn options(restart: RestartMode) -> Options {
     }
 }
 
-/// A network of this many validators at rest.
+/// Builds a network of `count` validators, and runs it until it is idle.
 pub(super) fn network_of(count: usize, restart: RestartMode) -> World {
     let mut world = World::with_options(options(restart));
-    (0..count).for_each(|_| world.join(|_| {}));
+    for _ in 0..count {
+        world.join(|_| {});
+    }
     world.run(minutes(12));
     world
 }
 
-/// Puts every second validator into another namespace, and asks for one group of both.
+/// Alternates validators between two namespaces, which form one group.
 pub(super) fn in_two_namespaces(values: &mut Values) {
-    NAMESPACES[usize::from(values.seed / 8 % 2)].clone_into(&mut values.id.namespace);
+    // Each release has a block of eight keys.
+    let index = usize::from(values.seed / 8);
+    NAMESPACES[index % 2].clone_into(&mut values.id.namespace);
     values.peer_group = &NAMESPACES;
 }
 
 impl World {
-    /// A cluster without validators, whose sidecars dial no peers.
+    /// Creates an empty cluster in which sidecars do not dial peers, so that only a restart loads new addresses.
     pub(super) fn with_options(options: Options) -> Self {
         let timing = Timing {
             step: 500,
@@ -55,13 +63,14 @@ impl World {
             kubelet_lag: 0,
             controller_lag: 0,
         };
+
         let mut world = Self::empty(options, timing);
         world.consensus.needs_majority = world.operator.options.quorum_guard == QuorumGuard::Off;
         world.consensus.sidecars_do_not_dial = true;
         world
     }
 
-    /// Creates the next StellarNode.
+    /// Creates another StellarNode, applying `edit` to its default values.
     pub(super) fn join(&mut self, edit: impl Fn(&mut Values)) {
         let index = self.releases.len();
         self.releases.push(Values {
@@ -71,8 +80,11 @@ impl World {
         self.upgrade(index, edit);
     }
 
+    /// Sets the version of the first `count` validators.
     pub(super) fn upgrade_first(&mut self, count: usize, version: Version) {
-        (0..count).for_each(|index| self.upgrade(index, |values| values.version = version));
+        for index in 0..count {
+            self.upgrade(index, |values| values.version = version);
+        }
     }
 
     pub(super) fn suspend(&mut self, index: usize) {
@@ -83,18 +95,20 @@ impl World {
         self.delete(&self.pod(index));
     }
 
-    /// Every validator loses its pod at once.
+    /// Deletes every pod at once.
     pub(super) fn cut_the_power(&mut self) {
-        self.pods().iter().for_each(|pod| self.delete(pod));
+        for pod in self.pods() {
+            self.delete(&pod);
+        }
     }
 
-    /// The core container of a validator crashes for `span`, and runs for `runs` each time.
-    pub(super) fn crash(&mut self, index: usize, span: Millis, runs: Millis) {
+    /// Puts the validator's stellar-core container in a crash loop for `duration`, with `uptime` before each crash.
+    pub(super) fn crash(&mut self, index: usize, duration: Millis, uptime: Millis) {
         let from = self.now;
         self.host(index).crash = Some(Crash {
             from,
-            until: from.saturating_add(span),
-            runs,
+            until: from.saturating_add(duration),
+            uptime,
         });
     }
 
@@ -106,19 +120,20 @@ impl World {
         self.api.sets.remove(&self.releases[index].id);
     }
 
-    /// The lists that can be read.
+    /// Returns the stored peer lists that can be parsed.
     pub(super) fn published(&self) -> BTreeMap<NodeId, PeerList> {
-        let all = self.api.lists.all.iter();
-        all.filter_map(|(id, list)| {
-            Some((
-                id.clone(),
-                PeerList::parse(list["data"][labels::PEERS_JSON].as_str()?).ok()?,
-            ))
-        })
-        .collect()
+        self.api
+            .lists
+            .all
+            .iter()
+            .filter_map(|(id, config_map)| {
+                let json = config_map["data"][labels::PEERS_JSON].as_str()?;
+                Some((id.clone(), PeerList::parse(json).ok()?))
+            })
+            .collect()
     }
 
-    /// Changes `peers.json` of a list in this namespace by hand. Pods that start now load that.
+    /// Manually edits `peers.json` in the namespace's first peer list. Pods that start afterwards load the edited list.
     pub(super) fn edit_list(&mut self, namespace: &str, edit: impl FnOnce(&mut PeerList)) {
         if let Some((id, mut list)) = self.published().into_iter().find(|(id, _)| id.namespace == namespace) {
             edit(&mut list);
@@ -129,6 +144,7 @@ impl World {
         }
     }
 
+    /// Overwrites the first peer list with invalid content.
     pub(super) fn break_list(&mut self) {
         if let Some(id) = self.api.lists.all.keys().next().cloned() {
             self.api.lists.patch(
@@ -138,7 +154,7 @@ impl World {
         }
     }
 
-    /// Runs cycles of half a second with an operator whose clock is ahead.
+    /// Runs half-second cycles in which the operator's clock is `ahead(cycle)` milliseconds fast.
     pub(super) fn run_with_clock(&mut self, cycles: i64, ahead: impl Fn(i64) -> Millis) {
         for cycle in 0..cycles {
             self.operator.skew = ahead(cycle);
@@ -148,7 +164,7 @@ impl World {
         self.operator.skew = 0;
     }
 
-    /// Runs one cycle of an operator that sees the objects of the cycle before.
+    /// Advances time and runs a cycle on the stale objects in `seen`, which is updated for the next call.
     pub(super) fn cycle_late(&mut self, seen: &mut Api, millis: Millis) {
         self.advance(millis);
         let late = std::mem::replace(seen, self.api.clone());
@@ -159,21 +175,20 @@ impl World {
         self.observe(&self.api).snapshot
     }
 
+    /// Returns how often the operator has restarted each validator.
     pub(super) fn restarts_of_each(&self) -> Vec<usize> {
-        let places = self.releases.iter().map(|values| self.hosts.get(&values.pod(0)));
-        places
-            .map(|place| place.map_or(0, |place| place.restarts.len()))
-            .collect()
+        let hosts = self.releases.iter().map(|values| self.hosts.get(&values.pod(0)));
+        hosts.map(|host| host.map_or(0, |host| host.restarts.len())).collect()
     }
 
-    /// The version in the template of each StatefulSet.
+    /// Returns the version in each StatefulSet's pod template.
     pub(super) fn versions(&self) -> Vec<Version> {
         let sets = self.releases.iter().filter_map(|values| self.api.sets.get(&values.id));
         sets.map(|set| Program::from_metadata(&set["spec"]["template"]["metadata"]).version)
             .collect()
     }
 
-    /// Why each restart has no slot.
+    /// Returns the status message of each restart that is waiting for a slot.
     pub(super) fn waiting(&self) -> Vec<&String> {
         self.operator
             .plan

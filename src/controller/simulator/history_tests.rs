@@ -4,6 +4,7 @@
 use proptest::prelude::*;
 
 use super::api::Api;
+use super::command::Command;
 use super::groups::{minutes, options};
 use super::operator::Faults;
 use super::plan_checks::{assert_converged, check_determinism};
@@ -16,7 +17,7 @@ const TROUBLED: usize = 8;
 
 #[derive(Clone, Debug)]
 struct Moment {
-    happening: Option<RandomEvent>,
+    event: Option<RandomEvent>,
     /// Cycles until the next moment.
     cycles: usize,
     fault: Faults,
@@ -79,26 +80,24 @@ fn moment() -> impl Strategy<Value = Moment> {
         prop_oneof![2 => Just(Ages::default()), 1 => ages(4)],
         proptest::option::weighted(0.2, ages(6)),
     )
-        .prop_map(
-            |(happening, cycles, dies_after, fails_every, ages, second_leader)| Moment {
-                happening,
-                cycles,
-                fault: Faults {
-                    budgets_fail: false,
-                    dies_after,
-                    fails_every,
-                },
-                ages,
-                second_leader,
+        .prop_map(|(event, cycles, dies_after, fails_every, ages, second_leader)| Moment {
+            event,
+            cycles,
+            fault: Faults {
+                budgets_fail: false,
+                dies_after,
+                fails_every,
             },
-        )
+            ages,
+            second_leader,
+        })
 }
 
 /// The settings of a history.
 #[derive(Clone, Debug)]
 struct Setting {
     first: usize,
-    cast: Population,
+    population: Population,
     late: Millis,
     reuse_addresses: bool,
     keeps_unready: bool,
@@ -109,7 +108,7 @@ struct Setting {
 }
 
 fn setting() -> impl Strategy<Value = Setting> {
-    let cast = (
+    let population = (
         proptest::bool::weighted(0.3),
         proptest::bool::weighted(0.3),
         any::<bool>(),
@@ -119,7 +118,7 @@ fn setting() -> impl Strategy<Value = Setting> {
             1 => Just(SecondNetwork::OwnList),
         ],
     );
-    let cast = cast.prop_map(|(silent, foreign, two_namespaces, second_network)| Population {
+    let population = population.prop_map(|(silent, foreign, two_namespaces, second_network)| Population {
         has_unreporting_pod: silent,
         has_foreign_set: foreign,
         two_namespaces,
@@ -136,16 +135,16 @@ fn setting() -> impl Strategy<Value = Setting> {
     let of_options = (proptest::sample::select(modes), 1..=2u32);
     (
         1..6usize,
-        cast,
+        population,
         late,
         any::<(bool, bool)>(),
         of_options,
         proptest::bool::weighted(0.8),
     )
         .prop_map(
-            |(first, cast, late, (reuse, unready), (restart, most), heals)| Setting {
+            |(first, population, late, (reuse, unready), (restart, most), heals)| Setting {
                 first,
-                cast,
+                population,
                 late,
                 reuse_addresses: reuse,
                 keeps_unready: unready,
@@ -159,7 +158,7 @@ fn setting() -> impl Strategy<Value = Setting> {
 impl Setting {
     fn world(&self) -> World {
         let mut world = World::with_options(Options {
-            cross_namespace_groups: self.cast.two_namespaces,
+            cross_namespace_groups: self.population.two_namespaces,
             max_unavailable: self.max_unavailable,
             ..options(self.restart)
         });
@@ -168,16 +167,16 @@ impl Setting {
         world.consensus.sidecars_do_not_dial = self.restart != RestartMode::Live;
         world.controllers.keeps_unready = self.keeps_unready;
         for _ in 0..self.first {
-            self.cast.join(&mut world);
+            self.population.join(&mut world);
         }
         world
     }
 }
 
 /// Runs one moment, cycle by cycle.
-fn live(world: &mut World, past: &mut Vec<Api>, moment: &Moment, cast: Population) {
-    if let Some(happening) = &moment.happening {
-        world.apply_random_event(happening, cast);
+fn live(world: &mut World, past: &mut Vec<Api>, moment: &Moment, population: Population) {
+    if let Some(event) = &moment.event {
+        world.apply_random_event(event, population);
     }
     for cycle in 0..moment.cycles {
         world.advance(500);
@@ -223,17 +222,18 @@ proptest! {
         let (mut past, mut reasons) = (Vec::new(), [4; 8]);
         for moment in &moments {
             for (index, count) in reasons.iter_mut().enumerate() {
-                *count += usize::from(moment.happening.as_ref().is_some_and(|one| one.concerns(index, world.releases.len())));
+                *count += usize::from(moment.event.as_ref().is_some_and(|one| one.concerns(index, world.releases.len())));
             }
-            live(&mut world, &mut past, moment, setting.cast);
+            live(&mut world, &mut past, moment, setting.population);
         }
         if setting.heals {
             world.heal();
         }
         // Wait longer than all waits, fuses, deadlines and grace periods.
         world.run(minutes(40));
-        while setting.heals && let Some(said) = world.operator.notices().iter().find(|said| said.message.contains("approve-restart=")) {
-            prop_assert!(world.run_command_in(&said.message) && world.now < 10_000_000, "{}", world.describe());
+        while setting.heals && let Some(approval) = world.suggested_commands().find(Command::is_approval) {
+            world.run_command(&approval);
+            prop_assert!(world.now < 10_000_000, "{}", world.describe());
             world.run(minutes(20));
         }
         // Without restarts for links, a pod that knows no peer's address cannot vote, and keeps its slot.
@@ -246,7 +246,7 @@ proptest! {
         let for_peers = world.api.sets.all.values().any(|set| set["metadata"]["annotations"][crate::labels::LAST_RESTART].is_string());
         prop_assert!(setting.restart != RestartMode::Never || !for_peers);
         // A validator that crashes forever is Ready now and then, so the operator may act at any time.
-        if world.hosts.values().all(|place| place.crash.is_none_or(|crash| crash.until <= world.now)) {
+        if world.hosts.values().all(|host| host.crash.is_none_or(|crash| crash.until <= world.now)) {
             let writes = world.lists.len();
             world.run(minutes(20));
             prop_assert_eq!((world.restarts_of_each(), world.lists.len()), (restarts, writes), "it never comes to rest");

@@ -1,4 +1,7 @@
-//! The life of a pod: it reads its list and its config, starts, serves, and reports its status.
+//! Simulates the kubelet and the lifecycle of a pod.
+//!
+//! At fixed times after its creation, a pod renders its config, starts stellar-core and opens its peer port. A
+//! [`Process`] holds the pod's true state. The operator sees only the pod status and the sidecar's reports.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,24 +16,29 @@ use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::peers::{NodeId, PeerList, Report};
 
-/// The annotation of a pod template with its [`Program`].
+/// The pod template annotation that contains the [`Program`].
 pub(super) const PROGRAM: &str = "program";
-/// The annotation with the config of a user's own pod.
+/// The pod template annotation that contains a user-managed pod's stellar-core config.
 pub(super) const CONFIG: &str = "config";
 
-/// The times from the creation of a pod until it has read its list, until stellar-core starts, and until that serves.
+/// The age at which a pod has read its peer list and rendered its config.
 const RENDER_DELAY: Millis = 400;
+/// The age at which a pod starts stellar-core.
 const START_DELAY: Millis = 2_000;
+/// The age at which a pod opens its peer port.
 const SERVE_DELAY: Millis = 2_500;
+/// The age at which a pod with [`Version::FailsLate`] hangs.
+const LATE_FAILURE_DELAY: Millis = 35_000;
 /// The delay before a crashed container starts again.
 const BACK_OFF: Millis = 5_000;
-/// The time until a slow stellar-core is so far behind that its sidecar says so.
+/// How long a slow stellar-core takes to fall so far behind that its sidecar notices.
 const LAG_DETECTION_DELAY: Millis = 60_000;
 
-/// What runs in the pods of one template.
+/// The settings that determine how the pods of one template behave.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Program {
     pub(super) version: Version,
+    /// The key of the pod with ordinal 0.
     pub(super) seed: Key,
     pub(super) network: String,
     pub(super) list: String,
@@ -42,6 +50,7 @@ impl Program {
         serde_json::from_str(metadata["annotations"][PROGRAM].as_str().unwrap()).unwrap()
     }
 
+    /// Returns the key of the pod with this ordinal.
     pub(super) fn key(&self, ordinal: u8) -> Key {
         match self.version {
             Version::OtherKey | Version::Watcher(1..) => Keys::replacement_for(self.seed + ordinal),
@@ -50,66 +59,77 @@ impl Program {
     }
 }
 
-/// A core container that crashes again and again in a pod that stays.
+/// A crash loop of the stellar-core container, during which the pod is not replaced.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Crash {
     pub(super) from: Millis,
     pub(super) until: Millis,
-    /// How long it runs each time.
-    pub(super) runs: Millis,
+    /// How long the container runs before each crash.
+    pub(super) uptime: Millis,
 }
 
-/// The truth about one pod.
+/// The facts that determine a pod's status, which is rewritten only when they change.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct StatusInputs {
+    is_running: bool,
+    started: Option<Millis>,
+    serves: bool,
+    is_ready: bool,
+}
+
+/// The true state of one pod.
 #[derive(Clone, Debug)]
 pub(super) struct Process {
     pub(super) uid: String,
+    /// The pod's StatefulSet.
     pub(super) set: NodeId,
     pub(super) ordinal: u8,
     pub(super) program: Program,
     pub(super) key: Key,
-    /// The key with which its volume ran before.
+    /// The key that the validator used before its seed was replaced.
     pub(super) earlier_key: Option<Key>,
     pub(super) is_stellar_node: bool,
     pub(super) has_sidecar: bool,
-    /// Whether its sidecar is of a release that does not tell what it hears.
+    /// Whether the sidecar is too old to serve quorum reports.
     pub(super) has_old_sidecar: bool,
     pub(super) has_pvc: bool,
     pub(super) ip: String,
     pub(super) address: String,
     pub(super) created_at: Millis,
+    /// When the pod finishes terminating, if it has been deleted.
     pub(super) ends_at: Option<Millis>,
-    /// `None` until it has read its config.
+    /// `None` until the pod has read its config.
     pub(super) quorum_set: Option<Arc<QuorumModel>>,
     /// The termination message of `render-config`.
     pub(super) report: Option<String>,
-    /// The addresses that its stellar-core dials.
+    /// The addresses that stellar-core loaded at startup.
     pub(super) dials: BTreeSet<String>,
-    /// When its core container last started.
+    /// When the stellar-core container last started, if it is running.
     started: Option<Millis>,
+    /// Whether the peer port is open.
     pub(super) serves: bool,
-    /// Whether it closes ledgers if it has a quorum.
+    /// Whether stellar-core would close ledgers if it had a quorum.
     pub(super) is_healthy: bool,
-    /// Whether its votes come too late for the others.
+    /// Whether the pod's votes arrive too late to count.
     is_late: bool,
-    /// Whether it closes ledgers.
+    /// Whether stellar-core is closing ledgers.
     pub(super) follows: bool,
-    /// Until when its sidecar says that it closes ledgers.
+    /// The time until which the sidecar keeps reporting that stellar-core is in sync.
     pub(super) in_sync_until: Option<Millis>,
-    /// What its stored status says.
-    shown: Option<(bool, Option<Millis>, bool, bool)>,
+    last_status: Option<StatusInputs>,
     readiness_changed: Millis,
 }
 
 impl Process {
     pub(super) fn new(pod: &Object<Pod>, set: &Object<StatefulSet>, ordinal: u8, ip: String, now: Millis) -> Self {
-        let (program, annotations) = (
-            Program::from_metadata(&pod["metadata"]),
-            &pod["metadata"]["annotations"],
-        );
-        let text = |field: &str| set["metadata"][field].as_str().unwrap();
+        let program = Program::from_metadata(&pod["metadata"]);
+        let annotations = &pod["metadata"]["annotations"];
+        let namespace = set["metadata"]["namespace"].as_str().unwrap();
+        let set_name = set["metadata"]["name"].as_str().unwrap();
+
         Self {
             uid: pod.uid().to_owned(),
-            set: NodeId::new(text("namespace"), text("name")),
+            set: NodeId::new(namespace, set_name),
             ordinal,
             key: program.key(ordinal),
             earlier_key: None,
@@ -134,12 +154,12 @@ impl Process {
             is_late: false,
             follows: false,
             in_sync_until: None,
-            shown: None,
+            last_status: None,
             readiness_changed: now,
         }
     }
 
-    /// Whether the others can count on it.
+    /// Returns `true` if the pod can contribute to a quorum, whether or not it has a quorum itself.
     pub(super) fn can_vote(&self) -> bool {
         self.is_healthy
             && self.ends_at.is_none()
@@ -155,67 +175,86 @@ impl Process {
         self.in_sync_until >= Some(now)
     }
 
-    /// The start of the core container; `None` while it does not run.
-    fn last_start(&self, place: &Host, now: Millis) -> Option<Millis> {
+    /// Returns when the stellar-core container last started, or `None` if it is not running.
+    fn last_start(&self, host: &Host, now: Millis) -> Option<Millis> {
         let first = self.created_at + START_DELAY;
         if now < first || self.program.version == Version::Crashing || self.quorum_set.is_none() {
             return None;
         }
-        let Some(crash) = place.crash.filter(|crash| crash.until > first && crash.from <= now) else {
+        let Some(crash) = host.crash.filter(|crash| crash.until > first && crash.from <= now) else {
             return Some(first);
         };
-        let (begin, round) = (crash.from.max(first), BACK_OFF + crash.runs);
-        // After the crashes end, the container starts once more.
-        let start = begin + (now.min(crash.until - 1) - begin) / round * round + BACK_OFF;
-        (start <= now).then_some(start)
+
+        // Each round is a back-off followed by a run. The run of the last round does not end.
+        let loop_start = crash.from.max(first);
+        let round_length = BACK_OFF + crash.uptime;
+        let completed_rounds = (now.min(crash.until - 1) - loop_start) / round_length;
+        let start = loop_start + completed_rounds * round_length + BACK_OFF;
+        if start > now {
+            return None;
+        }
+        Some(start)
     }
 
     fn is_ready(&self, now: Millis) -> bool {
         match (self.has_sidecar, self.is_stellar_node) {
             (true, true) => self.reports_in_sync(now),
-            // The probe of SDF's chart passes without a ledger.
+            // The probe in SDF's Helm chart passes even if no ledgers close.
             (true, false) => self.serves,
-            // The operator must believe this probe.
+            // Without a sidecar, the operator has only the probe to go by, so it is assumed to be accurate.
             (false, _) => self.can_vote() && self.program.version != Version::OtherKey,
         }
     }
 
-    fn status(&self, is_ready: bool, now: Millis) -> Value {
-        let running = |since: Option<Millis>| json!({ "running": since.map(|since| json!({ "startedAt": whole_second(since) })) });
-        let ended = |name: &str, message: &str| {
-            let terminated = json!({ "exitCode": 0, "finishedAt": whole_second(self.created_at + RENDER_DELAY), "message": message });
-            json!({ "name": name, "state": { "terminated": terminated } })
-        };
+    /// Builds the pod's `status` field.
+    fn status(&self, inputs: StatusInputs) -> Value {
         let core = if self.is_stellar_node {
             labels::CORE_CONTAINER
         } else {
             "core"
         };
-        let mut containers = vec![json!({ "name": core, "ready": self.serves, "state": running(self.started) })];
-        let mut init = Vec::new();
-        if self.has_sidecar && !self.is_stellar_node && now >= self.created_at + START_DELAY {
-            containers.push(
-                json!({ "name": labels::HEALTH_CONTAINER, "state": running(Some(self.created_at + START_DELAY)) }),
-            );
+        let mut containers = vec![json!({ "name": core, "ready": self.serves, "state": running_state(self.started) })];
+        let mut init_containers = Vec::new();
+
+        if self.has_sidecar && !self.is_stellar_node && inputs.is_running {
+            let state = running_state(Some(self.created_at + START_DELAY));
+            containers.push(json!({ "name": labels::HEALTH_CONTAINER, "state": state }));
         } else if self.has_sidecar
             && let Some(report) = &self.report
         {
             let started = json!({ "earlierKeys": self.earlier_key.map(public_key).as_slice() });
-            init = vec![
-                ended(labels::RENDER_CONTAINER, report),
-                ended(labels::AWAIT_CONTAINER, &started.to_string()),
+            init_containers = vec![
+                self.completed_init_container(labels::RENDER_CONTAINER, report),
+                self.completed_init_container(labels::AWAIT_CONTAINER, &started.to_string()),
             ];
         }
-        let ready = if is_ready { "True" } else { "False" };
+
         json!({
-            "phase": if now >= self.created_at + START_DELAY { "Running" } else { "Pending" }, "podIP": self.ip,
-            "containerStatuses": containers, "initContainerStatuses": init,
-            "conditions": [{ "type": "Ready", "status": ready, "lastTransitionTime": whole_second(self.readiness_changed) }],
+            "phase": if inputs.is_running { "Running" } else { "Pending" },
+            "podIP": self.ip,
+            "containerStatuses": containers,
+            "initContainerStatuses": init_containers,
+            "conditions": [{
+                "type": "Ready",
+                "status": if inputs.is_ready { "True" } else { "False" },
+                "lastTransitionTime": whole_second(self.readiness_changed),
+            }],
         })
+    }
+
+    fn completed_init_container(&self, name: &str, message: &str) -> Value {
+        let finished_at = whole_second(self.created_at + RENDER_DELAY);
+        let terminated = json!({ "exitCode": 0, "finishedAt": finished_at, "message": message });
+        json!({ "name": name, "state": { "terminated": terminated } })
     }
 }
 
+fn running_state(started: Option<Millis>) -> Value {
+    json!({ "running": started.map(|time| json!({ "startedAt": whole_second(time) })) })
+}
+
 impl World {
+    /// Brings every pod's containers up to the current time.
     pub(super) fn start_containers(&mut self) {
         let now = self.now;
         let due = self
@@ -225,33 +264,39 @@ impl World {
         for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.render_config(&name);
         }
+
         for (name, process) in &mut self.processes {
-            let place = &self.hosts[name];
-            process.started = process.last_start(place, now);
+            let host = &self.hosts[name];
+            process.started = process.last_start(host, now);
+
+            // A restarted container behaves like that of a new pod, so the age is derived from its last start.
             let age = process.started.map_or(0, |started| now - started + START_DELAY);
             let works = match process.program.version {
                 Version::Mute | Version::Crashing | Version::Silent | Version::OtherNetwork => false,
                 Version::Slow => age < LAG_DETECTION_DELAY,
-                Version::FailsLate => age < 35_000,
+                Version::FailsLate => age < LATE_FAILURE_DELAY,
                 Version::Good(_) | Version::OtherKey | Version::Watcher(_) => {
                     self.consensus.hung != Some(process.program.version)
                 }
             };
-            process.serves = age >= SERVE_DELAY && process.ends_at.is_none() && now >= place.unready_until;
-            let is_behind = place.lags_since.is_some_and(|since| now - since >= LAG_DETECTION_DELAY);
-            process.is_healthy = process.serves && age >= self.timing.boot && works && !place.broken && !is_behind;
-            process.is_late = process.program.version == Version::Slow || place.lags_since.is_some();
+
+            process.serves = age >= SERVE_DELAY && process.ends_at.is_none() && now >= host.unready_until;
+            let is_behind = host.lags_since.is_some_and(|since| now - since >= LAG_DETECTION_DELAY);
+            process.is_healthy = process.serves && age >= self.timing.boot && works && !host.broken && !is_behind;
+            process.is_late = process.program.version == Version::Slow || host.lags_since.is_some();
         }
     }
 
-    /// The list that a kubelet mounts for this pod at that time.
+    /// Returns the version of the peer list that the pod's kubelet has mounted at the time `at`.
     pub(super) fn mounted_list(&self, process: &Process, at: Millis) -> Option<Arc<PeerList>> {
-        let is_its = |id: &NodeId| id.namespace == process.set.namespace && id.name == process.program.list;
-        let mut lists = self.lists.iter().rev();
-        let (.., list) = lists.find(|(written, id, _)| written + self.timing.kubelet_lag <= at && is_its(id))?;
+        let (.., list) = self.lists.iter().rev().find(|(written_at, id, _)| {
+            let has_arrived = written_at + self.timing.kubelet_lag <= at;
+            has_arrived && id.namespace == process.set.namespace && id.name == process.program.list
+        })?;
         Some(Arc::clone(list))
     }
 
+    /// Simulates the `render-config` init container, which waits until the base config exists.
     fn render_config(&mut self, name: &NodeId) {
         let process = &self.processes[name];
         let config = NodeId::new(&name.namespace, labels::config_map_name(&process.set.name));
@@ -259,10 +304,13 @@ impl World {
             return;
         };
         let config = config["data"][labels::BASE_CONFIG_KEY].as_str().unwrap();
+
         let list = self.mounted_list(process, process.created_at + RENDER_DELAY);
-        let report = list
-            .as_ref()
-            .map_or_else(Report::of_nothing, |list| Report::of_list(list, &process.set));
+        let report = match &list {
+            Some(list) => Report::of_list(list, &process.set),
+            None => Report::of_nothing(),
+        };
+
         let process = self.processes.get_mut(name).unwrap();
         process.quorum_set = Some(QuorumModel::from_config(config, process.key));
         process.report = Some(report.to_message(public_key(process.key)));
@@ -272,27 +320,30 @@ impl World {
         process.dials.extend(self.hosts[name].database.values().cloned());
     }
 
+    /// Writes each pod's status to the API server, if it has changed.
     pub(super) fn report_pods(&mut self) {
         let now = self.now;
-        for (name, process) in self
-            .processes
-            .iter_mut()
-            .filter(|(_, process)| process.ends_at.is_none() && now >= process.created_at + RENDER_DELAY)
-        {
-            let is_ready = process.is_ready(now);
-            let shown = (
-                now >= process.created_at + START_DELAY,
-                process.started,
-                process.serves,
-                is_ready,
-            );
-            if process.shown == Some(shown) {
+        for (name, process) in &mut self.processes {
+            if process.ends_at.is_some() || now < process.created_at + RENDER_DELAY {
                 continue;
             }
-            if process.shown.replace(shown).is_some_and(|(.., was_ready)| was_ready) != is_ready {
+
+            let inputs = StatusInputs {
+                is_running: now >= process.created_at + START_DELAY,
+                started: process.started,
+                serves: process.serves,
+                is_ready: process.is_ready(now),
+            };
+            if process.last_status == Some(inputs) {
+                continue;
+            }
+
+            let was_ready = process.last_status.is_some_and(|status| status.is_ready);
+            if was_ready != inputs.is_ready {
                 process.readiness_changed = now;
             }
-            self.api.pods.set(name, "status", process.status(is_ready, now));
+            process.last_status = Some(inputs);
+            self.api.pods.set(name, "status", process.status(inputs));
         }
     }
 }

@@ -26,7 +26,7 @@ enum Happening {
 }
 
 /// `choice` picks a StatefulSet or a pod.
-fn happen(world: &mut World, happening: Happening, choice: usize) {
+fn happen(world: &mut World, event: Happening, choice: usize) {
     let Some((name, pod)) = world.processes.iter().cycle().nth(choice) else {
         return;
     };
@@ -39,7 +39,7 @@ fn happen(world: &mut World, happening: Happening, choice: usize) {
             }
         }
     };
-    match happening {
+    match event {
         Happening::Upgrade(version) => world.upgrade(set, upgrade(Kind::UserManaged, version)),
         Happening::UpgradeAll(version) => world.upgrade_all(upgrade(Kind::UserManaged, version)),
         Happening::UpgradeNodes => world.upgrade_all(upgrade(Kind::StellarNode, Good(choice.try_into().unwrap()))),
@@ -58,7 +58,7 @@ fn happen(world: &mut World, happening: Happening, choice: usize) {
     }
 }
 
-fn happening() -> impl Strategy<Value = Happening> {
+fn event() -> impl Strategy<Value = Happening> {
     use Happening::*;
     let version = || {
         select(vec![
@@ -91,12 +91,12 @@ proptest! {
         (sizes, nodes) in select(vec![(vec![4], 0), (vec![1; 4], 0), (vec![3], 0), (vec![2, 1, 1], 0), (vec![1], 3), (vec![2], 2)]),
         is_ordered in prop::bool::weighted(0.2),
         fails_every in prop::option::of(3..9_u64),
-        history in prop::collection::vec((happening(), 0..8_usize, prop_oneof![0..20_i64, 0..150_i64]), 1..8),
+        history in prop::collection::vec((event(), 0..8_usize, prop_oneof![0..20_i64, 0..150_i64]), 1..8),
     ) {
         let mut world = World::new(&sizes, nodes, 0, |values| (values.network, values.is_ordered) = (network, is_ordered));
         world.operator.faults.fails_every = fails_every;
-        for (happening, choice, seconds) in history {
-            happen(&mut world, happening, choice);
+        for (event, choice, seconds) in history {
+            happen(&mut world, event, choice);
             world.run(seconds);
         }
         world.operator.faults.fails_every = None;

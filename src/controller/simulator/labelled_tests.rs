@@ -23,7 +23,11 @@ impl World {
     /// The message of the first status with this reason.
     #[track_caller]
     fn with_reason(&self, reason: &str) -> String {
-        let found = self.operator.notices().into_iter().find(|said| said.reason == reason);
+        let found = self
+            .operator
+            .notices()
+            .into_iter()
+            .find(|notice| notice.reason == reason);
         found.unwrap_or_else(|| panic!("{reason}: {}", self.describe())).message
     }
 }
@@ -116,7 +120,7 @@ fn scaling_and_a_new_name_are_no_restart_of_the_others() {
         (1, "s0-0 s1 s2 s3"),
     ] {
         world.upgrade(0, |values| {
-            (values.has_distinct_seeds, values.replicas) = (true, replicas)
+            (values.has_distinct_seeds, values.replicas) = (true, replicas);
         });
         world.ends_with(1);
         let members = world.lists.last().unwrap().2.members.iter();
@@ -169,7 +173,7 @@ fn a_pause_holds_a_change_and_a_request_restarts_each_pod_once() {
 #[test]
 fn a_public_network_keeps_the_spacing_and_watchers_go_one_at_a_time() {
     let gaps = |world: &World| {
-        let mut times: Vec<i64> = world.hosts.values().flat_map(|place| place.restarts.clone()).collect();
+        let mut times: Vec<i64> = world.hosts.values().flat_map(|host| host.restarts.clone()).collect();
         times.sort_unstable();
         times.windows(2).map(|two| (two[1] - two[0]) / 1000).min().unwrap()
     };

@@ -1,24 +1,28 @@
-//! One simulated cluster for all tests of rollouts. Real JSON passes through admission, the caches' trimming, and the decisions
-//! of both loops. There is no I/O, and time is a number. Ledgers and volumes are left to `recovery::simulator`.
+//! A simulated cluster for testing rollouts.
 //!
-//! | module | what it plays |
+//! Real JSON objects pass through the operator's admission rules, cache trimming, peer discovery and StellarNode
+//! controller. Everything around them is simulated, including time, so tests do no I/O and are deterministic. The
+//! contents of ledgers and volumes are out of scope; `recovery::simulator` covers those.
+//!
+//! | module | role |
 //! |---|---|
-//! | `world` | the whole state, and the clock |
-//! | `api` | the API server |
-//! | `person` | the manifests that people apply, and the commands that they type |
-//! | `kubernetes` | the StatefulSet controller, the garbage collector, and evictions |
-//! | `kubelet` | the life of a pod |
-//! | `consensus` | stellar-core and its sidecar, with a model of quorums that shares no code with the operator |
-//! | `operator`, `reconciler` | the writes of discovery and of the StellarNode controller |
-//! | `rules` | the invariants, judged by the true state at each stop |
-//! | `plan_checks` | the invariants that one decision shows, and the state at rest |
-//! | `groups`, `happenings` | groups of StellarNodes, and the events of their random histories |
-//! | `events`, `search` | each sequence of events during a rollout |
+//! | `world` | holds the whole state, and advances the clock |
+//! | `api` | simulates the API server |
+//! | `user`, `command` | apply the user's manifests, and run the commands that statuses suggest |
+//! | `kubernetes` | simulates the StatefulSet controller, the garbage collector and evictions |
+//! | `kubelet` | simulates the lifecycle of a pod |
+//! | `consensus` | simulates stellar-core and its sidecar, with a quorum model independent of the operator's |
+//! | `operator`, `reconciler` | run peer discovery and the StellarNode controller, and apply their writes |
+//! | `rules` | checks the invariants against the true state whenever a pod is stopped |
+//! | `plan_checks` | checks each plan, and the final state of a test |
+//! | `groups`, `random_events` | build groups of StellarNodes, and subject them to random events |
+//! | `events`, `search` | try every short sequence of events during a rollout |
 
 #![allow(clippy::unwrap_used, clippy::unwrap_in_result, clippy::panic)]
 
 mod api;
 mod clock_tests;
+mod command;
 mod consensus;
 mod disabled_checks;
 mod events;

@@ -1,4 +1,7 @@
-//! The cycles of discovery. It may see old objects, and its writes may fail.
+//! Runs peer discovery against the simulated cluster.
+//!
+//! Each cycle calls the real [`make_plan`] and applies the planned writes to the simulated API server. Tests can give
+//! the operator stale caches or a wrong clock, make writes fail, and replace the leader.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -9,6 +12,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::api::Api;
+use super::command::Command;
 use super::consensus::Keys;
 use super::disabled_checks::OWN_VOLUMES;
 use super::kubelet::Program;
@@ -18,15 +22,16 @@ use crate::admission::join::tests::with;
 use crate::controller::discovery::apply;
 use crate::controller::discovery::decide::{ListWrite, Plan, make_plan};
 use crate::controller::discovery::order::{self, Write};
-use crate::controller::model::conditions::ConditionType;
+use crate::controller::model::conditions::{ConditionType, PeersReady};
 use crate::controller::model::options::Options;
 use crate::controller::model::quorum_report::{QuorumReports, TrackedQuorumReport};
-use crate::controller::model::snapshot::{ListId, Slot, Validator};
+use crate::controller::model::snapshot::{ListId, Slot, Snapshot, Validator};
 use crate::controller::model::starts::{LedgerProgress, LiveLedgers};
 use crate::controller::model::user_managed::LedgerRetention;
 use crate::controller::observe::observed::Observed;
 use crate::controller::organisation::window;
 use crate::controller::peering::budgets::BudgetStep;
+use crate::controller::rollout::gate::WINDOW_CHECK;
 use crate::controller::rollout::gate::disabled_checks::is_disabled;
 use crate::controller::rollout::plan::Step;
 use crate::controller::rollout::progress::deadline;
@@ -38,17 +43,17 @@ use crate::ledger::to_text;
 use crate::peers::{NodeId, PeerList};
 use crate::util::shared::Shared;
 
-/// What goes wrong with the writes of a cycle.
+/// Failures to inject into the writes of each cycle.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Faults {
-    /// The operator dies after so many writes.
+    /// The number of writes after which the operator crashes.
     pub(super) dies_after: Option<usize>,
-    /// About one in so many writes fails.
+    /// With `Some(n)`, about one write in `n` fails.
     pub(super) fails_every: Option<u64>,
     pub(super) budgets_fail: bool,
 }
 
-/// A condition that is not fine.
+/// A status condition that reports a problem or a pending restart.
 #[derive(Clone, Debug)]
 pub(super) struct Notice {
     pub(super) node: NodeId,
@@ -56,30 +61,49 @@ pub(super) struct Notice {
     pub(super) message: String,
 }
 
-/// All that starts a cycle when it changes: the objects, the answers of each pod, and the window.
-type Triggers = (u64, Vec<(State, Option<Keys>)>, Option<u32>);
+impl Notice {
+    /// Returns the command that the status suggests to the user, if any.
+    pub(super) fn command(&self) -> Option<Command> {
+        Command::find_in(&self.message)
+    }
+}
 
+/// The inputs that start a new cycle when they change.
+#[derive(Clone, PartialEq)]
+struct Triggers {
+    api_version: u64,
+    /// Each pod's state and the keys that it reports as missing.
+    sidecar_responses: Vec<(State, Option<Keys>)>,
+    /// A counter that changes whenever a window may open or close. `None` unless a restart is waiting for its window.
+    window_phase: Option<u32>,
+}
+
+/// The state of the operator's leader.
 #[derive(Clone)]
 pub(super) struct Operator {
     pub(super) options: Options,
     pub(super) faults: Faults,
-    /// How far its clock is ahead.
+    /// How far the operator's clock is ahead.
     pub(super) skew: Millis,
-    /// Until then no leader runs.
+    /// No leader runs before this time.
     pub(super) away_until: Millis,
-    /// A drain asks for this pod between the last read and the write of the next stop.
+    /// A pod that a drain tries to evict between the operator's last read and its next restart.
     pub(super) racing_eviction: Option<NodeId>,
+    /// The number of writes attempted so far.
     pub(super) writes: u64,
+    /// The plan of the last cycle.
     pub(super) plan: Arc<Plan>,
+    /// The stored slots that the last cycle saw.
     pub(super) slots: Vec<Slot>,
-    /// Whether a restart goes on by itself later.
+    /// Whether a restart can make progress just because time passes.
     pub(super) waits_for_time: bool,
-    /// A new leader has no answers in its first cycle.
+    /// Whether the leader has yet to run its first cycle, in which it has no responses from pods.
     is_new: bool,
     quorum_reports: Shared<QuorumReports>,
-    /// The last answer of each pod in `hearings`.
+    /// The missing keys in each pod's last quorum report, by pod UID.
     missed: BTreeMap<String, Option<Keys>>,
-    seen: Option<Triggers>,
+    last_triggers: Option<Triggers>,
+    /// When the next cycle runs if no trigger changes.
     wake: Timestamp,
 }
 
@@ -98,48 +122,69 @@ impl Operator {
             is_new: true,
             quorum_reports: Shared::default(),
             missed: BTreeMap::new(),
-            seen: None,
+            last_triggers: None,
             wake: Timestamp::MIN,
         }
     }
 
-    fn succeeds(&mut self) -> bool {
+    /// Counts a write, and returns `false` if it should fail.
+    fn attempt_write(&mut self) -> bool {
         self.writes += 1;
-        // With a fixed period, one write of each cycle could fail for ever.
+
+        // Failures are pseudo-random. With a fixed period, the same write could fail in every cycle.
         let scrambled = self.writes.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 40;
         self.faults
             .fails_every
             .is_none_or(|every| !scrambled.is_multiple_of(every))
     }
 
-    /// What the statuses say of restarts and faults.
+    /// Returns the problems and pending restarts that the last plan reports to the user.
     pub(super) fn notices(&self) -> Vec<Notice> {
-        let mut all = Vec::new();
-        for (node, (condition, _)) in self
-            .plan
-            .user_managed
-            .statuses
-            .iter()
-            .filter(|(_, (condition, _))| condition.status() != "True")
-        {
-            all.push(Notice {
-                node: node.clone(),
-                reason: condition.reason,
-                message: condition.message.clone(),
-            });
+        let mut notices = Vec::new();
+
+        for (node, (condition, _)) in &self.plan.user_managed.statuses {
+            if condition.status() != "True" {
+                notices.push(Notice {
+                    node: node.clone(),
+                    reason: condition.reason,
+                    message: condition.message.clone(),
+                });
+            }
         }
+
         for (node, report) in &self.plan.reports {
-            let pending = report.conditions.iter().filter(|one| match one.condition() {
-                ConditionType::UpdatePending | ConditionType::RolloutStalled => one.status,
-                _ => one.reason.as_str() == "RestartPending",
+            let pending = report.conditions.iter().filter(|finding| match finding.condition() {
+                ConditionType::UpdatePending | ConditionType::RolloutStalled => finding.status,
+                _ => finding.reason == PeersReady::RestartPending.into(),
             });
-            all.extend(pending.map(|one| Notice {
+            notices.extend(pending.map(|finding| Notice {
                 node: node.clone(),
-                reason: one.reason.as_str(),
-                message: one.message.to_string(),
+                reason: finding.reason.as_str(),
+                message: finding.message.to_string(),
             }));
         }
-        all
+
+        notices
+    }
+
+    /// Returns `true` if the node needs a restart and has not been granted a slot.
+    pub(super) fn is_waiting_for_slot(&self, node: &NodeId) -> bool {
+        self.plan.slots.values().any(|slots| slots.waiting.contains_key(node))
+    }
+
+    /// Returns `true` if a restart is waiting for a known time, or a slot has yet to reach its deadline.
+    fn has_running_timer(&self, snapshot: &Snapshot) -> bool {
+        let mut waiting = self.plan.slots.values().flat_map(|slots| slots.waiting.keys());
+        let has_timed_wait = waiting.any(|node| match self.plan.rollout.holds.get(node) {
+            Some(hold) => hold.check == WINDOW_CHECK || matches!(hold.wait, Wait::Until(..)),
+            None => self.plan.slots.values().any(|slots| slots.wake.is_some()),
+        });
+
+        has_timed_wait
+            || self
+                .slots
+                .iter()
+                .any(|slot| deadline(slot, snapshot, &self.options) > snapshot.now)
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -147,173 +192,191 @@ impl Operator {
     }
 }
 
-fn id_of(list: &ListId) -> NodeId {
+fn object_id(list: &ListId) -> NodeId {
     NodeId::new(&list.namespace, &list.name)
 }
 
 impl World {
-    /// The leader dies, and another takes over after so many seconds.
+    /// Kills the leader. Another replica takes over after `seconds`, without the old leader's in-memory state.
     pub(super) fn lose_leader(&mut self, seconds: i64) {
         let operator = &mut self.operator;
-        (operator.away_until, operator.is_new, operator.seen) = (self.now + 1000 * seconds, true, None);
-        (operator.quorum_reports, operator.missed) = Default::default();
+        operator.away_until = self.now + 1000 * seconds;
+        operator.is_new = true;
+        operator.last_triggers = None;
+        operator.quorum_reports = Shared::default();
+        operator.missed.clear();
     }
 
-    /// Decides after each change, at the times that the last plan asked for, and ever more rarely in between.
+    /// Runs a cycle if there is a leader, and either an input has changed or the scheduled time has come.
     pub(super) fn cycle_if_due(&mut self) {
         if self.now < self.operator.away_until {
             return;
         }
-        let answers = self
-            .processes
-            .values()
-            .map(|process| (self.sidecar_state(process), self.missed_by(process)))
-            .collect();
-        let awaits_window = self
-            .operator
-            .plan
-            .rollout
-            .holds
-            .values()
-            .any(|hold| hold.check == "window");
-        let triggers = Some((
-            self.api.version(),
-            answers,
-            awaits_window.then(|| self.ledger() / window::OPEN_LEDGERS),
-        ));
-        if self.operator.seen != triggers {
-            (self.operator.seen, self.changed) = (triggers, self.now);
+
+        let triggers = Some(self.triggers());
+        if self.operator.last_triggers != triggers {
+            self.operator.last_triggers = triggers;
+            self.changed = self.now;
         } else if self.operator.wake > time(self.now) {
             return;
         }
+
         self.cycle(&self.api.clone());
     }
 
-    /// What a leader knows whose caches hold this.
+    fn triggers(&self) -> Triggers {
+        let holds = &self.operator.plan.rollout.holds;
+        let awaits_window = holds.values().any(|hold| hold.check == WINDOW_CHECK);
+
+        Triggers {
+            api_version: self.api.version(),
+            sidecar_responses: self
+                .processes
+                .values()
+                .map(|process| (self.sidecar_state(process), self.missed_by(process)))
+                .collect(),
+            window_phase: awaits_window.then(|| self.ledger() / window::OPEN_LEDGERS),
+        }
+    }
+
+    /// Builds the leader's input from the objects in `caches` and the sidecars' responses.
     pub(super) fn observe(&self, caches: &Api) -> Observed {
         let mut observed = caches.observe(time(self.now + self.operator.skew));
         observed.snapshot.paused_namespaces.clone_from(&self.paused_namespaces);
         observed.spacing.ledgers = 10;
-        if is_disabled(OWN_VOLUMES) {
-            let guests = observed
-                .roster
-                .unlisted
-                .iter_mut()
-                .filter_map(|record| record.details.user_managed.as_mut());
-            guests
-                .filter(|guest| guest.lacks_sidecar)
-                .for_each(|guest| guest.ledger_retention = LedgerRetention::Kept);
-        }
         observed.quorum_reports = Some(self.operator.quorum_reports.clone());
-        if self.operator.is_new {
-            return observed;
-        }
-        let (mut live, mut maintenance, mut introductions) = (LiveLedgers::default(), BTreeMap::new(), BTreeMap::new());
-        for process in self.processes.values().filter(|process| process.has_sidecar) {
-            let uid = || process.uid.clone();
-            if !process.is_stellar_node {
-                introductions.insert(uid(), self.identity_report(process));
-            } else if process.serves {
-                live.progress.insert(
-                    uid(),
-                    if process.follows {
-                        LedgerProgress::Advancing
-                    } else {
-                        LedgerProgress::Stalled
-                    },
-                );
-                maintenance.insert(uid(), self.maintenance_report(process));
+
+        if is_disabled(OWN_VOLUMES) {
+            for record in &mut observed.roster.unlisted {
+                if let Some(node) = &mut record.details.user_managed
+                    && node.lacks_sidecar
+                {
+                    node.ledger_retention = LedgerRetention::Kept;
+                }
             }
         }
-        observed.record_responses(&live, &maintenance, &introductions);
+
+        if !self.operator.is_new {
+            self.poll_sidecars(&mut observed);
+        }
         observed
     }
 
-    /// Asks the pods that the last plan named which votes they hear.
-    fn ask_witnesses(&mut self) {
-        let plan = Arc::clone(&self.operator.plan);
-        let is_asked = |uid: &String| plan.rollout.poll_targets.values().flatten().any(|pod| pod.uid == *uid);
-        let asked = || self.processes.values().filter(|process| is_asked(&process.uid));
-        let missed: BTreeMap<_, _> = asked()
+    fn poll_sidecars(&self, observed: &mut Observed) {
+        let mut live = LiveLedgers::default();
+        let mut maintenance_reports = BTreeMap::new();
+        let mut identity_reports = BTreeMap::new();
+
+        for process in self.processes.values().filter(|process| process.has_sidecar) {
+            if !process.is_stellar_node {
+                identity_reports.insert(process.uid.clone(), self.identity_report(process));
+            } else if process.serves {
+                let progress = if process.follows {
+                    LedgerProgress::Advancing
+                } else {
+                    LedgerProgress::Stalled
+                };
+                live.progress.insert(process.uid.clone(), progress);
+                maintenance_reports.insert(process.uid.clone(), self.maintenance_report(process));
+            }
+        }
+
+        observed.record_responses(&live, &maintenance_reports, &identity_reports);
+    }
+
+    /// Fetches quorum reports from the pods that the last plan selected as observers.
+    fn poll_observers(&mut self) {
+        let targets = &self.operator.plan.rollout.poll_targets;
+        let observers = self
+            .processes
+            .values()
+            .filter(|process| targets.values().flatten().any(|pod| pod.uid == process.uid));
+        let missed: BTreeMap<_, _> = observers
+            .clone()
             .map(|process| (process.uid.clone(), self.missed_by(process)))
             .collect();
         if self.operator.is_new || missed == self.operator.missed {
             return;
         }
-        let hearings = asked().map(|process| {
-            let before = self.operator.quorum_reports.get(&process.uid).and_then(Option::as_ref);
-            (
-                process.uid.clone(),
-                TrackedQuorumReport::after_poll(
-                    before,
-                    self.quorum_report(process),
-                    time(self.now + self.operator.skew),
-                ),
-            )
-        });
-        let hearings: QuorumReports = hearings.collect();
-        (self.operator.quorum_reports, self.operator.missed) = (hearings.into(), missed);
+
+        let now = time(self.now + self.operator.skew);
+        let reports: QuorumReports = observers
+            .map(|process| {
+                let previous = self.operator.quorum_reports.get(&process.uid).and_then(Option::as_ref);
+                let report = TrackedQuorumReport::after_poll(previous, self.quorum_report(process), now);
+                (process.uid.clone(), report)
+            })
+            .collect();
+
+        self.operator.quorum_reports = reports.into();
+        self.operator.missed = missed;
     }
 
-    /// One cycle of a leader whose caches hold this.
+    /// Runs one cycle of peer discovery on the objects in `caches`, which may be stale.
     pub(super) fn cycle(&mut self, caches: &Api) {
-        self.ask_witnesses();
+        self.poll_observers();
         let observed = self.observe(caches);
         let plan = Arc::new(make_plan(&observed, &self.operator.options));
         self.operator.plan = Arc::clone(&plan);
+
         self.check_slots(&observed);
         if self.consensus.needs_majority {
             plan_checks::check(&observed.snapshot, &plan, &self.operator.options);
         }
+
         let writes = interleaved(&plan, self.now.unsigned_abs());
-        let lifetime = self.operator.faults.dies_after.unwrap_or(usize::MAX);
-        for write in writes.iter().take(lifetime) {
-            if self.operator.succeeds() {
+        let max_writes = self.operator.faults.dies_after.unwrap_or(usize::MAX);
+        for write in writes.iter().take(max_writes) {
+            if self.operator.attempt_write() {
                 self.write(*write, caches, &observed, &plan);
             }
         }
-        if writes.len() < lifetime {
+        if writes.len() < max_writes {
             self.write_statuses(&plan);
         }
-        let (operator, now) = (&mut self.operator, observed.snapshot.now);
-        let has_questions = plan
+
+        self.schedule_next_cycle(&observed.snapshot, !writes.is_empty());
+    }
+
+    /// Schedules the next cycle at once if there is work left. Otherwise, cycles get rarer the longer nothing changes.
+    fn schedule_next_cycle(&mut self, snapshot: &Snapshot, had_writes: bool) {
+        let operator = &mut self.operator;
+        let has_unpolled_pods = operator
+            .plan
             .rollout
             .poll_targets
             .values()
             .flatten()
             .any(|pod| !operator.missed.contains_key(&pod.uid));
-        let is_busy = std::mem::take(&mut operator.is_new) || has_questions || !writes.is_empty();
-        let period = (self.now - self.changed).max(30_000);
-        let latest = time(self.now + if is_busy { 0 } else { period });
-        operator.wake = plan.wake.map_or(latest, |wake| wake.min(latest));
-        operator.slots = observed
-            .snapshot
-            .slots
-            .values()
-            .flat_map(|lease| lease.slots.clone())
-            .collect();
-        let is_timed = |(node, _): (&NodeId, _)| match plan.rollout.holds.get(node) {
-            Some(hold) => hold.check == "window" || matches!(hold.wait, Wait::Until(..)),
-            None => plan.slots.values().any(|slots| slots.wake.is_some()),
+        let is_busy = operator.is_new || has_unpolled_pods || had_writes;
+        let delay = if is_busy {
+            0
+        } else {
+            (self.now - self.changed).max(30_000)
         };
-        operator.waits_for_time = plan.slots.values().flat_map(|slots| &slots.waiting).any(is_timed)
-            || operator
-                .slots
-                .iter()
-                .any(|slot| deadline(slot, &observed.snapshot, &operator.options) > now);
+        let latest = time(self.now + delay);
+
+        operator.is_new = false;
+        operator.wake = operator.plan.wake.map_or(latest, |wake| wake.min(latest));
+        operator.slots = snapshot.slots.values().flat_map(|lease| lease.slots.clone()).collect();
+        operator.waits_for_time = operator.has_running_timer(snapshot);
     }
 
+    /// Applies one planned write. A write whose precondition fails is dropped.
     fn write(&mut self, write: Write<'_>, caches: &Api, observed: &Observed, plan: &Plan) {
-        let (snapshot, now) = (&observed.snapshot, whole_second(self.now));
+        let snapshot = &observed.snapshot;
+        let now = whole_second(self.now);
+
         match write {
             Write::Record(record) => {
                 let annotations = json!({
-                    labels::MEMBER: record.member.as_ref().map(to_text), labels::LOADED_PEERS: record.assumed.as_ref().map(to_text),
+                    labels::MEMBER: record.member.as_ref().map(to_text),
+                    labels::LOADED_PEERS: record.assumed.as_ref().map(to_text),
                 });
                 let id = NodeId::new(&record.node.namespace, &record.workload);
                 self.api
                     .sets
-                    .patch(&id, &annotating(&record.resource_version, &annotations));
+                    .patch(&id, &annotation_patch(&record.resource_version, &annotations));
             }
             Write::List(write) => self.write_list(write, snapshot.list(&write.id).map(|seen| &*seen.resource_version)),
             Write::Removal(removal) => self.api.lists.retain(|list| list.uid() != removal.uid),
@@ -324,22 +387,18 @@ impl World {
                 max_unavailable,
                 seen,
             }) => {
-                let (mut budget, id) = (plan.build_budget(snapshot, id, *max_unavailable), id_of(id));
+                let mut budget = plan.build_budget(snapshot, id, *max_unavailable);
+                let id = object_id(id);
+                let precondition = json!({ "metadata": { "resourceVersion": seen } });
                 if seen.is_none() {
                     self.api.budgets.create(&id, budget, now);
-                } else if self
-                    .api
-                    .budgets
-                    .patch(&id, &json!({ "metadata": { "resourceVersion": seen } }))
-                {
+                } else if self.api.budgets.patch(&id, &precondition) {
                     self.api.budgets.set(&id, "spec", budget["spec"].take());
                 }
             }
             Write::Slots(network, planned) => {
-                let (id, seen) = (
-                    NodeId::new("operator", labels::slots_lease_name(network)),
-                    snapshot.slots.get(network),
-                );
+                let id = NodeId::new("operator", labels::slots_lease_name(network));
+                let seen = snapshot.slots.get(network);
                 let lease = apply::lease_body(network, seen, planned, plan.rollout.records.get(network)).unwrap();
                 _ = match seen {
                     Some(_) => self.api.leases.patch(&id, &lease),
@@ -347,7 +406,7 @@ impl World {
                 };
             }
             Write::Veto(write) => {
-                let patch = annotating(
+                let patch = annotation_patch(
                     &write.pod.resource_version,
                     &json!({ labels::VETO: write.veto.as_ref().map(to_text) }),
                 );
@@ -355,80 +414,83 @@ impl World {
                     .pods
                     .patch(&NodeId::new(&write.node.namespace, &write.pod.name), &patch);
             }
-            Write::Guest(write) => self.write_guest(write),
-            Write::Step(step) => self.take(step, caches, observed, plan),
+            Write::Guest(write) => self.write_user_managed(write),
+            Write::Step(step) => self.execute_step(step, caches, observed, plan),
             Write::Order(_) | Write::Reminder(_) | Write::Recall(_) => panic!("no volume is doubted: {write:?}"),
         }
     }
 
+    /// Writes a peer list. `seen` is the `resourceVersion` that the operator read, if the list existed.
     fn write_list(&mut self, write: &ListWrite, seen: Option<&str>) {
-        let id = id_of(&write.id);
-        let own = json!({ labels::MANAGED_BY: labels::OPERATOR, labels::NETWORK: write.network.short_hash() });
-        let list = json!({ "metadata": { "resourceVersion": seen, "labels": own }, "data": write.data });
+        let id = object_id(&write.id);
+        let list_labels = json!({ labels::MANAGED_BY: labels::OPERATOR, labels::NETWORK: write.network.short_hash() });
+        let list = json!({ "metadata": { "resourceVersion": seen, "labels": list_labels }, "data": write.data });
+
         let is_written = match seen {
             Some(_) => self.api.lists.patch(&id, &list),
             None => self.api.lists.create(&id, list, whole_second(self.now)),
         };
         if is_written {
-            self.lists.push((
-                self.now,
-                id,
-                Arc::new(PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap()),
-            ));
+            let peer_list = PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap();
+            self.lists.push((self.now, id, Arc::new(peer_list)));
         }
     }
 
-    fn write_guest(
-        &mut self,
-        UserManagedWrite {
-            node,
-            change,
-            object,
-            patch,
-        }: &UserManagedWrite,
-    ) {
-        let id = NodeId::new(&node.namespace, object);
-        match change {
+    fn write_user_managed(&mut self, write: &UserManagedWrite) {
+        let id = NodeId::new(&write.node.namespace, &write.object);
+        let patch = &write.patch;
+
+        match &write.change {
             Change::Records => _ = self.api.sets.patch(&id, patch),
             Change::Watch(owner) if self.api.pods.get(&id).is_none_or(|pod| pod.owner() != Some(owner)) => {}
             Change::Pod | Change::Watch(_) => _ = self.api.pods.patch(&id, patch),
             Change::Release | Change::Restart => {
-                assert!(self.replace_set(&id, with(self.api.sets.all[&id].to_json(), "", patch)));
+                // These change the spec, so they pass through admission.
+                let patched = with(self.api.sets.all[&id].to_json(), "", patch);
+                assert!(self.replace_set(&id, patched));
             }
         }
     }
 
-    /// Stores what a later decision reads of each status.
+    /// Stores the parts of each StellarNode's status that later cycles read.
     fn write_statuses(&mut self, plan: &Plan) {
         for (id, report) in &plan.reports {
             let Some(stored) = self.api.nodes.get(id) else { continue };
+
             let is_joined = report
                 .conditions
                 .iter()
-                .any(|one| one.condition() == ConditionType::Joined && one.status);
+                .any(|finding| finding.condition() == ConditionType::Joined && finding.status);
             let conditions = match &stored["status"]["conditions"] {
                 _ if !is_joined => json!([]),
                 stored if stored[0].is_object() => stored.clone(),
-                _ => {
-                    json!([{ "type": "Joined", "status": "True", "reason": "Ready", "message": "", "lastTransitionTime": whole_second(self.now) }])
-                }
+                _ => json!([{
+                    "type": "Joined",
+                    "status": "True",
+                    "reason": "Ready",
+                    "message": "",
+                    "lastTransitionTime": whole_second(self.now),
+                }]),
             };
+
+            // These fields are only for display, and storing them would trigger needless cycles.
             let mut peers = report.peers.clone();
-            (
-                peers.known,
-                peers.loaded,
-                peers.pending_hash,
-                peers.pending_restart,
-                peers.quorum_held,
-            ) = Default::default();
-            let status = json!({ "conditions": conditions, "peers": peers, "organisation": plan.organisations.statuses.get(id) });
+            peers.known = Default::default();
+            peers.loaded = Default::default();
+            peers.pending_hash = Default::default();
+            peers.pending_restart = Default::default();
+            peers.quorum_held = Default::default();
+
+            let organisation = plan.organisations.statuses.get(id);
+            let status = json!({ "conditions": conditions, "peers": peers, "organisation": organisation });
             self.api.nodes.set(id, "status", status);
         }
     }
 
-    fn take(&mut self, step: &Step, caches: &Api, observed: &Observed, plan: &Plan) {
-        let slot = match step {
-            Step::ApplyTemplate(slot) | Step::Restart(slot) | Step::GiveBack(slot) => slot,
+    fn execute_step(&mut self, step: &Step, caches: &Api, observed: &Observed, plan: &Plan) {
+        match step {
+            Step::ApplyTemplate(slot) | Step::Restart(slot) => self.restart_holder(step, slot, caches, observed, plan),
+            Step::GiveBack(slot) => self.give_back(slot, holder(observed, slot)),
             Step::DeletePod {
                 node,
                 name,
@@ -436,128 +498,135 @@ impl World {
                 ..
             } => {
                 let id = NodeId::new(&node.namespace, name);
-                if self
-                    .api
-                    .pods
-                    .get(&id)
-                    .is_some_and(|pod| pod["metadata"]["resourceVersion"] == *resource_version)
+                if let Some(pod) = self.api.pods.get(&id)
+                    && pod["metadata"]["resourceVersion"] == *resource_version
                 {
                     self.delete(&id);
                 }
-                return;
             }
-        };
+        }
+    }
+
+    /// Marks an unused slot as void, on the object that the restart would have changed.
+    fn give_back(&mut self, slot: &Slot, holder: &Validator) {
+        let mark = json!({ labels::SLOT_GIVEN_BACK: slot.since });
+
+        if slot.deletes_pod() {
+            let pod = holder.pod.as_ref().unwrap();
+            let id = NodeId::new(&slot.node.namespace, &pod.name);
+            self.api
+                .pods
+                .patch(&id, &annotation_patch(&pod.resource_version, &mark));
+        } else {
+            let set = holder.workload.as_ref().unwrap();
+            let id = NodeId::new(&slot.node.namespace, &set.name);
+            self.api
+                .sets
+                .patch(&id, &annotation_patch(&set.resource_version, &mark));
+        }
+    }
+
+    /// Restarts the slot's holder, unless the write conflicts or is refused, and checks the restart against the rules.
+    fn restart_holder(&mut self, step: &Step, slot: &Slot, caches: &Api, observed: &Observed, plan: &Plan) {
         let holder = holder(observed, slot);
-        let (set, version) = (
-            NodeId::new(&slot.node.namespace, holder.stateful_set()),
-            &holder.workload.as_ref().unwrap().resource_version,
-        );
-        let pod = NodeId::new(
-            &set.namespace,
-            holder
-                .pod
-                .as_ref()
-                .map_or_else(|| labels::pod_name(&set.name), |pod| pod.name.clone()),
-        );
-        if matches!(step, Step::GiveBack(_)) {
-            let mark = json!({ labels::SLOT_GIVEN_BACK: slot.since });
-            _ = match slot.deletes_pod() {
-                true => self
-                    .api
-                    .pods
-                    .patch(&pod, &annotating(&holder.pod.as_ref().unwrap().resource_version, &mark)),
-                false => self.api.sets.patch(&set, &annotating(version, &mark)),
-            };
-            return;
-        }
+        let set = NodeId::new(&slot.node.namespace, holder.stateful_set());
+        let pod = match &holder.pod {
+            Some(pod) => NodeId::new(&set.namespace, &pod.name),
+            None => NodeId::new(&set.namespace, labels::pod_name(&set.name)),
+        };
+
         let Some(stored) = self.api.sets.get(&set) else { return };
-        let is_conflict = !slot.deletes_pod() && stored["metadata"]["resourceVersion"] != *version;
-        if is_conflict
-            || self.hosts.get(&pod).is_some_and(|place| place.refused)
-            || !self.decides_again(step, slot, caches)
-        {
+        let seen_version = &holder.workload.as_ref().unwrap().resource_version;
+        let is_conflict = !slot.deletes_pod() && stored["metadata"]["resourceVersion"] != *seen_version;
+        let is_refused = self.hosts.get(&pod).is_some_and(|host| host.refused);
+        if is_conflict || is_refused || !self.is_step_confirmed(step, slot, caches) {
             return;
         }
+
         if let Some(other) = self.operator.racing_eviction.take_if(|other| *other != pod) {
             self.evict(&other);
         }
-        match step {
-            Step::Restart(_) => {
-                _ = self
-                    .api
-                    .sets
-                    .patch(&set, &apply::restart_patch(&observed.snapshot, plan, slot).unwrap());
-            }
-            _ if slot.deletes_pod() => {}
-            _ => self.apply_template(&caches.nodes.all[&slot.node], &set),
+
+        if matches!(step, Step::Restart(_)) {
+            let patch = apply::restart_patch(&observed.snapshot, plan, slot).unwrap();
+            self.api.sets.patch(&set, &patch);
+        } else if !slot.deletes_pod() {
+            self.apply_template(&caches.nodes.all[&slot.node], &set);
         }
-        self.check_restart(
-            &pod,
-            slot,
-            &Program::from_metadata(&self.api.sets.all[&set]["spec"]["template"]["metadata"]),
-        );
+
+        let next_program = Program::from_metadata(&self.api.sets.all[&set]["spec"]["template"]["metadata"]);
+        self.check_restart(&pod, slot, &next_program);
         if slot.deletes_pod() {
             self.delete(&pod);
         }
     }
 
-    /// Whether a second decision agrees, on the pods and answers of this moment.
-    fn decides_again(&self, step: &Step, slot: &Slot, caches: &Api) -> bool {
-        let seen = self.observe(&Api {
+    /// Plans again with fresh pods and responses, as the operator does before a restart. Returns `true` if `step`
+    /// remains.
+    fn is_step_confirmed(&self, step: &Step, slot: &Slot, caches: &Api) -> bool {
+        let observed = self.observe(&Api {
             pods: self.api.pods.clone(),
             ..caches.clone()
         });
-        let are_current = seen.user_managed_nodes().all(|(validator, _, guest)| {
+
+        // The recorded status must still be accurate for the holder, and for each pod that the plan counts as up.
+        for (validator, _, node) in observed.user_managed_nodes() {
             let pod = validator.pod.as_ref();
-            let Some(standing) = guest.recorded_status_for(pod) else {
-                return true;
+            let Some(status) = node.recorded_status_for(pod) else {
+                continue;
             };
             let process = &self.processes[&NodeId::new(&validator.id.namespace, &pod.unwrap().name)];
-            (validator.uid != slot.uid && !guest.availability(pod).is_up())
-                || standing.agrees_with(&self.identity_report(process))
-        });
-        are_current
-            && make_plan(&seen, &self.operator.options)
-                .slots
-                .values()
-                .any(|slots| slots.steps.contains(step))
+            let is_relevant = validator.uid == slot.uid || node.availability(pod).is_up();
+            if is_relevant && !status.agrees_with(&self.identity_report(process)) {
+                return false;
+            }
+        }
+
+        let plan = make_plan(&observed, &self.operator.options);
+        plan.slots.values().any(|slots| slots.steps.contains(step))
     }
 }
 
 fn holder<'a>(observed: &'a Observed, slot: &Slot) -> &'a Validator {
-    match observed.find_user_managed(&slot.uid) {
-        Some((validator, _)) => validator,
-        None => observed
-            .snapshot
-            .validators
-            .iter()
-            .find(|one| one.uid == slot.uid)
-            .unwrap(),
+    if let Some((validator, _)) = observed.find_user_managed(&slot.uid) {
+        return validator;
     }
+
+    let validators = &observed.snapshot.validators;
+    validators.iter().find(|validator| validator.uid == slot.uid).unwrap()
 }
 
-fn annotating(version: &str, annotations: &Value) -> Value {
+/// Builds a merge patch that sets annotations, with `version` as its precondition.
+fn annotation_patch(version: &str, annotations: &Value) -> Value {
     json!({ "metadata": { "resourceVersion": version, "annotations": annotations } })
 }
 
-/// The writes of a plan in an order in which the operator's executor lets them take effect. The seed decides how long each takes.
+/// Returns the plan's writes in an order in which the real executor could complete them. `seed` selects the order.
 fn interleaved(plan: &Plan, seed: u64) -> Vec<Write<'_>> {
-    let (done, state) = (Mutex::new(Vec::new()), Mutex::new(seed));
-    let delay = |most: u64| -> BoxFuture<'_, ()> {
-        let mut state = state.lock().unwrap();
-        // Knuth's generator of MMIX.
-        *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        let turns = (*state >> 33) % most;
-        Box::pin(async move {
-            for _ in 0..turns {
-                tokio::task::yield_now().await;
-            }
-        })
+    let rng = Mutex::new(seed);
+    let completed = Mutex::new(Vec::new());
+
+    let record_write = |write| {
+        let completed = &completed;
+        random_delay(&rng, 4)
+            .map(move |()| completed.lock().unwrap().push(write))
+            .boxed()
     };
-    let write = |write| {
-        let done = &done;
-        delay(4).map(move |()| done.lock().unwrap().push(write)).boxed()
-    };
-    futures::executor::block_on(order::execute(plan, delay(16), &write));
-    done.into_inner().unwrap()
+    futures::executor::block_on(order::execute(plan, random_delay(&rng, 16), &record_write));
+
+    completed.into_inner().unwrap()
+}
+
+/// Returns a future that yields a pseudo-random number of times, fewer than `limit`.
+fn random_delay(rng: &Mutex<u64>, limit: u64) -> BoxFuture<'static, ()> {
+    // A linear congruential generator with the multiplier from Knuth's MMIX.
+    let mut state = rng.lock().unwrap();
+    *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+    let yields = (*state >> 33) % limit;
+
+    Box::pin(async move {
+        for _ in 0..yields {
+            tokio::task::yield_now().await;
+        }
+    })
 }

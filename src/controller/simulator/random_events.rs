@@ -1,4 +1,7 @@
-//! The events of a history, and the repair at its end.
+//! Generates random user actions and failures for the property tests, and applies them to the simulated cluster.
+//!
+//! After a sequence of events, [`World::heal`] undoes the faults that only a user can fix, so that the test can check
+//! that the cluster converges.
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -8,7 +11,10 @@ use super::world::Version::{Good, Mute};
 use super::world::{Millis, World, time};
 use crate::labels;
 
-/// An event in a history; numbers count the existing validators.
+/// The maximum number of validators in a test.
+const MAX_VALIDATORS: usize = 8;
+
+/// A user action or a failure. A `usize` selects the affected validator, modulo the number of validators.
 #[derive(Clone, Debug)]
 pub(super) enum RandomEvent {
     Join,
@@ -17,20 +23,22 @@ pub(super) enum RandomEvent {
     Delete(usize),
     ChangePort(usize),
     NewVersion(usize),
-    /// A version that never votes.
+    /// The validator gets a version that never votes.
     BadVersion(usize),
     /// The validator never votes again.
     Break(usize),
-    /// Its container crashes repeatedly: how long it runs each time, and for how long this lasts.
+    /// The container enters a crash loop. The times are the uptime before each crash, and the duration of the loop.
     Crash(usize, Millis, Millis),
     LosePod(usize),
-    /// Its pod is lost, and no machine takes the next one.
+    /// The pod is lost, and its replacement cannot be scheduled.
     LoseMachine(usize),
+    /// Every pod is lost at once.
     LoseAll,
-    /// A policy refuses every change of its pod template.
+    /// An admission policy starts refusing all changes to the validator's pod template.
     Refuse(usize),
-    /// A user deletes its StatefulSet.
+    /// The user deletes the validator's StatefulSet.
     LoseWorkload(usize),
+    /// The pod is not Ready for 20 seconds.
     Flap(usize),
     Pause(usize),
     Unpause(usize),
@@ -38,41 +46,48 @@ pub(super) enum RandomEvent {
     UnpauseAll,
     DeleteList,
     EditList(Edit),
-    /// A user replaces a list by their own ConfigMap.
+    /// The user replaces a peer list with an unrelated ConfigMap of the same name.
     TakeList,
 }
 
-/// An edit of a list by a user.
+/// A manual edit of a peer list.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Edit {
     Broken,
+    /// Removes half of the members.
     Shortened,
+    /// Sets the list's version to a time far in the future.
     OfTheFuture,
 }
 
+fn any_validator() -> std::ops::Range<usize> {
+    0..MAX_VALIDATORS
+}
+
 pub(super) fn random_event() -> impl Strategy<Value = RandomEvent> {
-    let who = || 0..8usize;
-    let runs = prop_oneof![Just(300), Just(1_500), Just(3_000)];
-    let span = prop_oneof![2 => Just(60_000), 1 => Just(Millis::MAX)];
+    let uptime = prop_oneof![Just(300), Just(1_500), Just(3_000)];
+    let duration = prop_oneof![2 => Just(60_000), 1 => Just(Millis::MAX)];
     let edit = prop_oneof![Just(Edit::Broken), Just(Edit::Shortened), Just(Edit::OfTheFuture)];
+
     prop_oneof![
         3 => Just(RandomEvent::Join),
-        2 => who().prop_map(RandomEvent::Suspend),
-        2 => who().prop_map(RandomEvent::Resume),
-        2 => who().prop_map(RandomEvent::Delete),
-        1 => who().prop_map(RandomEvent::ChangePort),
-        2 => who().prop_map(RandomEvent::NewVersion),
-        1 => who().prop_map(RandomEvent::BadVersion),
-        1 => who().prop_map(RandomEvent::Break),
-        2 => (who(), runs, span).prop_map(|(index, runs, span)| RandomEvent::Crash(index, runs, span)),
-        4 => who().prop_map(RandomEvent::LosePod),
-        1 => who().prop_map(RandomEvent::LoseMachine),
+        2 => any_validator().prop_map(RandomEvent::Suspend),
+        2 => any_validator().prop_map(RandomEvent::Resume),
+        2 => any_validator().prop_map(RandomEvent::Delete),
+        1 => any_validator().prop_map(RandomEvent::ChangePort),
+        2 => any_validator().prop_map(RandomEvent::NewVersion),
+        1 => any_validator().prop_map(RandomEvent::BadVersion),
+        1 => any_validator().prop_map(RandomEvent::Break),
+        2 => (any_validator(), uptime, duration)
+            .prop_map(|(index, uptime, duration)| RandomEvent::Crash(index, uptime, duration)),
+        4 => any_validator().prop_map(RandomEvent::LosePod),
+        1 => any_validator().prop_map(RandomEvent::LoseMachine),
         2 => Just(RandomEvent::LoseAll),
-        1 => who().prop_map(RandomEvent::Refuse),
-        1 => who().prop_map(RandomEvent::LoseWorkload),
-        2 => who().prop_map(RandomEvent::Flap),
-        1 => who().prop_map(RandomEvent::Pause),
-        1 => who().prop_map(RandomEvent::Unpause),
+        1 => any_validator().prop_map(RandomEvent::Refuse),
+        1 => any_validator().prop_map(RandomEvent::LoseWorkload),
+        2 => any_validator().prop_map(RandomEvent::Flap),
+        1 => any_validator().prop_map(RandomEvent::Pause),
+        1 => any_validator().prop_map(RandomEvent::Unpause),
         1 => Just(RandomEvent::PauseAll),
         1 => Just(RandomEvent::UnpauseAll),
         1 => Just(RandomEvent::DeleteList),
@@ -81,12 +96,12 @@ pub(super) fn random_event() -> impl Strategy<Value = RandomEvent> {
     ]
 }
 
-/// Which validators differ from the others.
+/// The unusual validators that a test includes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Population {
-    /// The second cannot report what it loaded.
+    /// Whether the second validator is unable to report the peers that it loaded.
     pub(super) has_unreporting_pod: bool,
-    /// The third has a StatefulSet that the operator does not manage.
+    /// Whether the third validator has a StatefulSet that the operator does not manage.
     pub(super) has_foreign_set: bool,
     pub(super) two_namespaces: bool,
     pub(super) second_network: SecondNetwork,
@@ -96,9 +111,9 @@ pub(super) struct Population {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SecondNetwork {
     No,
-    /// It does and names the same ConfigMap.
+    /// Both networks use the same peer list, which is a misconfiguration.
     SameList,
-    /// It does and names another ConfigMap.
+    /// The second network has its own peer list.
     OwnList,
 }
 
@@ -118,6 +133,7 @@ impl Population {
             }
         });
         world.reconcile_changed();
+
         if index == 1 && self.has_unreporting_pod {
             world.patch_set(
                 index,
@@ -134,11 +150,11 @@ impl Population {
 }
 
 impl RandomEvent {
-    /// Whether it can be a reason to restart the validator with this index, among so many.
+    /// Returns `true` if the event can justify restarting the validator at `index`, out of `count` validators.
     pub(super) fn concerns(&self, index: usize, count: usize) -> bool {
         use RandomEvent::*;
         match *self {
-            NewVersion(one) | BadVersion(one) => one % count == index,
+            NewVersion(target) | BadVersion(target) => target % count == index,
             Break(_) | Crash(..) | Refuse(_) | Flap(_) | Pause(_) | Unpause(_) | PauseAll | UnpauseAll => false,
             // Several lost pods in a row may split the group.
             _ => true,
@@ -147,14 +163,19 @@ impl RandomEvent {
 }
 
 impl World {
-    pub(super) fn apply_random_event(&mut self, happening: &RandomEvent, cast: Population) {
-        let (count, now) = (self.releases.len(), self.now);
-        match *happening {
-            RandomEvent::Join if count < 8 => cast.join(self),
+    pub(super) fn apply_random_event(&mut self, event: &RandomEvent, population: Population) {
+        let count = self.releases.len();
+        let now = self.now;
+
+        match *event {
+            RandomEvent::Join if count < MAX_VALIDATORS => population.join(self),
             RandomEvent::Join => {}
             RandomEvent::Suspend(index) => self.suspend(index % count),
             RandomEvent::Resume(index) => {
-                self.upgrade(index % count, |values| (values.exists, values.replicas) = (true, 1));
+                self.upgrade(index % count, |values| {
+                    values.exists = true;
+                    values.replicas = 1;
+                });
             }
             RandomEvent::Delete(index) => self.upgrade(index % count, |values| values.exists = false),
             RandomEvent::ChangePort(index) => self.upgrade(index % count, |values| {
@@ -165,7 +186,7 @@ impl World {
             }
             RandomEvent::BadVersion(index) => self.upgrade(index % count, |values| values.version = Mute),
             RandomEvent::Break(index) => self.host(index % count).broken = true,
-            RandomEvent::Crash(index, runs, span) => self.crash(index % count, span, runs),
+            RandomEvent::Crash(index, uptime, duration) => self.crash(index % count, duration, uptime),
             RandomEvent::LosePod(index) => self.kill_pod(index % count),
             RandomEvent::LoseMachine(index) => {
                 self.host(index % count).no_machine = true;
@@ -195,20 +216,24 @@ impl World {
         }
     }
 
-    /// Repairs what only users can repair.
+    /// Undoes the faults that the operator cannot fix by itself.
     pub(super) fn heal(&mut self) {
-        for place in self.hosts.values_mut() {
-            (place.broken, place.no_machine, place.refused) = (false, false, false);
-            if let Some(crash) = &mut place.crash {
+        for host in self.hosts.values_mut() {
+            host.broken = false;
+            host.no_machine = false;
+            host.refused = false;
+            if let Some(crash) = &mut host.crash {
                 crash.until = crash.until.min(self.now);
             }
         }
+
         for index in 0..self.releases.len() {
             self.annotate(index, labels::PAUSE_RESTARTS, &json!(null));
             if self.releases[index].version == Mute {
                 self.upgrade(index, |values| values.version = Good(1));
             }
         }
+
         self.paused_namespaces.clear();
         self.api.lists.retain(|list| list.label(labels::MANAGED_BY).is_some());
     }

@@ -159,7 +159,7 @@ fn a_member_that_never_votes_delays_the_others_only_for_the_join_wait_and_is_nam
 #[test]
 fn members_that_are_not_voting_also_restart_one_at_a_time() {
     let mut world = network_of(4, RestartMode::Changed);
-    world.hosts.values_mut().for_each(|place| place.broken = true);
+    world.hosts.values_mut().for_each(|host| host.broken = true);
     world.set_version(Good(1));
     world.run(minutes(20));
     assert!(

@@ -1,4 +1,8 @@
-//! The invariants of docs/architecture.md. Each stop is judged by the true state, and not by what the operator saw.
+//! Checks the numbered invariants of `docs/architecture.md` whenever the simulator stops a pod.
+//!
+//! The checks use the true state of the cluster, not what the operator saw. Some harm is unavoidable, for example when
+//! a failure has not become visible yet. Such a stop passes only if one of the documented [`Excuse`]s applies. Any
+//! other violation panics with a message that starts with the rule's number.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +10,7 @@ use jiff::Timestamp;
 use strum::{IntoStaticStr, VariantArray};
 
 use super::api::Object;
-use super::consensus::{Key, Keys, MISSED_AFTER, QuorumModel};
+use super::consensus::{Key, Keys, MISSED_AFTER, QuorumModel, public_key};
 use super::kubelet::{Process, Program};
 use super::kubernetes::replicas;
 use super::plan_checks::assert_that_the_others_vote;
@@ -20,7 +24,7 @@ use crate::kubernetes::watched::StatefulSet;
 use crate::labels;
 use crate::peers::NodeId;
 
-/// Why a stop that halts the network, or spreads a failed change, is no fault. docs/design.md has the same words.
+/// An accepted reason for a stop that halts the network or spreads a failed change. `docs/design.md` lists each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr, VariantArray)]
 pub(super) enum Excuse {
     #[strum(serialize = "waiting cannot help")]
@@ -32,7 +36,7 @@ pub(super) enum Excuse {
     #[strum(serialize = "the absence does not show yet")]
     NotShownYet,
     #[strum(serialize = "no sidecar tells what it hears")]
-    NoWitness,
+    NoObserver,
     #[strum(serialize = "no leader updates the budget")]
     NoLeader,
     #[strum(serialize = "the version failed after its rollout")]
@@ -41,37 +45,49 @@ pub(super) enum Excuse {
     NotOnRecord,
 }
 
-/// A voter that got another version from the operator.
+/// A voter that the operator has updated to a bad version.
 #[derive(Clone, Debug)]
 struct Trial {
+    /// The key that the validator voted with before the update.
     key: Key,
+    /// The version that the validator ran before the update.
     earlier: Version,
-    /// Whether it voted at a moment at which no pod was waiting for a version.
+    /// Whether the validator still appeared to be voting when the rollout finished.
     outlived_rollout: bool,
-    /// Whether its slot ended under an earlier release.
+    /// Whether the validator's slot ended under an older operator, which keeps no rollout record.
     is_forgotten: bool,
 }
 
-/// What the rules remember.
+/// The history that the checks need.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
+    /// The excuses that have been needed so far.
     pub(super) excused: BTreeSet<Excuse>,
-    /// The restarts that people have asked for, by pod.
+    /// The number of outstanding restart requests, by pod.
     pub(super) requests: BTreeMap<NodeId, usize>,
-    /// The voters that the operator has stopped and that are not back, each with its old pod.
+    /// The voters that the operator has stopped and that are not back yet, each with its old pod.
     pub(super) down: BTreeMap<NodeId, Process>,
-    /// The most of those that one network had at once.
+    /// The peak number of such voters in one network.
     pub(super) max_down: usize,
+    /// The peak number of slots in one Lease.
     pub(super) max_slots: usize,
-    /// The holder and the beginning of each slot that was ever past its deadline.
+    /// The [`slot_id`] of every slot that has ever been past its deadline.
     overdue: BTreeSet<(String, Timestamp)>,
+    /// The voters that received a bad version, by pod.
     trials: BTreeMap<NodeId, Trial>,
-    /// The releases with an unused `restart-anyway`.
+    /// The StellarNodes and StatefulSets with an unused `restart-anyway` annotation.
     overridden: BTreeSet<NodeId>,
+    /// The StatefulSets with the `accept-data-loss` annotation.
     accepts_loss: BTreeSet<NodeId>,
 }
 
+/// Identifies a slot across renewals, by its holder's UID and its original start time.
+fn slot_id(slot: &Slot) -> (String, Timestamp) {
+    (slot.uid.clone(), slot.began())
+}
+
 impl Tally {
+    /// Records that the user has set an annotation that waives a rule.
     pub(super) fn record_approval(&mut self, release: &NodeId, annotation: &str) {
         match annotation {
             labels::RESTART_ANYWAY => _ = self.overridden.insert(release.clone()),
@@ -83,30 +99,36 @@ impl Tally {
 
 impl World {
     #[track_caller]
-    fn require(&self, holds: bool, rule: &str, pod: &NodeId) {
-        assert!(holds, "{rule}: {pod}\n{}", self.describe());
+    fn require(&self, condition: bool, violation: &str, pod: &NodeId) {
+        assert!(condition, "{violation}: {pod}\n{}", self.describe());
     }
 
-    fn release_of(&self, key: Key) -> Option<&Values> {
+    /// Returns the release whose block of seven keys contains `key`, or `None` for a validator outside the cluster.
+    fn find_release(&self, key: Key) -> Option<&Values> {
         self.releases
             .iter()
-            .find(|values| (values.seed..values.seed + 7).contains(&(key % 64)))
+            .find(|values| (values.seed..values.seed + 7).contains(&Keys::original(key)))
     }
 
-    /// Whether a person has suspended, scaled away or deleted the validator with this key.
+    /// Returns `true` if the user has suspended, scaled away or deleted the validator with this key.
     fn is_removed(&self, key: Key) -> bool {
-        self.release_of(key)
-            .is_some_and(|values| !values.exists || key % 64 >= values.seed + values.replicas)
+        self.find_release(key)
+            .is_some_and(|values| !values.exists || Keys::original(key) >= values.seed + values.replicas)
     }
 
-    /// An earlier release remembers a change only while its slot lasts.
+    /// Marks the trials that an older operator would have forgotten. It remembers a change only while its slot lasts.
     pub(super) fn forget_ended_slots(&mut self) {
         for (pod, trial) in &mut self.tally.trials {
-            let is_holder = |slot: &Slot| slot.node == *pod || labels::pod_name(&slot.node.name) == pod.name;
-            trial.is_forgotten = !self.operator.slots.iter().any(is_holder);
+            let has_slot = self
+                .operator
+                .slots
+                .iter()
+                .any(|slot| slot.node == *pod || labels::pod_name(&slot.node.name) == pod.name);
+            trial.is_forgotten = !has_slot;
         }
     }
 
+    /// Updates the tally for restarted validators that have come back.
     pub(super) fn record_returns(&mut self) {
         let mut down = std::mem::take(&mut self.tally.down);
         down.retain(|pod, old| {
@@ -117,42 +139,51 @@ impl World {
             !is_back && !self.is_removed(old.key)
         });
         self.tally.down = down;
-        if !self.tally.trials.is_empty()
-            && self
-                .operator
-                .plan
-                .slots
-                .values()
-                .all(|slots| slots.waiting.is_empty() && slots.steps.is_empty())
-        {
-            for (pod, trial) in &mut self.tally.trials {
-                let says_so = |new: &Process| new.program.version != trial.earlier && new.reports_in_sync(self.now);
-                let is_pending = |values: &Values| {
-                    self.processes
-                        .values()
-                        .any(|one| one.set == values.id && one.program.version != values.version)
-                };
-                trial.outlived_rollout |=
-                    self.processes.get(pod).is_some_and(says_so) && !self.releases.iter().any(is_pending);
+
+        if self.tally.trials.is_empty() || !self.is_rollout_finished() {
+            return;
+        }
+        for (pod, trial) in &mut self.tally.trials {
+            if let Some(new) = self.processes.get(pod)
+                && new.program.version != trial.earlier
+                && new.reports_in_sync(self.now)
+            {
+                trial.outlived_rollout = true;
             }
         }
     }
 
-    /// R3 for the stored slots.
+    /// Returns `true` if no restart is pending and every pod runs its desired version.
+    fn is_rollout_finished(&self) -> bool {
+        let mut plans = self.operator.plan.slots.values();
+        if plans.any(|slots| !slots.waiting.is_empty() || !slots.steps.is_empty()) {
+            return false;
+        }
+
+        self.releases.iter().all(|values| {
+            let mut pods = self.processes.values().filter(|pod| pod.set == values.id);
+            pods.all(|pod| pod.program.version == values.version)
+        })
+    }
+
+    /// R3: no Lease has more than `--max-unavailable` active slots.
     pub(super) fn check_slots(&mut self, observed: &Observed) {
-        let (snapshot, options) = (&observed.snapshot, &self.operator.options);
+        let snapshot = &observed.snapshot;
+        let options = &self.operator.options;
+
         for lease in snapshot.slots.values() {
-            // A rollback, or a StellarNode that can be read again, can give the holder of an overdue slot the time to catch up.
-            let name = |slot: &Slot| (slot.uid.clone(), slot.began());
+            // A slot that was once overdue never counts again, although its deadline can move. That happens when a
+            // rollback, or a StellarNode becoming readable, gives the holder time to catch up.
             let overdue = lease
                 .slots
                 .iter()
                 .filter(|slot| deadline(slot, snapshot, options) <= snapshot.now);
-            self.tally.overdue.extend(overdue.map(name));
+            self.tally.overdue.extend(overdue.map(slot_id));
+
             let active = lease
                 .slots
                 .iter()
-                .filter(|slot| !self.tally.overdue.contains(&name(slot)));
+                .filter(|slot| !self.tally.overdue.contains(&slot_id(slot)));
             assert!(
                 self.operator.skew != 0 || active.count() <= options.max_unavailable as usize,
                 "R3: too many slots\n{}",
@@ -162,34 +193,38 @@ impl World {
         }
     }
 
-    /// R3: the template of a running pod changes only in a slot.
+    /// R3: a reconcile, which holds no slot, never changes the template of a running pod.
     pub(super) fn check_reconcile(&self, id: &NodeId, before: Option<&Object<StatefulSet>>) {
         let Some(after) = self.api.sets.get(id) else { return };
-        let running = match before {
+        let running_template = match before {
             Some(set) if replicas(set) > 0 || self.api.pods.all.values().any(|pod| pod.owner() == Some(set.uid())) => {
                 Some(&set["spec"]["template"])
             }
             Some(_) => None,
             None => self.template_of_orphan(id),
         };
+
         self.require(
-            running.is_none_or(|template| *template == after["spec"]["template"]),
+            running_template.is_none_or(|template| *template == after["spec"]["template"]),
             "R3: a reconcile replaces a pod",
             id,
         );
     }
 
-    /// The operator stops a pod, and its successor will run `next`.
+    /// Checks and records a restart by the operator. The replacement pod will run `next`.
     pub(super) fn check_restart(&mut self, pod: &NodeId, slot: &Slot, next: &Program) {
         self.hosts.entry(pod.clone()).or_default().restarts.push(self.now);
         let Some(process) = self.processes.get(pod).cloned() else {
             return;
         };
+
         self.require(
             process.has_pvc || self.tally.accepts_loss.contains(&process.set),
             "R12: a ledger is lost",
             pod,
         );
+
+        // Deleting an up-to-date pod uses up one of the user's restart requests.
         let revision = &self.api.sets.all[&process.set]["status"]["updateRevision"];
         if slot.deletes_pod() && self.api.pods.all[pod].label(labels::REVISION) == revision.as_str() {
             self.require(
@@ -199,9 +234,12 @@ impl World {
             );
             *self.tally.requests.get_mut(pod).unwrap() -= 1;
         }
+
         if next.version != process.program.version {
             self.check_failed_changes(pod, &process, next.version);
         }
+
+        // The remaining rules protect votes.
         let is_overridden = self.tally.overridden.remove(&process.set);
         if !process.votes() {
             return;
@@ -209,6 +247,7 @@ impl World {
         if self.consensus.needs_majority {
             assert_that_the_others_vote(self, slot);
         }
+
         self.tally.down.insert(pod.clone(), process.clone());
         let down = self
             .tally
@@ -216,6 +255,7 @@ impl World {
             .values()
             .filter(|other| other.program.network == process.program.network);
         self.tally.max_down = self.tally.max_down.max(down.count());
+
         if is_overridden {
             self.tally.excused.insert(Excuse::Approved);
             return;
@@ -228,7 +268,7 @@ impl World {
         self.check_spared(pod, &process, excused, 0);
     }
 
-    /// A budget lets a pod go. It learns of a change one cycle later.
+    /// Checks an eviction that a budget has allowed. A budget reflects a change only one cycle later.
     pub(super) fn check_eviction(&mut self, pod: &NodeId) {
         let process = self.processes[pod].clone();
         if self.now <= self.operator.away_until + 2 * self.timing.step {
@@ -238,159 +278,158 @@ impl World {
         }
     }
 
-    /// The keys for which a restart with the same program need not wait.
+    /// Returns the keys that a restart need not wait for if it changes only the peers or the quorum set.
     fn excused_keys(&self, process: &Process, cause: Cause) -> Keys {
-        let named = self
+        let trusted_keys = self
             .processes
             .values()
             .filter_map(|other| other.quorum_set.as_deref())
             .map(QuorumModel::keys)
             .fold(Keys::default(), Keys::union);
-        let config =
-            &self.api.configs.all[&NodeId::new(&process.set.namespace, labels::config_map_name(&process.set.name))];
-        let is_dropped = |key: Key| {
-            cause == Cause::SpecChanged && !config["data"].to_string().contains(super::consensus::public_key(key))
-        };
-        let never_joined = |key: Key| {
-            let member = self.release_of(key).and_then(|values| {
-                Some(self.api.sets.get(&values.id)?["metadata"]["annotations"][labels::MEMBER].to_string())
-            });
-            member.is_some_and(|record| record == "null" || record.contains("neverVoted"))
-        };
-        named
+        let config_id = NodeId::new(&process.set.namespace, labels::config_map_name(&process.set.name));
+        let next_config = self.api.configs.all[&config_id]["data"].to_string();
+
+        trusted_keys
             .iter()
-            .filter(|key| self.is_removed(*key) || is_dropped(*key) || never_joined(*key))
+            .filter(|&key| {
+                let is_dropped = cause == Cause::SpecChanged && !next_config.contains(public_key(key));
+                is_dropped || self.is_removed(key) || self.has_never_voted(key)
+            })
             .collect()
     }
 
-    /// R15 and R17.
+    /// Returns `true` if the validator's StatefulSet has no membership record, or the record says that it never voted.
+    fn has_never_voted(&self, key: Key) -> bool {
+        let Some(set) = self.find_release(key).and_then(|values| self.api.sets.get(&values.id)) else {
+            return false;
+        };
+        let record = set["metadata"]["annotations"][labels::MEMBER].as_str();
+        record.is_none_or(|json| json.contains("neverVoted"))
+    }
+
+    /// R15 and R17: the pod's organisation and its network can both spare it.
+    ///
+    /// The stop need not wait for the `excused` keys. `lag` is how out of date the decision is allowed to be.
     fn check_spared(&mut self, pod: &NodeId, process: &Process, excused: Keys, lag: Millis) {
         if self.consensus.needs_majority || self.operator.options.quorum_guard != QuorumGuard::Hold {
             return;
         }
-        let own = Keys::single(process.key);
-        let all: Vec<&Process> = self
+
+        let in_sync: Vec<&Process> = self
             .processes
             .values()
             .filter(|other| other.follows && other.program.network == process.program.network)
             .collect();
-        let others: Vec<&Process> = all.iter().copied().filter(|other| other.uid != process.uid).collect();
-        let (before, after) = (self.voters(&all), self.voters(&others));
-        if !before.contains(process.key) {
+        let others: Vec<&Process> = in_sync
+            .iter()
+            .copied()
+            .filter(|other| other.uid != process.uid)
+            .collect();
+        let voters_before = self.voters(&in_sync);
+        let voters_after = self.voters(&others);
+        if !voters_before.contains(process.key) {
             return;
         }
+
         let mut excuses = Vec::new();
         if process.is_stellar_node && process.program.network != PRIVATE {
-            for key in process.quorum_set.as_ref().unwrap().organisation.without(before).iter() {
-                let excuse = self.why_unknown(key, lag);
+            let organisation = process.quorum_set.as_ref().unwrap().organisation;
+            for key in organisation.without(voters_before).iter() {
+                let excuse = self.excuse_for_overlooking(key, lag);
                 self.require(excuse.is_some(), "R15: its organisation loses a second vote", pod);
                 excuses.extend(excuse);
             }
         }
-        let halted = others
+
+        // Check only the quorum sets that this stop breaks directly. Any other validator halts as a result of those.
+        let stopping = Keys::single(process.key);
+        let broken_sets = others
             .iter()
-            .filter(|other| before.contains(other.key) && !after.contains(other.key));
-        let replaced: Keys = all.iter().filter_map(|other| other.earlier_key).collect();
-        // The others stop only because these do.
-        for trust in halted
+            .filter(|other| voters_before.contains(other.key) && !voters_after.contains(other.key))
             .filter_map(|other| other.quorum_set.as_deref())
-            .filter(|trust| !trust.is_met_by(before.without(own)))
-        {
-            let (possible, absent) = (trust.keys().without(own), trust.keys().without(before));
-            let excuse = if !trust.is_met_by(possible.without(replaced)) {
+            .filter(|set| !set.is_met_by(voters_before.without(stopping)));
+        let replaced: Keys = in_sync.iter().filter_map(|other| other.earlier_key).collect();
+
+        for set in broken_sets {
+            let other_keys = set.keys().without(stopping);
+            let absent = set.keys().without(voters_before);
+            let excuse = if !set.is_met_by(other_keys.without(replaced)) {
                 Some(Excuse::WaitingCannotHelp)
-            } else if !trust.is_met_by(possible.without(absent.intersection(excused))) {
+            } else if !set.is_met_by(other_keys.without(absent.intersection(excused))) {
                 Some(Excuse::OnlyPeers)
             } else {
-                absent.iter().find_map(|key| self.why_unknown(key, lag))
+                absent.iter().find_map(|key| self.excuse_for_overlooking(key, lag))
             };
             self.require(excuse.is_some(), "R17: the network halts without it", pod);
             excuses.extend(excuse);
         }
+
         self.tally.excused.extend(excuses);
     }
 
-    /// Why the operator cannot know that this key does not vote; `None` if it can.
-    fn why_unknown(&self, key: Key, lag: Millis) -> Option<Excuse> {
-        let release = self
-            .release_of(key)
-            .filter(|values| values.kind == Kind::StellarNode || (values.joins && !self.is_removed(key)));
-        let pod = self.processes.values().find(|process| process.key % 64 == key % 64);
-        let looks_fine = pod.is_some_and(|pod| pod.ends_at.is_none() && pod.reports_in_sync(self.now - lag));
-        let is_sudden = |since: Millis| {
-            self.consensus
-                .last_votes
-                .get(&key)
-                .is_some_and(|voted| self.now - voted < since)
-        };
-        // Only StellarNodes have quorum sets that the operator can read.
-        let has_specs =
-            self.releases.iter().all(|values| values.kind == Kind::StellarNode) && self.operator.away_until == 0;
-        if release.is_some() && !looks_fine && (!self.is_removed(key) || has_specs) && !is_sudden(2 * lag) {
+    /// Returns why the operator could not have known that `key` is not voting, or `None` if it could have.
+    fn excuse_for_overlooking(&self, key: Key, lag: Millis) -> Option<Excuse> {
+        if self.is_absence_visible_in_cluster(key, lag) {
             return None;
         }
-        if is_sudden(MISSED_AFTER + lag) {
+        if self.has_voted_within(key, MISSED_AFTER + lag) {
             return Some(Excuse::NotShownYet);
         }
-        let has_witness = self
+
+        let is_reported_missing = self
             .processes
             .values()
             .any(|other| other.key != key && self.missed_by(other).is_some_and(|missed| missed.contains(key)));
-        (!has_witness).then_some(Excuse::NoWitness)
+        if is_reported_missing {
+            None
+        } else {
+            Some(Excuse::NoObserver)
+        }
     }
 
-    /// R18.
+    /// Returns `true` if the operator can tell that `key` is not voting without any quorum report.
+    fn is_absence_visible_in_cluster(&self, key: Key, lag: Millis) -> bool {
+        let Some(release) = self.find_release(key) else {
+            return false;
+        };
+
+        let is_tracked = if self.is_removed(key) {
+            // This takes quorum sets that the operator can read, which only StellarNodes have, and an uninterrupted
+            // leader.
+            self.releases.iter().all(|values| values.kind == Kind::StellarNode) && self.operator.away_until == 0
+        } else {
+            release.kind == Kind::StellarNode || release.joins
+        };
+        let pod = self
+            .processes
+            .values()
+            .find(|process| Keys::original(process.key) == Keys::original(key));
+        let looks_healthy = pod.is_some_and(|pod| pod.ends_at.is_none() && pod.reports_in_sync(self.now - lag));
+
+        is_tracked && !looks_healthy && !self.has_voted_within(key, 2 * lag)
+    }
+
+    fn has_voted_within(&self, key: Key, period: Millis) -> bool {
+        let last_vote = self.consensus.last_votes.get(&key);
+        last_vote.is_some_and(|voted_at| self.now - voted_at < period)
+    }
+
+    /// R18: the pod gets the version `next` only if no other validator's update has failed. Also records this update.
     fn check_failed_changes(&mut self, pod: &NodeId, process: &Process, next: Version) {
-        let own = self.tally.trials.get(pod);
-        let is_revert = own.map_or(next == Version::Good(0), |own| own.earlier == next);
-        let is_correction = !process.votes() && (own.is_some() || !process.program.version.is_good());
-        let is_judged = !is_revert
-            && !is_correction
-            && self.operator.options.max_unavailable == 1
-            && !self.consensus.needs_majority;
-        let mut excuses = Vec::new();
-        for (other, trial) in self.tally.trials.iter().filter(|(other, _)| is_judged && *other != pod) {
-            if self.consensus.outside.contains(trial.key) {
-                continue;
-            }
-            // The spec of a StellarNode names its key.
-            let owed_key = match self.processes.get(other) {
-                Some(new) if new.is_stellar_node => new.key,
-                _ => trial.key,
-            };
-            if self
-                .processes
-                .get(other)
-                .is_some_and(|new| new.can_vote() && new.key == owed_key)
-            {
-                continue;
-            }
-            let says_so = self
-                .processes
-                .get(other)
-                .is_some_and(|new| new.reports_in_sync(self.now));
-            let has_left = self
-                .api
-                .pods
-                .get(other)
-                .is_some_and(|new| new.label(labels::JOINED).or(new.label(labels::INSTANCE)).is_none());
-            let excuse = match (trial.outlived_rollout, says_so || has_left) {
-                _ if trial.is_forgotten => Some(Excuse::NotOnRecord),
-                (true, _) => Some(Excuse::AfterRollout),
-                (false, true) => self.why_unknown(owed_key, 0),
-                (false, false) => None,
-            };
-            self.require(
-                excuse.is_some(),
-                &format!("R18: a change has failed at {other}, and another gets one"),
-                pod,
-            );
-            excuses.extend(excuse);
+        let trial = self.tally.trials.get(pod);
+        let is_revert = next == trial.map_or(Version::Good(0), |trial| trial.earlier);
+        let is_correction = !process.votes() && (trial.is_some() || !process.program.version.is_good());
+        let rule_applies = self.operator.options.max_unavailable == 1 && !self.consensus.needs_majority;
+        if rule_applies && !is_revert && !is_correction {
+            self.check_other_trials(pod);
         }
-        self.tally.excused.extend(excuses);
-        if next.is_good() && process.votes() {
+
+        if !process.votes() {
+            return;
+        }
+        if next.is_good() {
             self.tally.trials.remove(pod);
-        } else if process.votes() {
+        } else {
             self.tally.trials.entry(pod.clone()).or_insert(Trial {
                 key: process.key,
                 earlier: process.program.version,
@@ -398,5 +437,48 @@ impl World {
                 is_forgotten: false,
             });
         }
+    }
+
+    /// Requires an excuse for each validator other than `pod` that has been unable to vote since its update.
+    fn check_other_trials(&mut self, pod: &NodeId) {
+        let mut excuses = Vec::new();
+
+        for (other, trial) in &self.tally.trials {
+            if other == pod || self.consensus.outside.contains(trial.key) {
+                continue;
+            }
+
+            // A StellarNode's spec names its seed, so a new key is intended.
+            let new_pod = self.processes.get(other);
+            let expected_key = match new_pod {
+                Some(new) if new.is_stellar_node => new.key,
+                _ => trial.key,
+            };
+            if new_pod.is_some_and(|new| new.can_vote() && new.key == expected_key) {
+                continue;
+            }
+
+            let looks_healthy = new_pod.is_some_and(|new| new.reports_in_sync(self.now));
+            let is_unwatched = self
+                .api
+                .pods
+                .get(other)
+                .is_some_and(|new| new.label(labels::JOINED).or(new.label(labels::INSTANCE)).is_none());
+            let excuse = if trial.is_forgotten {
+                Some(Excuse::NotOnRecord)
+            } else if trial.outlived_rollout {
+                Some(Excuse::AfterRollout)
+            } else if looks_healthy || is_unwatched {
+                self.excuse_for_overlooking(expected_key, 0)
+            } else {
+                None
+            };
+
+            let violation = format!("R18: a change has failed at {other}, and another gets one");
+            self.require(excuse.is_some(), &violation, pod);
+            excuses.extend(excuse);
+        }
+
+        self.tally.excused.extend(excuses);
     }
 }

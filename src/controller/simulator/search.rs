@@ -1,48 +1,60 @@
-//! Runs each sequence of events during a rollout, and then each way out. `rules` judges every stop on the way.
+//! Searches exhaustively for sequences of events that make a rollout violate an invariant.
+//!
+//! The search starts a rollout and tries every sequence of [`Event`]s within its [`Bounds`], depth first, cloning the
+//! [`World`] at each branch. The checks in `rules` panic on a violation, which the search catches and records.
+//!
+//! After each sequence, the cluster runs until it settles. If the rollout is then stuck, the search verifies that the
+//! user can get it moving again with the commands that the statuses suggest (rule R14).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use super::command::Command;
 use super::consensus::Keys;
 use super::events::{Event, Layout};
 use super::rules::Excuse;
 use super::world::{Version, World};
-use crate::controller::rollout::gate::disabled_checks::TAKEN_OUT;
+use crate::controller::rollout::gate::Remedy;
+use crate::controller::rollout::gate::disabled_checks::DISABLED_CHECKS;
 
-/// When an event follows the one before.
+/// The time that passes before an event.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Pause {
     /// Long enough for the operator to react, and too short for a restart to end.
     Short,
-    /// Until nothing changes any more.
+    /// Long enough for the cluster to settle.
     Long,
 }
 
 #[derive(Debug)]
 pub(super) struct Bounds<'a> {
-    /// The rollouts during which the events happen.
+    /// The networks to start from, each with the version to roll out.
     pub(super) rollouts: &'a [(Layout, Version)],
     pub(super) events: &'a [Event],
-    /// One for each event of a sequence. The first begins when the operator stops the first pod.
+    /// The pause before each event, which also sets the search depth. The first pause starts with the first restart.
     pub(super) pauses: &'a [Pause],
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     pub(super) sequences: usize,
-    /// The different states in which sequences came to rest.
+    /// The number of distinct states in which a rollout got stuck.
     pub(super) states: usize,
     /// How many runs needed each excuse.
     pub(super) excused: BTreeMap<Excuse, usize>,
-    /// The sequence and the broken rule.
+    /// Each violation, as the sequence that caused it and the panic message.
     pub(super) faults: Vec<(String, String)>,
 }
 
+/// The state of the search within one rollout.
 struct Search<'a> {
     bounds: &'a Bounds<'a>,
     rollout: (Layout, Version),
+    /// The validators outside the cluster that were running at the start.
     outside: Keys,
+    /// The events that led to the current state.
     path: Vec<Event>,
+    /// The [`fingerprint`] of each stuck state whose remedies have been checked.
     seen: BTreeSet<String>,
     findings: &'a mut Findings,
 }
@@ -51,12 +63,13 @@ pub(super) fn run(bounds: &Bounds<'_>) -> Findings {
     run_without_checks(&[], bounds)
 }
 
-/// The same with a gate that lacks these checks once the network is at rest.
+/// Like [`run`], but disables the named gate checks once each network has started.
 pub(super) fn run_without_checks(checks: &'static [&'static str], bounds: &Bounds<'_>) -> Findings {
     let mut findings = Findings::default();
     for &(layout, version) in bounds.rollouts {
         let world = layout.world();
-        TAKEN_OUT.set(checks);
+        DISABLED_CHECKS.set(checks);
+
         let outside = world.consensus.outside;
         let mut search = Search {
             bounds,
@@ -66,18 +79,25 @@ pub(super) fn run_without_checks(checks: &'static [&'static str], bounds: &Bound
             seen: BTreeSet::new(),
             findings: &mut findings,
         };
-        let begun = search.attempt(&world, |world| {
-            world.upgrade_all(|values| (values.version, values.joins) = (version, true));
+        let started = search.attempt(&world, |world| {
+            world.upgrade_all(|values| {
+                values.version = version;
+                values.joins = true;
+            });
             world.run_until(|world| world.restarts() > 0);
         });
-        begun.into_iter().for_each(|world| search.explore(&world));
-        TAKEN_OUT.set(&[]);
+        if let Some(world) = started {
+            search.explore(&world);
+        }
+
+        DISABLED_CHECKS.set(&[]);
     }
     findings
 }
 
 impl Search<'_> {
-    /// The world after these steps; `None` if they break a rule.
+    /// Runs `steps` on a clone of `world` and returns the clone. If they violate a rule, records that and returns
+    /// `None`.
     fn attempt(&mut self, world: &World, steps: impl FnOnce(&mut World)) -> Option<World> {
         let mut world = world.clone();
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| steps(&mut world))) {
@@ -87,29 +107,36 @@ impl Search<'_> {
                 .push((format!("{:?}, then {:?}", self.rollout, self.path), message));
             return None;
         }
+
         for excuse in std::mem::take(&mut world.tally.excused) {
             *self.findings.excused.entry(excuse).or_default() += 1;
         }
         Some(world)
     }
 
+    /// Checks the current sequence, then extends it with each possible next event.
     fn explore(&mut self, world: &World) {
         self.findings.sequences += 1;
-        let needs_nobody = self.needs_nobody();
-        let most_restarts = 2 * (self.path.len() + 1);
-        let Some(settled) = self.attempt(world, |world| come_to_rest(world, needs_nobody, most_restarts)) else {
+
+        let must_finish_unaided = self.must_finish_unaided();
+        let max_restarts = 2 * (self.path.len() + 1);
+        let Some(settled) = self.attempt(world, |world| {
+            settle_and_check(world, must_finish_unaided, max_restarts);
+        }) else {
             return;
         };
-        if !settled.is_done() && self.seen.insert(gist(&settled)) {
+        if !settled.is_done() && self.seen.insert(fingerprint(&settled)) {
             self.findings.states += 1;
-            self.take_each_way_out(&settled);
+            self.check_remedies(&settled);
         }
+
         let next = match self.bounds.pauses.get(self.path.len()) {
             Some(Pause::Short) => self.attempt(world, |world| world.run(15)),
             Some(Pause::Long) => Some(settled),
             None => None,
         };
         let Some(next) = next else { return };
+
         for &event in self.bounds.events.iter().filter(|event| event.applies_to(&next)) {
             self.path.push(event);
             if let Some(after) = self.attempt(&next, |world| world.apply_event(event)) {
@@ -119,32 +146,34 @@ impl Search<'_> {
         }
     }
 
-    /// A person confirms the keys of pods that get the label together with another change.
-    fn needs_nobody(&self) -> bool {
+    /// Returns `true` if the current sequence must finish its rollout without the user's help.
+    fn must_finish_unaided(&self) -> bool {
         let (layout, version) = self.rollout;
-        let joins_unchanged =
-            version == Version::Good(0) && !self.path.iter().any(|event| matches!(event, Event::Upgrade(_)));
-        version.is_good()
-            && self.path.iter().all(|event| event.is_harmless())
-            && (layout != Layout::Unlabelled || joins_unchanged)
+
+        // If pods get the join label together with another change, the user has to confirm their keys.
+        let changes_version =
+            version != Version::Good(0) || self.path.iter().any(|event| matches!(event, Event::Upgrade(_)));
+        let needs_key_approval = layout == Layout::Unlabelled && changes_version;
+
+        version.is_good() && !needs_key_approval && self.path.iter().all(|event| event.is_harmless())
     }
 
-    /// R14.
-    fn take_each_way_out(&mut self, world: &World) {
-        let mut kinds = BTreeSet::new();
-        for said in world
-            .operator
-            .notices()
-            .into_iter()
-            .filter(|said| said.message.contains("kubectl annotate"))
-        {
-            if kinds.insert((
-                said.reason,
-                world.operator.plan.rollout.holds.get(&said.node).map(|hold| hold.check),
-            )) {
-                self.attempt(world, |world| obey(world, &said.message));
+    /// R14: each suggested annotation has an effect, and the rollout can finish once all faults are repaired.
+    fn check_remedies(&mut self, world: &World) {
+        assert_remedies_have_commands(world);
+
+        // One attempt is enough for each combination of status reason and gate check.
+        let mut tried = BTreeSet::new();
+        for notice in world.operator.notices() {
+            let Some(command) = notice.command().filter(Command::is_annotation) else {
+                continue;
+            };
+            let hold = world.operator.plan.rollout.holds.get(&notice.node);
+            if tried.insert((notice.reason, hold.map(|hold| hold.check))) {
+                self.attempt(world, |world| check_command_takes_effect(world, &command));
             }
         }
+
         let outside = self.outside;
         self.attempt(world, |world| {
             world.repair(outside);
@@ -153,65 +182,96 @@ impl Search<'_> {
     }
 }
 
-fn come_to_rest(world: &mut World, needs_nobody: bool, most_restarts: usize) {
+/// Asserts that each hold that an annotation can release includes the command. The search would otherwise skip it.
+fn assert_remedies_have_commands(world: &World) {
+    for hold in world.operator.plan.rollout.holds.values() {
+        if matches!(hold.remedy, Remedy::InMessage | Remedy::Override | Remedy::Approval(_)) {
+            let message = hold.wait.reason();
+            let command = Command::find_in(message).filter(Command::is_annotation);
+            assert!(command.is_some(), "R14: no command in: {message}");
+        }
+    }
+}
+
+/// Lets the cluster settle, then checks the rules that apply to a sequence as a whole.
+fn settle_and_check(world: &mut World, must_finish_unaided: bool, max_restarts: usize) {
     world.settle();
+
     assert!(
         world.tally.max_down <= 1,
         "R3: two were down for restarts\n{}",
         world.describe()
     );
     assert!(
-        world.hosts.values().all(|place| place.restarts.len() <= most_restarts),
+        world.hosts.values().all(|host| host.restarts.len() <= max_restarts),
         "R2: too many restarts\n{}",
         world.describe()
     );
     assert!(
-        !needs_nobody || world.is_done(),
+        !must_finish_unaided || world.is_done(),
         "a good change on a healthy network needs a person\n{}",
         world.describe()
     );
 }
 
-/// Types the command in a message, after which no status may name it.
-fn obey(world: &mut World, message: &str) {
-    assert!(world.run_command_in(message), "R14: no command in: {message}");
-    let command = message.rsplit_once("kubectl ").unwrap().1;
-    let is_heeded = world.run_until(|world| {
-        world
-            .operator
-            .notices()
-            .iter()
-            .all(|said| !said.message.ends_with(command))
-    });
-    assert!(is_heeded, "R14: nothing follows from {command}\n{}", world.describe());
+/// Runs a suggested command, and asserts that the statuses eventually stop suggesting it.
+fn check_command_takes_effect(world: &mut World, command: &Command) {
+    world.run_command(command);
+
+    let took_effect = world.run_until(|world| world.suggested_commands().all(|suggested| suggested != *command));
+    assert!(
+        took_effect,
+        "R14: nothing follows from {command:?}\n{}",
+        world.describe()
+    );
+
+    // Let the unblocked restart happen, so that it is checked too.
     world.run(20);
 }
 
-/// Types what the statuses name until the rollout has ended: an annotation before a deletion.
+/// Runs suggested commands until the rollout has finished. Panics if they are not enough.
 pub(super) fn finish(world: &mut World) {
-    for _ in 0..12 {
+    const MAX_ROUNDS: usize = 12;
+
+    for _ in 0..MAX_ROUNDS {
         world.settle();
         if world.is_done() {
             return;
         }
-        let said = world.operator.notices();
-        let named = ["approve-restart=", "kubectl annotate", "replace it anyway"]
-            .iter()
-            .find_map(|words| said.iter().find(|one| one.message.contains(words)));
-        if !named.is_some_and(|said| world.run_command_in(&said.message)) {
-            break;
-        }
+
+        let Some(command) = next_command(world) else { break };
+        world.run_command(&command);
     }
+
     panic!("R14: no way out ends the rollout\n{}", world.describe());
 }
 
-/// A state at rest without its times, names and hashes. The ways out are taken once for each.
-fn gist(world: &World) -> String {
-    let wanted: Vec<_> = world
+/// Picks the least drastic of the suggested commands: an approval, then any other annotation, then deleting a pod.
+fn next_command(world: &World) -> Option<Command> {
+    if let Some(approval) = world.suggested_commands().find(Command::is_approval) {
+        return Some(approval);
+    }
+    if let Some(annotation) = world.suggested_commands().find(Command::is_annotation) {
+        return Some(annotation);
+    }
+
+    // A status may also suggest deleting a pod to unblock a drain, which would not advance the rollout.
+    world
+        .operator
+        .notices()
+        .into_iter()
+        .filter(|notice| world.operator.is_waiting_for_slot(&notice.node))
+        .find_map(|notice| notice.command())
+}
+
+/// Summarises a settled state without its times, UIDs and hashes, so that equivalent states are checked only once.
+fn fingerprint(world: &World) -> String {
+    let desired: Vec<_> = world
         .releases
         .iter()
         .map(|values| (values.exists, values.replicas, values.version.is_good(), values.joins))
         .collect();
+
     let pods = world.processes.iter().map(|(id, pod)| {
         let version = pod.program.version;
         let is_current = world
@@ -228,11 +288,13 @@ fn gist(world: &World) -> String {
             pod.has_sidecar,
         )
     });
+
     let rollout = &world.operator.plan.rollout;
     let holds: Vec<_> = rollout.holds.values().map(|hold| hold.check).collect();
     let changed = rollout.records.values().flat_map(|record| &record.changed).count();
+
     format!(
-        "{wanted:?} {:?} {holds:?} {changed} {}",
+        "{desired:?} {:?} {holds:?} {changed} {}",
         pods.collect::<Vec<_>>(),
         world.operator.slots.len()
     )

@@ -1,4 +1,7 @@
-//! The manifests that people apply, and the commands that they type.
+//! Simulates the user, who applies and deletes manifests.
+//!
+//! As with Helm, each manifest is a *release* that is rendered from its [`Values`]. Tests change a release with
+//! [`World::upgrade`], which sends the result through the real admission code.
 
 use std::sync::LazyLock;
 
@@ -16,43 +19,46 @@ use crate::peers::NodeId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     StellarNode,
-    /// A StatefulSet of the shape of SDF's chart.
+    /// A StatefulSet like the one in SDF's Helm chart.
     UserManaged,
 }
 
+/// How a release configures its quorum set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Quorum {
     Generated,
-    /// This percentage of these keys.
+    /// A flat set of keys, and its threshold in percent.
     Written(Keys, usize),
-    /// These keys share a home domain, and each of those has its own.
+    /// The keys in `ours` share [`HOME_DOMAIN`]. Each of the `others` has a home domain of its own.
     Organisation {
         ours: Keys,
         others: Keys,
     },
 }
 
-/// What a person has applied last.
+/// The settings of a release, as the user last applied them.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Values {
     pub(super) kind: Kind,
     pub(super) id: NodeId,
     pub(super) exists: bool,
     pub(super) version: Version,
-    /// The key of its first pod.
+    /// The key of the release's first pod. Further pods have the following keys.
     pub(super) seed: Key,
     /// For a StellarNode, 0 means suspended.
     pub(super) replicas: u8,
     pub(super) network: &'static str,
+    /// The name of the peer list.
     pub(super) list: &'static str,
     pub(super) port: u16,
     pub(super) quorum: Quorum,
     /// The namespaces that a StellarNode asks to form a group with.
     pub(super) peer_group: &'static [&'static str],
-    /// Whether a StatefulSet has the label and the annotations.
+    /// Whether a user-managed StatefulSet has the join label and the annotations that go with it.
     pub(super) joins: bool,
     pub(super) is_protected: bool,
     pub(super) has_distinct_seeds: bool,
+    /// Whether the StatefulSet uses the `OrderedReady` pod management policy.
     pub(super) is_ordered: bool,
     pub(super) has_pvc: bool,
 }
@@ -80,6 +86,11 @@ impl Values {
         }
     }
 
+    /// Returns `true` if the release should have running pods.
+    pub(super) fn is_active(&self) -> bool {
+        self.exists && self.replicas > 0
+    }
+
     pub(super) fn pod(&self, ordinal: u8) -> NodeId {
         NodeId::new(&self.id.namespace, format!("{}-{ordinal}", self.id.name))
     }
@@ -98,13 +109,8 @@ impl Values {
         }
     }
 
-    /// The quorum set as stellar-core's config has it.
+    /// Renders the quorum set as stellar-core config. Returns `None` if the operator generates the set.
     fn quorum_set(&self) -> Option<String> {
-        let entry = |key: Key, domain: &str| {
-            let public = public_key(key);
-            format!("[[VALIDATORS]]\nNAME=\"v{key}\"\nHOME_DOMAIN=\"{domain}\"\nPUBLIC_KEY=\"{public}\"\n")
-        };
-        let domain = |name: &str| format!("[[HOME_DOMAINS]]\nHOME_DOMAIN=\"{name}\"\nQUALITY=\"MEDIUM\"\n");
         match self.quorum {
             Quorum::Generated => None,
             Quorum::Written(keys, percent) => {
@@ -114,23 +120,25 @@ impl Values {
                 ))
             }
             Quorum::Organisation { ours, others } => {
-                let mut text = domain(HOME_DOMAIN);
-                text.extend(
-                    ours.iter()
-                        .filter(|key| *key != self.seed)
-                        .map(|key| entry(key, HOME_DOMAIN)),
-                );
+                let mut text = home_domain_toml(HOME_DOMAIN);
+                for key in ours.iter().filter(|key| *key != self.seed) {
+                    text += &validator_toml(key, HOME_DOMAIN);
+                }
                 for key in others.iter() {
-                    let name = format!("other-{key}.example");
-                    text.extend([domain(&name), entry(key, &name)]);
+                    let domain = format!("other-{key}.example");
+                    text += &home_domain_toml(&domain);
+                    text += &validator_toml(key, &domain);
                 }
                 Some(text)
             }
         }
     }
 
+    /// Renders the release as a StellarNode.
     fn stellar_node(&self) -> Value {
-        let (program, is_generated) = (self.program(), self.quorum == Quorum::Generated);
+        let program = self.program();
+        let is_generated = self.quorum == Quorum::Generated;
+
         let node = json!({
             "apiVersion": labels::API_VERSION, "kind": labels::KIND,
             "metadata": { "annotations": { labels::PUBLIC_KEY: is_generated.then(|| public_key(program.key(0))) } },
@@ -149,13 +157,15 @@ impl Values {
                 },
             },
         });
-        // A merge drops the nulls.
+
+        // Merging into an empty object drops the fields that are null.
         with(json!({}), "", &node)
     }
 
-    /// As in SDF's chart, only the pod template has the label.
+    /// Renders the release as a user-managed StatefulSet. As in SDF's chart, only the pod template has the join label.
     fn stateful_set(&self) -> Value {
         static CHART: LazyLock<Value> = LazyLock::new(|| chart("core"));
+
         let annotations = json!({
             PROGRAM: json!(self.program()).to_string(),
             CONFIG: self.quorum_set(),
@@ -175,39 +185,60 @@ impl Values {
         if !self.has_pvc {
             changes["spec"]["volumeClaimTemplates"] = json!([]);
         }
+
         with(CHART.clone(), "", &changes)
     }
 }
 
+/// The home domain of the organisation under test.
 pub(super) const HOME_DOMAIN: &str = "ours.example";
 
+fn home_domain_toml(name: &str) -> String {
+    format!("[[HOME_DOMAINS]]\nHOME_DOMAIN=\"{name}\"\nQUALITY=\"MEDIUM\"\n")
+}
+
+fn validator_toml(key: Key, domain: &str) -> String {
+    let public = public_key(key);
+    format!("[[VALIDATORS]]\nNAME=\"v{key}\"\nHOME_DOMAIN=\"{domain}\"\nPUBLIC_KEY=\"{public}\"\n")
+}
+
 impl World {
-    /// Applies a changed manifest, or deletes its object. What admission refuses changes nothing.
+    /// Edits the release at `index`, then applies or deletes its object. Nothing changes if admission refuses the edit.
     pub(super) fn upgrade(&mut self, index: usize, edit: impl Fn(&mut Values)) {
         let mut values = self.releases[index].clone();
         edit(&mut values);
+
         match (values.kind, values.exists) {
             (Kind::StellarNode, false) => self.api.nodes.remove(&values.id),
             (Kind::UserManaged, false) => self.api.sets.remove(&values.id),
             (Kind::StellarNode, true) => self.apply_node(&values),
-            (Kind::UserManaged, true) if self.replace_set(&values.id, values.stateful_set()) => {}
-            (Kind::UserManaged, true) => return,
+            (Kind::UserManaged, true) => {
+                let is_admitted = self.replace_set(&values.id, values.stateful_set());
+                if !is_admitted {
+                    return;
+                }
+            }
         }
+
         self.releases[index] = values;
     }
 
     pub(super) fn upgrade_all(&mut self, edit: impl Fn(&mut Values)) {
-        (0..self.releases.len()).for_each(|index| self.upgrade(index, &edit));
+        for index in 0..self.releases.len() {
+            self.upgrade(index, &edit);
+        }
     }
 
     pub(super) fn set_version(&mut self, version: Version) {
         self.upgrade_all(|values| values.version = version);
     }
 
-    /// Adds a release like the last one.
+    /// Adds a single-pod copy of the last release, with a new name and key.
     pub(super) fn add(&mut self, edit: impl Fn(&mut Values)) {
-        let (index, last) = (self.releases.len(), self.releases.last().unwrap().clone());
+        let index = self.releases.len();
+        let last = self.releases.last().unwrap().clone();
         let Values { id, seed, .. } = Values::new(last.kind, index);
+
         self.releases.push(Values {
             id,
             seed,
@@ -219,18 +250,25 @@ impl World {
     }
 
     fn apply_node(&mut self, values: &Values) {
-        let (id, mut node) = (&values.id, values.stellar_node());
-        (node["metadata"]["name"], node["metadata"]["namespace"]) = (json!(id.name), json!(id.namespace));
+        let id = &values.id;
+        let mut node = values.stellar_node();
+        node["metadata"]["name"] = json!(id.name);
+        node["metadata"]["namespace"] = json!(id.namespace);
+
         let patch = mutate(&node, None, &NoContext).patch;
         json_patch::patch(&mut node, &patch).unwrap();
+
         match self.api.nodes.get(id) {
             Some(stored) if stored["spec"] == node["spec"] => return,
             Some(_) => self.api.nodes.set(id, "spec", node["spec"].take()),
             None => _ = self.api.nodes.create(id, node, whole_second(self.now)),
         }
+
+        // Record the time of this write.
         self.annotate_node(id, &json!({}));
     }
 
+    /// Sets annotations, and updates the time of the last write in `managedFields`.
     fn annotate_node(&mut self, id: &NodeId, annotations: &Value) {
         let written = json!([{ "time": whole_second(self.now) }]);
         self.api.nodes.patch(
@@ -239,7 +277,7 @@ impl World {
         );
     }
 
-    /// Sends a whole StatefulSet, as `kubectl replace` does. Returns whether admission allows it.
+    /// Creates or replaces a whole StatefulSet. Returns `false` if admission refuses it.
     pub(super) fn replace_set(&mut self, id: &NodeId, mut sent: Value) -> bool {
         sent["metadata"]["name"] = json!(id.name);
         let stored = self.api.sets.get(id).map(|stored| stored.to_json());
@@ -249,6 +287,7 @@ impl World {
                 sent["metadata"][field] = stored["metadata"][field].clone();
             }
         }
+
         let Ok(admitted) = admit(&sent, stored.as_ref(), "image") else {
             return false;
         };
@@ -259,8 +298,11 @@ impl World {
         true
     }
 
+    /// Sets an annotation on the object of the release at `index`. A null `value` removes the annotation.
     pub(super) fn annotate(&mut self, index: usize, name: &str, value: &Value) {
-        let (Values { kind, id, .. }, annotations) = (self.releases[index].clone(), json!({ name: value }));
+        let Values { kind, id, .. } = self.releases[index].clone();
+        let annotations = json!({ name: value });
+
         if kind == Kind::StellarNode {
             self.annotate_node(&id, &annotations);
         } else if let Some(stored) = self.api.sets.get(&id) {
@@ -268,7 +310,7 @@ impl World {
         }
     }
 
-    /// `kubectl delete statefulset --cascade=orphan`.
+    /// Deletes the release's StatefulSet but keeps its pods, like `kubectl delete statefulset --cascade=orphan`.
     pub(super) fn orphan(&mut self, index: usize) {
         let id = self.releases[index].id.clone();
         for (pod, _) in self.processes.iter().filter(|(_, process)| process.set == id) {
@@ -277,39 +319,5 @@ impl World {
                 .patch(pod, &json!({ "metadata": { "ownerReferences": null } }));
         }
         self.api.sets.remove(&id);
-    }
-
-    /// Types the command at the end of a message. Returns whether it has one.
-    pub(super) fn run_command_in(&mut self, message: &str) -> bool {
-        let command = message.rsplit_once("kubectl ").map_or("", |(_, command)| command);
-        match command.split(' ').collect::<Vec<_>>()[..] {
-            ["delete", "pod", name, "--namespace", namespace] => self.delete(&NodeId::new(namespace, name)),
-            [
-                "annotate",
-                kind,
-                name,
-                "--namespace",
-                namespace,
-                "--overwrite",
-                annotation,
-            ] => {
-                let kind = if kind == "stellarnode" {
-                    Kind::StellarNode
-                } else {
-                    Kind::UserManaged
-                };
-                let id = NodeId::new(namespace, name);
-                let index = self
-                    .releases
-                    .iter()
-                    .position(|values| values.kind == kind && values.id == id)
-                    .unwrap();
-                let (name, value) = annotation.split_once('=').unwrap();
-                self.annotate(index, name, &json!(value));
-                self.tally.record_approval(&id, name);
-            }
-            _ => return false,
-        }
-        true
     }
 }

@@ -1,4 +1,7 @@
-//! The state of the simulated cluster, and its clock.
+//! Defines [`World`], which holds the entire simulated cluster, and advances its clock.
+//!
+//! Time moves in discrete steps. In each step the controllers, kubelets and stellar-core nodes act once, and then peer
+//! discovery runs if it is due. The sibling modules implement those actors as further methods of `World`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,22 +24,24 @@ use crate::controller::model::options::Options;
 use crate::controller::samples::at;
 use crate::peers::{NodeId, PeerList};
 
-/// Milliseconds since the beginning.
+/// A duration, or a time since the start of the simulation, in milliseconds.
 pub(super) type Millis = i64;
 
+/// The passphrase of the default, private network.
 pub(super) const PRIVATE: &str = "Ours ; 2026";
 
 pub(super) fn time(millis: Millis) -> Timestamp {
     at(0) + SignedDuration::from_millis(millis)
 }
 
-/// Kubernetes stores times in whole seconds.
+/// Like [`time`], but rounds down to a whole second, as Kubernetes does.
 pub(super) fn whole_second(millis: Millis) -> Timestamp {
     at(millis / 1000)
 }
 
-/// So many fixed histories, so that a failure comes from a change of the code. `HISTORIES=N` sets their number, and `SEED=N`
-/// draws others.
+/// Configures a property test to run `count` cases with a fixed seed, so that only a code change can make it fail.
+///
+/// The environment variables `HISTORIES` and `SEED` override the count and the seed.
 pub(super) fn histories(count: u32) -> ProptestConfig {
     ProptestConfig {
         cases: std::env::var("HISTORIES").map_or(count, |count| count.parse().unwrap()),
@@ -47,21 +52,26 @@ pub(super) fn histories(count: u32) -> ProptestConfig {
     }
 }
 
-/// What a pod template makes of stellar-core.
+/// How stellar-core behaves with a given pod template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Version {
+    /// Works correctly. The number only distinguishes one template from another.
     Good(u32),
-    /// It serves its peers, and never votes.
+    /// Accepts peers, but never votes.
     Mute,
+    /// Never starts.
     Crashing,
-    /// The same as `Mute`, and its sidecar does not answer.
+    /// Like `Mute`, but the sidecar does not respond either.
     Silent,
-    /// Its votes come too late for the others. For a minute it does not notice that.
+    /// Votes too late for the votes to count, and takes a minute to notice.
     Slow,
-    /// It hangs soon after `--min-ready`.
+    /// Hangs shortly after `--min-ready`.
     FailsLate,
+    /// Votes with a different key.
     OtherKey,
+    /// Uses a different network passphrase.
     OtherNetwork,
+    /// Follows the ledger without voting. Any number but 0 also changes the key.
     Watcher(u8),
 }
 
@@ -71,40 +81,40 @@ impl Version {
     }
 }
 
-/// What the successive pods of one name share: their machine, their volume, and what the operator did to them.
+/// The state that outlives a pod and passes to its replacement: its machine, its volume and its restart history.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Host {
-    /// Whether it never votes, whatever its template is.
+    /// Whether the pod is unable to vote, whatever its template.
     pub(super) broken: bool,
-    /// Since when its machine is too slow for its network, as with [`Version::Slow`].
+    /// When the machine became too slow for the network. The effect is that of [`Version::Slow`].
     pub(super) lags_since: Option<Millis>,
     pub(super) crash: Option<Crash>,
     pub(super) unready_until: Millis,
-    /// Whether no machine takes its next pod.
+    /// Whether the next pod cannot be scheduled.
     pub(super) no_machine: bool,
-    /// Whether a policy refuses every change of its pod template.
+    /// Whether an admission policy refuses every change to the pod template.
     pub(super) refused: bool,
-    /// Its peer database: where it last met each of the others.
+    /// stellar-core's peer database: the last known address of each other pod.
     pub(super) database: BTreeMap<NodeId, String>,
     pub(super) has_voted: bool,
-    /// Whether its Secret has got another seed.
+    /// Whether the seed in the validator's Secret has been replaced.
     pub(super) has_new_seed: bool,
-    /// When the operator restarted it.
+    /// The times at which the operator restarted the pod.
     pub(super) restarts: Vec<Millis>,
 }
 
-/// How fast the cluster is.
+/// The delays in the simulated cluster.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timing {
-    /// The time between two steps of everything.
+    /// The length of a simulation step while things are changing.
     pub(super) step: Millis,
     /// The time from the creation of a pod until it can vote.
     pub(super) boot: Millis,
-    /// How long a sidecar still says that its stellar-core votes after the last ledger.
+    /// How long after the last ledger a sidecar still reports that stellar-core is in sync.
     pub(super) sync_timeout: Millis,
-    /// How late kubelets read a ConfigMap.
+    /// How long a changed ConfigMap takes to reach the kubelets.
     pub(super) kubelet_lag: Millis,
-    /// How late the StatefulSet controller sees a new spec.
+    /// How long the StatefulSet controller takes to observe a new spec.
     pub(super) controller_lag: Millis,
 }
 
@@ -113,20 +123,21 @@ pub(super) struct World {
     pub(super) now: Millis,
     pub(super) timing: Timing,
     pub(super) api: Api,
-    /// What people have applied: each is a StellarNode, or a StatefulSet of their own.
+    /// The manifests that the user has applied. Each *release* is a StellarNode or a user-managed StatefulSet.
     pub(super) releases: Vec<Values>,
-    /// By the name of the pod.
+    /// The true state of each pod, by pod name.
     pub(super) processes: BTreeMap<NodeId, Process>,
     pub(super) hosts: BTreeMap<NodeId, Host>,
-    /// Each list that was ever written, for kubelets that read late.
+    /// Every version of every peer list, with its write time and name. Lagging kubelets mount the older versions.
     pub(super) lists: Vec<(Millis, NodeId, Arc<PeerList>)>,
     pub(super) paused_namespaces: BTreeSet<String>,
     pub(super) controllers: Controllers,
     pub(super) consensus: Consensus,
     pub(super) operator: Operator,
     pub(super) reconciler: Reconciler,
+    /// The history that the invariant checks keep.
     pub(super) tally: Tally,
-    /// When an object or an answer last changed.
+    /// When an object or a sidecar's response last changed.
     pub(super) changed: Millis,
 }
 
@@ -150,17 +161,19 @@ impl World {
         }
     }
 
-    /// A network at rest, with short deadlines and long steps. It has the labelled StatefulSets `s0`, `s1`, … with these numbers of
-    /// pods, then so many StellarNodes, and validators `outside`. Each trusts two thirds of all, unless `edit` changes that.
+    /// Builds a settled network, with short timeouts and long steps.
+    ///
+    /// The network has a user-managed StatefulSet (`s0`, `s1`, …) for each replica count in `sizes`, then `nodes`
+    /// StellarNodes, and `outside` validators outside the cluster. Each quorum set needs 67% of all these validators.
+    /// `edit` can change the values of each release.
     pub(super) fn new(sizes: &[u8], nodes: u8, outside: u8, edit: impl Fn(&mut Values)) -> Self {
-        let seconds = Duration::from_secs;
         let options = Options {
-            min_ready: seconds(10),
-            propagation: seconds(20),
-            catch_up: seconds(60),
-            rollout_deadline: seconds(100),
-            join_wait: seconds(200),
-            restart_fuse: seconds(100),
+            min_ready: Duration::from_secs(10),
+            propagation: Duration::from_secs(20),
+            catch_up: Duration::from_secs(60),
+            rollout_deadline: Duration::from_secs(100),
+            join_wait: Duration::from_secs(200),
+            restart_fuse: Duration::from_secs(100),
             ..Options::default()
         };
         let timing = Timing {
@@ -172,8 +185,10 @@ impl World {
         };
         let mut world = Self::empty(options, timing);
         world.consensus.outside = Keys::outside(outside);
-        let labelled = sizes.iter().map(|size| (Kind::UserManaged, *size));
-        for (kind, replicas) in labelled.chain((0..nodes).map(|_| (Kind::StellarNode, 1))) {
+
+        let user_managed = sizes.iter().map(|size| (Kind::UserManaged, *size));
+        let stellar_nodes = (0..nodes).map(|_| (Kind::StellarNode, 1));
+        for (kind, replicas) in user_managed.chain(stellar_nodes) {
             let values = Values {
                 replicas,
                 has_distinct_seeds: replicas > 1,
@@ -181,27 +196,32 @@ impl World {
             };
             world.releases.push(values);
         }
-        let all = world
+
+        let all_keys = world
             .releases
             .iter()
             .flat_map(Values::keys)
             .chain(world.consensus.outside.iter())
             .collect();
         world.upgrade_all(|values| {
-            values.quorum = Quorum::Written(all, 67);
+            values.quorum = Quorum::Written(all_keys, 67);
             edit(values);
         });
+
         world.settle();
         world.forget_restarts();
         world
     }
 
+    /// Resets the restart counts and the tally, so that a test sees only what happens after its setup.
     pub(super) fn forget_restarts(&mut self) {
-        self.hosts.values_mut().for_each(|place| place.restarts.clear());
+        for host in self.hosts.values_mut() {
+            host.restarts.clear();
+        }
         self.tally = Tally::default();
     }
 
-    /// Lets time pass for all but discovery.
+    /// Advances the clock, and lets everything except peer discovery act once.
     pub(super) fn advance(&mut self, millis: Millis) {
         self.now += millis;
         self.reconcile_changed();
@@ -212,7 +232,7 @@ impl World {
         self.record_returns();
     }
 
-    /// Lets time pass for everything. While nothing changes, the steps get longer.
+    /// Runs the whole simulation for `seconds`.
     pub(super) fn run(&mut self, seconds: i64) {
         let end = self.now + 1000 * seconds;
         self.changed = self.now;
@@ -221,17 +241,19 @@ impl World {
         }
     }
 
-    pub(super) fn step(&mut self, longest: Millis) {
+    /// Runs one step of at most `max_length`. Steps get longer while nothing changes.
+    pub(super) fn step(&mut self, max_length: Millis) {
         let step = match self.now - self.changed {
             ..10_000 => self.timing.step,
             10_000..60_000 => 5_000,
             _ => 15_000,
         };
-        self.advance(step.min(longest));
+        self.advance(step.min(max_length));
         self.cycle_if_due();
     }
 
-    /// Runs until only a person can change anything (rule R2).
+    /// Runs until nothing more happens without the user. Panics after an hour, which indicates a restart loop (rule
+    /// R2).
     pub(super) fn settle(&mut self) {
         let start = self.now;
         self.changed = start;
@@ -245,21 +267,21 @@ impl World {
         }
     }
 
-    /// Runs until this holds; false if it does not within ten minutes.
-    pub(super) fn run_until(&mut self, holds: impl Fn(&Self) -> bool) -> bool {
+    /// Runs until `condition` is met. Returns `false` if that does not happen within ten minutes.
+    pub(super) fn run_until(&mut self, condition: impl Fn(&Self) -> bool) -> bool {
         let end = self.now + 600_000;
-        while !holds(self) && self.now < end {
+        while !condition(self) && self.now < end {
             self.step(Millis::MAX);
         }
-        holds(self)
+        condition(self)
     }
 
-    /// The name of the first pod of a release.
+    /// Returns the name of the first pod of the release at this index.
     pub(super) fn pod(&self, release: usize) -> NodeId {
         self.releases[release].pod(0)
     }
 
-    /// The names of all pods that exist.
+    /// Returns the names of all existing pods.
     pub(super) fn pods(&self) -> Vec<NodeId> {
         self.processes.keys().cloned().collect()
     }
@@ -269,6 +291,7 @@ impl World {
         self.hosts.entry(pod).or_default()
     }
 
+    /// Returns the number of pods that run `version`.
     pub(super) fn count(&self, version: Version) -> usize {
         self.processes
             .values()
@@ -276,58 +299,53 @@ impl World {
             .count()
     }
 
-    /// The pods whose votes count.
+    /// Returns the number of pods that are voting.
     pub(super) fn voting(&self) -> usize {
         self.processes.values().filter(|process| process.votes()).count()
     }
 
+    /// Returns the total number of restarts by the operator.
     pub(super) fn restarts(&self) -> usize {
-        self.hosts.values().map(|place| place.restarts.len()).sum()
+        self.hosts.values().map(|host| host.restarts.len()).sum()
     }
 
-    /// Whether each pod that should run follows the ledger with its newest version, and the operator has nothing left to do.
+    /// Returns `true` if every release is fully rolled out and the operator has nothing left to do.
     pub(super) fn is_done(&self) -> bool {
-        let runs = |values: &Values| {
-            let is_current = |process: &Process| process.follows && process.program.version == values.version;
-            let is_held = self
-                .api
-                .sets
-                .get(&values.id)
-                .is_some_and(|set| set["spec"]["updateStrategy"]["type"] == "OnDelete");
-            (0..values.replicas).all(|ordinal| self.processes.get(&values.pod(ordinal)).is_some_and(is_current))
-                && is_held == (values.kind == Kind::UserManaged && values.joins && values.is_protected)
-        };
-        self.releases.iter().filter(|values| values.exists).all(runs) && self.operator.is_idle()
+        let mut releases = self.releases.iter().filter(|values| values.exists);
+        releases.all(|values| self.is_rolled_out(values)) && self.operator.is_idle()
     }
 
-    /// The state, for the message of a failed test.
+    /// Returns `true` if the release's pods are in sync on the desired version, and its update strategy is as expected.
+    fn is_rolled_out(&self, values: &Values) -> bool {
+        let are_pods_current = (0..values.replicas).all(|ordinal| {
+            let process = self.processes.get(&values.pod(ordinal));
+            process.is_some_and(|process| process.follows && process.program.version == values.version)
+        });
+
+        let set = self.api.sets.get(&values.id);
+        let uses_on_delete = set.is_some_and(|set| set["spec"]["updateStrategy"]["type"] == "OnDelete");
+        let is_protected = values.kind == Kind::UserManaged && values.joins && values.is_protected;
+
+        are_pods_current && uses_on_delete == is_protected
+    }
+
+    /// Describes the pods, statuses and Leases, for the message of a failed test.
     pub(super) fn describe(&self) -> String {
         let mut lines = vec![format!("at {} ms:", self.now)];
+
         for (id, process) in &self.processes {
-            let Process {
-                program,
-                created_at: born,
-                follows,
-                ..
-            } = process;
             lines.push(format!(
-                "  {id} {:?}, born {born}, follows: {follows}, restarts {:?}",
-                program.version, self.hosts[id].restarts
+                "  {id} {:?}, born {}, follows: {}, restarts {:?}",
+                process.program.version, process.created_at, process.follows, self.hosts[id].restarts
             ));
         }
-        lines.extend(
-            self.operator
-                .notices()
-                .iter()
-                .map(|said| format!("  {} {}: {}", said.node, said.reason, said.message)),
-        );
-        lines.extend(
-            self.api
-                .leases
-                .all
-                .values()
-                .map(|lease| format!("  {}", lease["metadata"]["annotations"])),
-        );
+        for notice in self.operator.notices() {
+            lines.push(format!("  {} {}: {}", notice.node, notice.reason, notice.message));
+        }
+        for lease in self.api.leases.all.values() {
+            lines.push(format!("  {}", lease["metadata"]["annotations"]));
+        }
+
         lines.join("\n")
     }
 }

@@ -323,8 +323,8 @@ fn from_finding(finding: &Finding) -> Option<ConnectedCondition> {
 
 /// Describes the state of stellar-core that the sidecar last reported.
 ///
-/// Every unhealthy state also occurs during a normal start, so it needs the user's attention only after a timeout. While
-/// that timeout is running, its end is returned too.
+/// Every unhealthy state also occurs during a normal start, so it needs the user's attention only after a timeout.
+/// While that timeout is running, its end is returned too.
 fn describe_core_state(
     snapshot: &Snapshot,
     options: &Options,

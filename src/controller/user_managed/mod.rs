@@ -61,7 +61,8 @@ pub(crate) struct GroupDecisions {
 pub(crate) struct UserManagedPlan {
     /// At most one write per object, because a second write would fail its `resourceVersion` precondition.
     pub(crate) writes: Vec<UserManagedWrite>,
-    /// Each node's status. A StatefulSet cannot store it, so it appears in Events, metrics and `stellar-operator peers`.
+    /// Each node's status. A StatefulSet cannot store it, so it appears in Events, metrics and `stellar-operator
+    /// peers`.
     pub(crate) statuses: BTreeMap<NodeId, (ConnectedCondition, PeersStatus)>,
     pub(crate) drains: DrainPlan,
     /// The next time at which the plan may change without an event.
@@ -269,7 +270,8 @@ fn plan_pod_write(
     })
 }
 
-/// Returns the changes to the pod's labels. If there are any, also updates the annotation that lists the operator's labels.
+/// Returns the changes to the pod's labels. If there are any, also updates the annotation that lists the operator's
+/// labels.
 fn plan_pod_labels(
     validator: &Validator,
     node: &UserManagedNode,

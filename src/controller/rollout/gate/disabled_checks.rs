@@ -8,10 +8,10 @@ pub(crate) const VARIABLE: &str = "WITHOUT_CHECK";
 
 thread_local! {
 /// The checks that the search running on this thread has disabled.
-    pub(crate) static TAKEN_OUT: Cell<&'static [&'static str]> = const { Cell::new(&[]) };
+    pub(crate) static DISABLED_CHECKS: Cell<&'static [&'static str]> = const { Cell::new(&[]) };
 }
 
 pub(crate) fn is_disabled(check: &str) -> bool {
     static FROM_ENVIRONMENT: LazyLock<String> = LazyLock::new(|| std::env::var(VARIABLE).unwrap_or_default());
-    *FROM_ENVIRONMENT == check || TAKEN_OUT.get().contains(&check)
+    *FROM_ENVIRONMENT == check || DISABLED_CHECKS.get().contains(&check)
 }

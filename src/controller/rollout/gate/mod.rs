@@ -225,7 +225,8 @@ impl<'a> Gate<'a> {
             }
         }
 
-        // The first pod that gets the sidecar is the only source of reports, so it observes even with an unverified key.
+        // The first pod that gets the sidecar is the only source of reports, so it observes even with an unverified
+        // key.
         if let Some(user_managed) = self.user_managed.lists.get(list) {
             let unverified = user_managed
                 .pods
