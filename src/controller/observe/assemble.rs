@@ -1,6 +1,10 @@
-//! Kubernetes objects → a snapshot: finds the StatefulSet and the pod of each validator.
+//! Assembles Kubernetes objects into a [`Snapshot`], the plain data from which peer discovery makes its decisions.
 //!
-//! Pure. The objects come from the reflector caches, or from a single list request.
+//! The main task is to match each StellarNode with its StatefulSet and pod. Objects are first grouped into *instances*
+//! by their `app.kubernetes.io/instance` label. Unrelated workloads can have the same label, so names and owner
+//! references then decide which objects belong to the validator. [`convert`] translates the individual objects.
+//!
+//! This module does no I/O. The objects come from the reflector caches or from one-off list requests.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -11,7 +15,6 @@ use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Event};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::core::PartialObjectMeta;
 use kube::{Resource as _, ResourceExt};
 
@@ -25,176 +28,243 @@ use crate::controller::exclusivity::seeds::{self, Present};
 use crate::controller::exclusivity::shared_keys::reported_key;
 use crate::controller::model::budget::ExpectedPods;
 use crate::controller::model::roster::Roster;
-use crate::controller::model::snapshot::{ListId, PublishedBudget, PublishedList, SharedList, Snapshot, Validator};
+use crate::controller::model::snapshot::{ListId, PublishedBudget, SharedList, SlotLease, Snapshot, Validator};
 use crate::crd::{GuardedNode, SeedSource};
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
-use crate::peers::NodeId;
 use crate::util::shared::Shared;
 
-/// The input of a snapshot.
+/// The Kubernetes objects from which a snapshot is built.
 #[derive(Debug, Default)]
 pub struct Objects {
     /// StellarNodes of any type.
     pub nodes: Vec<Arc<GuardedNode>>,
-    /// StatefulSets. Those with the instance label count, and guests.
+    /// StatefulSets. Only those that have the instance label or are user-managed nodes are used.
     pub stateful_sets: Vec<Arc<StatefulSet>>,
-    /// Pods that carry the instance label, and those of guests.
+    /// Pods that have the instance label or are user-managed nodes.
     pub pods: Vec<Arc<Pod>>,
-    /// ConfigMaps with our label and the network label.
+    /// The peer lists: ConfigMaps with the operator's label and the network label.
     pub lists: Vec<Arc<ConfigMap>>,
+    /// The metadata of ConfigMaps with any labels, which shows whether the name of a peer list is already taken.
     pub foreign: Vec<Arc<PartialObjectMeta<ConfigMap>>>,
-    /// PodDisruptionBudgets with our label and the group label.
+    /// PodDisruptionBudgets with the operator's label and the group label.
     pub budgets: Vec<Arc<PodDisruptionBudget>>,
-    /// Leases with our label in the operator's namespace.
+    /// The Leases in the operator's namespace that record restart slots.
     pub leases: Vec<Arc<Lease>>,
-    /// The Events about pods that the API server refused, and about volumes that cannot be mounted.
+    /// Events about pods that the API server rejected, and about volumes that cannot be mounted.
     pub refusals: Vec<Arc<Event>>,
-    /// The conversions of earlier snapshots.
+    /// Results from earlier snapshots, which are reused for objects that have not changed.
     pub known: Arc<Conversions>,
 }
 
 impl Objects {
-    /// `nodes` are its StellarNodes with every field.
-    pub(crate) fn build_snapshot(&self, nodes: &[Arc<CachedNode>], now: Timestamp) -> (Snapshot, Roster) {
-        let by_base = nodes.iter().map(|node| (Arc::as_ptr(&node.base), &**node));
-        let whole: LazyCell<AHashMap<_, _>, _> = LazyCell::new(|| by_base.collect());
-        let seeds = LazyCell::new(|| seeds::by_seed(&self.stateful_sets, &self.pods));
+    /// Builds the snapshot, and the roster that holds further details about each validator.
+    ///
+    /// `cached_nodes` are the same nodes as `self.nodes`, with the fields that the released `StellarNode` type lacks.
+    pub(crate) fn build_snapshot(&self, cached_nodes: &[Arc<CachedNode>], now: Timestamp) -> (Snapshot, Roster) {
+        let seed_users = LazyCell::new(|| seeds::by_seed(&self.stateful_sets, &self.pods));
         let events = last_events(&self.refusals);
-        let known = &mut *self.known.lock();
-        known
-            .instances
-            .update(&self.nodes, &self.stateful_sets, &self.pods, |instance| {
-                let from = sources(instance)?;
-                let cached = whole.get(&Arc::as_ptr(&from.node)).copied();
-                Converted::new(from, cached, instance.derived.as_deref(), &mut known.interned).map(Box::new)
-            });
+
+        let cache = &mut *self.known.lock();
+        self.convert_changed_instances(cached_nodes, cache);
+
         let mut validators = Vec::with_capacity(self.nodes.len());
         let mut roster = Roster::with_capacity(self.nodes.len());
-        let (mut unreadable, mut keys_without_node) = (BTreeSet::new(), BTreeSet::new());
-        for (id, instance) in known.instances.iter() {
-            match (&instance.derived, &instance.node) {
-                (Some(converted), _) => {
-                    let mut validator = roster.insert(converted.record.clone());
-                    let Sources { workload, pod, .. } = &converted.sources;
-                    add_event_details(&mut validator, workload.as_deref(), pod.as_deref(), &events);
-                    let source = converted.awaited_seed.clone();
-                    if let Some(holder) = source.and_then(|source| self.seed_holder(source, &converted.sources, &seeds))
-                    {
-                        validator.seed_held_by = Some(holder);
-                    }
-                    validators.push(validator);
+        let mut unreadable = BTreeSet::new();
+        let mut keys_without_node = BTreeSet::new();
+        for (id, instance) in cache.instances.iter() {
+            if let Some(converted) = &instance.derived {
+                let mut validator = roster.insert(converted.record.clone());
+                let Sources { workload, pod, .. } = &converted.sources;
+                add_event_details(&mut validator, workload.as_deref(), pod.as_deref(), &events);
+
+                if let Some(seed) = converted.awaited_seed.clone()
+                    && let Some(holder) = self.seed_holder(seed, &converted.sources, &seed_users)
+                {
+                    validator.seed_held_by = Some(holder);
                 }
-                (None, Some(node)) => unreadable.extend(node.0.is_err().then(|| id.clone())),
-                (None, None) => {
-                    let keys = instance.pods.iter().filter_map(|pod| reported_key(pod));
-                    keys_without_node.extend(keys.map(|key| (id.namespace.clone(), key.to_owned())));
+                validators.push(validator);
+            } else if let Some(node) = &instance.node {
+                if node.0.is_err() {
+                    unreadable.insert(id.clone());
+                }
+            } else {
+                // The StellarNode is gone, but its pods may still be running.
+                for key in instance.pods.iter().filter_map(|pod| reported_key(pod)) {
+                    keys_without_node.insert((id.namespace.clone(), key.to_owned()));
                 }
             }
         }
-        let nodes = validators.len();
-        let is_node = |id: &NodeId| known.instances.get(id).is_some_and(|one| one.node.is_some());
-        for record in user_managed::records(self, &events, |set| claimant(set, known), is_node) {
-            match record
-                .details
-                .user_managed
-                .as_ref()
-                .is_some_and(|guest| guest.is_validator())
-            {
-                true => validators.push(roster.insert(record)),
-                false => roster.unlisted.push(record),
-            }
-        }
-        if validators.len() > nodes {
-            validators.sort_by(|one, other| one.id.cmp(&other.id));
-        }
-        let lists = self.published(&validators, known);
-        known.prune(&self.lists);
-        let slots = self
-            .leases
-            .iter()
-            .filter_map(|lease| Some((lease.labels().get(labels::NETWORK)?.clone(), convert::slot_lease(lease))));
+        self.add_user_managed_nodes(cache, &events, &mut validators, &mut roster);
+
+        let lists = self.peer_lists(&validators, cache);
+        cache.prune(&self.lists);
+
         let snapshot = Snapshot {
             now,
-            slots: slots.collect(),
+            slots: self.slot_leases(),
             unreadable,
             keys_without_node,
             lists,
-            budgets: self.budgets(&validators),
+            budgets: self.published_budgets(&validators),
             paused_namespaces: BTreeSet::new(),
             validators,
         };
         (snapshot, roster)
     }
 
-    fn budgets(&self, validators: &[Shared<Validator>]) -> BTreeMap<ListId, PublishedBudget> {
-        let expected = LazyCell::new(|| ExpectedPods::new(validators));
-        let published = self.budgets.iter().filter_map(|object| {
-            let id = list_id(&**object)?;
-            let budget = convert::published_budget_for_pods(object, expected.count(&id));
-            Some((id, budget))
+    /// Converts the validators whose objects have changed since the previous snapshot.
+    fn convert_changed_instances(&self, cached_nodes: &[Arc<CachedNode>], cache: &mut ConversionCache) {
+        let by_address: LazyCell<AHashMap<_, _>, _> = LazyCell::new(|| {
+            cached_nodes
+                .iter()
+                .map(|node| (Arc::as_ptr(&node.base), &**node))
+                .collect()
         });
-        published.collect()
+
+        cache
+            .instances
+            .update(&self.nodes, &self.stateful_sets, &self.pods, |instance| {
+                let sources = select_sources(instance)?;
+                let cached_node = by_address.get(&Arc::as_ptr(&sources.node)).copied();
+                let previous = instance.derived.as_deref();
+                Converted::new(sources, cached_node, previous, &mut cache.interned).map(Box::new)
+            });
     }
 
-    /// The object that may run with the seed in this validator's spec, which its own pod does not have yet.
-    fn seed_holder(
+    /// Adds all user-managed nodes to `roster`, and the validators among them to `validators`, which stays sorted.
+    fn add_user_managed_nodes(
         &self,
-        source: SeedSource,
-        from: &Sources,
-        seeds: &HashMap<(String, SeedSource), Present>,
-    ) -> Option<String> {
-        let node = from.node.0.as_ref().ok()?;
-        let present = seeds.get(&(node.namespace()?, source))?;
-        let holder = present.holder(
-            node,
-            Exclusive::Seed,
-            from.workload.as_ref().map(|set| &set.metadata),
-            &self.nodes,
-        );
-        holder.map(|holder| holder.name().to_owned())
+        cache: &ConversionCache,
+        events: &LastEvents<'_>,
+        validators: &mut Vec<Shared<Validator>>,
+        roster: &mut Roster,
+    ) {
+        let sorted_len = validators.len();
+
+        for record in user_managed::records(self, events, cache) {
+            if let Some(node) = &record.details.user_managed
+                && node.is_validator()
+            {
+                validators.push(roster.insert(record));
+            } else {
+                roster.unlisted.push(record);
+            }
+        }
+
+        if validators.len() > sorted_len {
+            validators.sort_by(|a, b| a.id.cmp(&b.id));
+        }
     }
 
-    /// Our lists, and other ConfigMaps that validators refer to. The latter belong to other programs, or were handed
-    /// over by the label alone; their data is unknown until we have written them.
-    ///
-    /// The config ConfigMap of a StellarNode never counts as a list, whatever its labels.
-    fn published(&self, validators: &[Shared<Validator>], known: &mut ConversionCache) -> BTreeMap<ListId, SharedList> {
-        let is_config = |id: &ListId| {
-            let node = id.name.strip_suffix(labels::CONFIG_SUFFIX);
-            node.is_some_and(|node| self.nodes.iter().any(|guarded| is_called(guarded, &id.namespace, node)))
-        };
-        let mut referred = AHashSet::new();
-        for validator in validators {
-            referred.insert((validator.list.namespace.as_str(), validator.list.name.as_str()));
+    fn slot_leases(&self) -> BTreeMap<String, SlotLease> {
+        let mut leases = BTreeMap::new();
+        for lease in &self.leases {
+            if let Some(network) = lease.labels().get(labels::NETWORK) {
+                leases.insert(network.clone(), convert::slot_lease(lease));
+            }
         }
-        let foreign = self.foreign.iter().filter_map(|object| {
-            let metadata = &object.metadata;
-            referred.get(&(metadata.namespace.as_deref()?, metadata.name.as_deref()?))?;
-            let nothing = ConfigMap {
-                metadata: metadata.clone(),
-                ..ConfigMap::default()
-            };
-            Some((list_id(&nothing)?, SharedList::from(convert::published_list(&nothing))))
-        });
-        let ours = self
-            .lists
+        leases
+    }
+
+    fn published_budgets(&self, validators: &[Shared<Validator>]) -> BTreeMap<ListId, PublishedBudget> {
+        let expected_pods = LazyCell::new(|| ExpectedPods::new(validators));
+
+        self.budgets
             .iter()
-            .filter_map(|object| Some((list_id(&**object)?, known.peer_list(object))));
-        let is_listed = |list: &PublishedList| list.ours && list.network.is_some();
-        let lists = foreign.filter(|(_, list)| !is_listed(list)).chain(ours);
-        lists
-            .map(|(id, mut list)| {
-                if list.ours && is_config(&id) {
-                    list.ours = false;
-                }
-                (id, list)
+            .filter_map(|object| {
+                let id = list_id(&**object)?;
+                let budget = convert::published_budget_for_pods(object, expected_pods.count(&id));
+                Some((id, budget))
             })
             .collect()
     }
+
+    /// Returns the name of another object that may be running with the seed that this validator is about to use.
+    fn seed_holder(
+        &self,
+        seed: SeedSource,
+        sources: &Sources,
+        seed_users: &HashMap<(String, SeedSource), Present>,
+    ) -> Option<String> {
+        let node = sources.node.0.as_ref().ok()?;
+        let users = seed_users.get(&(node.namespace()?, seed))?;
+
+        let stateful_set = sources.workload.as_ref().map(|set| &set.metadata);
+        let holder = users.holder(node, Exclusive::Seed, stateful_set, &self.nodes);
+        holder.map(|holder| holder.name().to_owned())
+    }
+
+    /// Returns the operator's peer lists, and any other ConfigMaps that validators name as their peer list.
+    fn peer_lists(
+        &self,
+        validators: &[Shared<Validator>],
+        cache: &mut ConversionCache,
+    ) -> BTreeMap<ListId, SharedList> {
+        let mut lists = self.foreign_peer_lists(validators);
+        for object in &self.lists {
+            if let Some(id) = list_id(&**object) {
+                lists.insert(id, cache.peer_list(object));
+            }
+        }
+
+        // A node's `{name}-config` has the operator's label too, but must never be overwritten with a peer list.
+        for (id, list) in &mut lists {
+            if list.ours && self.is_node_config(id) {
+                list.ours = false;
+            }
+        }
+
+        lists
+    }
+
+    /// Returns the ConfigMaps that validators name as their peer list, but that lack the labels of one.
+    ///
+    /// They belong to another program, or a user has just handed them over by adding the `managed-by` label. Only their
+    /// metadata is known until the operator has written them.
+    fn foreign_peer_lists(&self, validators: &[Shared<Validator>]) -> BTreeMap<ListId, SharedList> {
+        let mut referenced = AHashSet::new();
+        for validator in validators {
+            referenced.insert((validator.list.namespace.as_str(), validator.list.name.as_str()));
+        }
+
+        let mut lists = BTreeMap::new();
+        for object in &self.foreign {
+            let metadata = &object.metadata;
+            let (Some(namespace), Some(name)) = (&metadata.namespace, &metadata.name) else {
+                continue;
+            };
+            if !referenced.contains(&(namespace.as_str(), name.as_str())) {
+                continue;
+            }
+
+            let list = convert::published_list(&ConfigMap {
+                metadata: metadata.clone(),
+                ..ConfigMap::default()
+            });
+            let has_peer_list_labels = list.ours && list.network.is_some();
+            if !has_peer_list_labels && let Some(id) = list_id(&**object) {
+                lists.insert(id, SharedList::from(list));
+            }
+        }
+
+        lists
+    }
+
+    /// Returns `true` if `id` names the `{name}-config` ConfigMap of an existing StellarNode.
+    fn is_node_config(&self, id: &ListId) -> bool {
+        let Some(node_name) = id.name.strip_suffix(labels::CONFIG_SUFFIX) else {
+            return false;
+        };
+
+        self.nodes.iter().any(|node| {
+            let metadata = node.meta();
+            metadata.name.as_deref() == Some(node_name) && metadata.namespace.as_ref() == Some(&id.namespace)
+        })
+    }
 }
 
-/// Adds what the Events say about the pod of a validator, or why there is none.
+/// Records the failures that only Events reveal: a pod that the API server rejects, or a volume that cannot be mounted.
 pub(super) fn add_event_details(
     validator: &mut Shared<Validator>,
     set: Option<&StatefulSet>,
@@ -204,38 +274,31 @@ pub(super) fn add_event_details(
     if events.is_empty() {
         return;
     }
-    let uid = set.and_then(|object| object.metadata.uid.as_deref());
-    if let Some(refused) = events.get(uid.unwrap_or_default())
+
+    let set_uid = set.and_then(|set| set.metadata.uid.as_deref());
+    if let Some(rejection) = events.get(set_uid.unwrap_or_default())
         && let Some(workload) = &mut validator.workload
     {
-        workload.refused = Some(refused.clone());
+        workload.refused = Some(rejection.clone());
     }
-    if let Some(why) = pod.and_then(|pod| mount_failure(pod, events))
+
+    if let Some(failure) = pod.and_then(|pod| mount_failure(pod, events))
         && let Some(pod) = &mut validator.pod
     {
-        pod.blocked.get_or_insert(why);
+        pod.blocked.get_or_insert(failure);
     }
 }
 
-/// The StellarNode that has the name of this StatefulSet, or takes it for its own.
-fn claimant(set: &StatefulSet, known: &ConversionCache) -> Option<String> {
-    let instance = |name: &String| known.instances.get(&NodeId::new(set.namespace()?, name));
-    let takes_it = |name: &&String| {
-        let taken = instance(name).and_then(|instance| instance.derived.as_ref()?.sources.workload.as_ref());
-        taken.is_some_and(|taken| taken.metadata.uid == set.metadata.uid)
-    };
-    let namesake = set
-        .metadata
-        .name
-        .as_ref()
-        .filter(|name| instance(name).is_some_and(|one| one.node.is_some()));
-    namesake
-        .or_else(|| set.labels().get(labels::INSTANCE).filter(takes_it))
-        .cloned()
+/// Returns the ID of the peer list that has the same namespace and name as `object`.
+pub(super) fn list_id<K: ResourceExt>(object: &K) -> Option<ListId> {
+    Some(ListId {
+        namespace: object.namespace()?,
+        name: object.name_any(),
+    })
 }
 
-/// The StellarNode of an instance, with its own StatefulSet and pod.
-fn sources<T>(instance: &Instance<T>) -> Option<Sources> {
+/// Returns an instance's StellarNode, with the StatefulSet and pod that belong to it.
+fn select_sources<T>(instance: &Instance<T>) -> Option<Sources> {
     let node = instance.node.clone()?;
     let name = node.meta().name.as_deref()?;
     let workload = select_stateful_set(&instance.stateful_sets, name);
@@ -243,66 +306,66 @@ fn sources<T>(instance: &Instance<T>) -> Option<Sources> {
     Some(Sources { node, workload, pod })
 }
 
-fn is_called(node: &GuardedNode, namespace: &str, name: &str) -> bool {
-    let metadata = node.meta();
-    metadata.name.as_deref() == Some(name) && metadata.namespace.as_deref() == Some(namespace)
-}
-
-fn list_id<K: ResourceExt>(object: &K) -> Option<ListId> {
-    Some(ListId {
-        namespace: object.namespace()?,
-        name: object.name_any(),
-    })
-}
-
-/// The StatefulSet with the node's name, else the only one that is labelled as a validator's. Other StatefulSets of the
-/// instance are unrelated workloads.
-fn select_stateful_set(found: &[Arc<StatefulSet>], name: &str) -> Option<Arc<StatefulSet>> {
-    let is_labelled = |object: &&Arc<StatefulSet>| {
-        let label = |key| object.labels().get(key).map(String::as_str);
-        label(labels::NAME) == Some(labels::STELLAR_NODE)
-            && label(labels::COMPONENT).is_none_or(|component| component == labels::VALIDATOR)
-    };
-    let mut labelled = found.iter().filter(is_labelled);
-    let own = found
+/// Selects the StatefulSet that has the node's name, or else the only candidate that is labelled as a validator.
+fn select_stateful_set(candidates: &[Arc<StatefulSet>], node_name: &str) -> Option<Arc<StatefulSet>> {
+    let same_name = candidates
         .iter()
-        .find(|object| object.metadata.name.as_deref() == Some(name));
-    let only = labelled.next().filter(|_| labelled.next().is_none());
-    own.or(only).cloned()
+        .find(|set| set.metadata.name.as_deref() == Some(node_name));
+    if let Some(set) = same_name {
+        return Some(Arc::clone(set));
+    }
+
+    let mut labelled = candidates.iter().filter(|set| has_validator_labels(set));
+    let first = labelled.next()?;
+    let is_ambiguous = labelled.next().is_some();
+    if is_ambiguous { None } else { Some(Arc::clone(first)) }
 }
 
-/// The pod that the StatefulSet controls, compared by uid; of several, the one that is not terminating. Pods of other
-/// owners – an exporter, a job, another StatefulSet of that name – do not count.
-///
-/// Without a StatefulSet, a pod of the expected name counts if it has no controller (`--cascade=orphan`), or if its
-/// controller was a StatefulSet of that name.
-pub(super) fn select_pod(found: &[Arc<Pod>], workload: Option<&StatefulSet>, name: &str) -> Option<Arc<Pod>> {
-    let stateful_set = workload.map_or(Some(name), |workload| workload.metadata.name.as_deref())?;
-    let uid = workload.and_then(|workload| workload.metadata.uid.as_deref());
-    let belongs = |pod: &Arc<Pod>| {
-        let mut owners = pod.owner_references().iter();
-        match owners.find(|owner: &&OwnerReference| owner.controller == Some(true)) {
-            Some(owner) => {
-                let is_it = uid.is_none_or(|uid| owner.uid == uid);
-                owner.kind == "StatefulSet" && owner.name == stateful_set && is_it
-            }
-            None => workload.is_none(),
-        }
+fn has_validator_labels(set: &StatefulSet) -> bool {
+    let name = set.labels().get(labels::NAME);
+    let component = set.labels().get(labels::COMPONENT);
+    name.is_some_and(|name| name == labels::STELLAR_NODE)
+        && component.is_none_or(|component| component == labels::VALIDATOR)
+}
+
+/// Selects the validator's pod. Among several, prefers a pod that is not terminating, and then ordinal 0.
+pub(super) fn select_pod(candidates: &[Arc<Pod>], set: Option<&StatefulSet>, node_name: &str) -> Option<Arc<Pod>> {
+    let set_name = match set {
+        Some(set) => set.metadata.name.as_deref()?,
+        None => node_name,
     };
-    let is_numbered = |pod: &Arc<Pod>| {
-        let name = pod.metadata.name.as_deref().unwrap_or_default();
-        let number = name.strip_prefix(stateful_set).and_then(|rest| rest.strip_prefix('-'));
-        number.is_some_and(|number| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()))
-    };
-    let ordinal = labels::pod_name(stateful_set);
-    found
+    let first_pod_name = labels::pod_name(set_name);
+
+    candidates
         .iter()
-        .filter(|pod| is_numbered(pod) && belongs(pod))
+        .filter(|pod| has_ordinal_name(pod, set_name) && belongs_to(pod, set, set_name))
         .min_by_key(|pod| {
+            let is_terminating = pod.metadata.deletion_timestamp.is_some();
             let name = pod.metadata.name.as_deref();
-            (pod.metadata.deletion_timestamp.is_some(), name != Some(&ordinal), name)
+            (is_terminating, name != Some(&first_pod_name), name)
         })
         .cloned()
+}
+
+/// Returns `true` if the pod's name has the form `{set_name}-{number}`.
+fn has_ordinal_name(pod: &Pod, set_name: &str) -> bool {
+    let name = pod.metadata.name.as_deref().unwrap_or_default();
+    let ordinal = name.strip_prefix(set_name).and_then(|rest| rest.strip_prefix('-'));
+    ordinal.is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// Returns `true` if `set` controls the pod. This excludes exporters, Jobs and an earlier StatefulSet of the same name.
+///
+/// If the StatefulSet is gone, a pod still counts if it was orphaned (`--cascade=orphan`) or if its controller was a
+/// StatefulSet called `set_name`.
+fn belongs_to(pod: &Pod, set: Option<&StatefulSet>, set_name: &str) -> bool {
+    let mut owners = pod.owner_references().iter();
+    let Some(controller) = owners.find(|owner| owner.controller == Some(true)) else {
+        return set.is_none();
+    };
+
+    let set_uid = set.and_then(|set| set.metadata.uid.as_deref());
+    controller.kind == "StatefulSet" && controller.name == set_name && set_uid.is_none_or(|uid| controller.uid == uid)
 }
 
 #[cfg(test)]

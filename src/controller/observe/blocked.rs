@@ -1,12 +1,13 @@
-//! Why a pod does not run, in the words of the API server, the scheduler and the kubelet.
+//! Explains why a pod is not running, for the `PodBlocked` status condition.
 //!
-//! Pure. The sources are the pod's conditions and container statuses (Kubernetes docs, "Pod Lifecycle"), and the Events
-//! on the pod and its StatefulSet. Anyone in the namespace can write such an Event, so it explains and decides nothing.
+//! The explanation quotes the API server, the scheduler, the kubelet or the failed container. It is taken from the
+//! pod's conditions and container statuses (Kubernetes docs, "Pod Lifecycle"), and from Events about the pod and its
+//! StatefulSet. Anyone in the namespace can write such an Event, so Events are used for messages but never for
+//! decisions.
 
 use std::collections::HashMap;
-use std::sync::Arc;
-
 use std::net::Ipv6Addr;
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Event};
@@ -20,16 +21,19 @@ use crate::labels;
 use crate::ledger::start::find_fatal_error;
 use crate::util::text::{truncate, without_seeds};
 
-/// Most characters of the kubelet's words in a message.
+/// The maximum length of the text that a message quotes from Kubernetes or from a container.
 const MAX_DETAIL_CHARS: usize = 300;
-/// The same for a container of ours that holds its pod. Its message may end in a command.
+
+/// The limit for a container that blocks its pod on purpose. It is higher because the text may end in a command to run.
 const MAX_HOLD_MESSAGE_CHARS: usize = 600;
-/// From this restart on, a container that runs again counts as failing until it is ready. Also the number of attempts
-/// after which a volume counts as one that cannot be mounted.
+
+/// The number of container restarts or mount attempts from which a failure is no longer considered a one-off.
 const REPEATED_FAILURE_THRESHOLD: i32 = 2;
-/// The exit code that a kubelet reports for a container that it lost, after a power cut for example.
+
+/// The exit code that a kubelet reports for a container that it lost track of, for example after a power cut.
 const LOST_CONTAINER_EXIT_CODE: i32 = 255;
-/// Our containers that write to a validator's volume.
+
+/// The containers that write to a validator's volume. They exit with [`BLOCKED_EXIT_CODE`] to block the pod on purpose.
 const VOLUME_WRITERS: [&str; 4] = [
     labels::NEW_DB_CONTAINER,
     labels::AWAIT_CONTAINER,
@@ -39,64 +43,87 @@ const VOLUME_WRITERS: [&str; 4] = [
 
 pub(super) fn is_ready(pod: &Pod) -> bool {
     let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
-    conditions.any(|one| one.type_ == "Ready" && one.status == "True")
+    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-/// What keeps a pod from running; `None` for a pod that is Ready, terminates, or only starts.
+/// Returns what prevents a pod from running, or `None` if the pod is Ready, terminating or starting normally.
 pub(crate) fn find_blocker(pod: &Pod) -> Option<Blocked> {
     let status = pod.status.as_ref()?;
-    let conditions = status.conditions.as_deref().unwrap_or_default();
-    let is = |kind: &str, value: &str| conditions.iter().find(|one| one.type_ == kind && one.status == value);
     if pod.metadata.deletion_timestamp.is_some() || is_ready(pod) {
         return None;
     }
-    if let Some(unscheduled) = is("PodScheduled", "False") {
-        let words = words(unscheduled.message.as_deref().unwrap_or_default());
-        return Some(Blocked {
-            reason: PodBlocked::Unschedulable,
-            passes: words.contains("unbound immediate PersistentVolumeClaims"),
-            message: format!("no node takes its pod: {words}"),
-        });
-    }
-    let inits = status.init_container_statuses.iter().flatten();
-    let mut all = inits.chain(status.container_statuses.iter().flatten());
-    all.find_map(container).or_else(|| without_ipv4(status))
+
+    scheduling_failure(status)
+        .or_else(|| all_container_statuses(status).find_map(container_blocker))
+        .or_else(|| missing_ipv4(status))
 }
 
-/// The termination message of a container that writes to a validator's volume, and keeps failing.
+/// Returns the termination message of a failing container that writes to the validator's volume.
 pub(crate) fn volume_writer_failure(pod: &Pod) -> Option<String> {
-    let status = pod.status.as_ref()?;
-    let all = [&status.init_container_statuses, &status.container_statuses]
-        .into_iter()
-        .flatten()
-        .flatten();
-    let mut writers = all.filter(|one| !one.ready && VOLUME_WRITERS.contains(&one.name.as_str()));
-    writers.find_map(|one| Some(words(said(&one.name, ended(one, one.state.as_ref()?)?))))
+    all_container_statuses(pod.status.as_ref()?)
+        .filter(|status| !status.ready && VOLUME_WRITERS.contains(&status.name.as_str()))
+        .find_map(|status| {
+            let termination = failed_termination(status)?;
+            Some(sanitise(quotable_message(&status.name, termination)))
+        })
 }
 
-/// The line with which stellar-core ended, if a termination message is the end of its log. Else the whole message.
-pub(super) fn relevant_message(ended: &ContainerStateTerminated) -> Option<&str> {
-    let message = ended.message.as_deref()?;
-    let fatal = message.lines().rev().find_map(find_fatal_error);
-    // A hold names its step before it quotes that line.
-    fatal
-        .filter(|_| ended.exit_code != i32::from(BLOCKED_EXIT_CODE))
-        .or(Some(message))
+/// Returns the statuses of the init containers, followed by those of the regular containers.
+fn all_container_statuses(status: &PodStatus) -> impl Iterator<Item = &ContainerStatus> {
+    let init_containers = status.init_container_statuses.iter().flatten();
+    init_containers.chain(status.container_statuses.iter().flatten())
 }
 
-/// What a container said of its end. Other lines of stellar-core's log explain nothing, and may quote a command.
-fn said<'a>(name: &str, ended: &'a ContainerStateTerminated) -> &'a str {
-    let said = relevant_message(ended).unwrap_or_default();
-    let is_log = name == labels::CORE_CONTAINER && said.trim().contains('\n');
-    if is_log { "" } else { said }
+/// Returns stellar-core's fatal error if the termination message contains one, and otherwise the whole message.
+pub(super) fn relevant_message(termination: &ContainerStateTerminated) -> Option<&str> {
+    let message = termination.message.as_deref()?;
+
+    // A container that blocks its pod on purpose names the failed step before it quotes the error, so keep both.
+    if termination.exit_code == i32::from(BLOCKED_EXIT_CODE) {
+        return Some(message);
+    }
+
+    let fatal_error = message.lines().rev().find_map(find_fatal_error);
+    Some(fatal_error.unwrap_or(message))
 }
 
-fn without_ipv4(status: &PodStatus) -> Option<Blocked> {
-    let others = status.pod_ips.iter().flatten().map(|entry| entry.ip.as_str());
-    let mut addresses = status.pod_ip.as_deref().into_iter().chain(others).peekable();
-    let address = (*addresses.peek()?).to_owned();
-    let is_without = addresses.all(|address| address.parse::<Ipv6Addr>().is_ok());
-    is_without.then(|| Blocked {
+/// Returns the part of a termination message that may appear in a status, which can be empty.
+///
+/// stellar-core's termination message is the tail of its log. Apart from a fatal error, those lines explain nothing
+/// and may quote a command, so they are omitted.
+fn quotable_message<'a>(container: &str, termination: &'a ContainerStateTerminated) -> &'a str {
+    let message = relevant_message(termination).unwrap_or_default();
+    let is_log_tail = container == labels::CORE_CONTAINER && message.trim().contains('\n');
+    if is_log_tail { "" } else { message }
+}
+
+fn scheduling_failure(status: &PodStatus) -> Option<Blocked> {
+    let mut conditions = status.conditions.iter().flatten();
+    let unscheduled = conditions.find(|condition| condition.type_ == "PodScheduled" && condition.status == "False")?;
+
+    let detail = sanitise(unscheduled.message.as_deref().unwrap_or_default());
+    // `passes` marks a blocker that usually clears by itself, as it does here while a volume is being provisioned.
+    Some(Blocked {
+        reason: PodBlocked::Unschedulable,
+        passes: detail.contains("unbound immediate PersistentVolumeClaims"),
+        message: format!("no node takes its pod: {detail}"),
+    })
+}
+
+/// Returns a pod's IP addresses, starting with the primary address, which may then appear again.
+pub(super) fn ip_addresses(status: &PodStatus) -> impl Iterator<Item = &str> {
+    let listed = status.pod_ips.iter().flatten().map(|entry| entry.ip.as_str());
+    status.pod_ip.as_deref().into_iter().chain(listed)
+}
+
+fn missing_ipv4(status: &PodStatus) -> Option<Blocked> {
+    let address = ip_addresses(status).next()?;
+    let is_ipv6_only = ip_addresses(status).all(|address| address.parse::<Ipv6Addr>().is_ok());
+    if !is_ipv6_only {
+        return None;
+    }
+
+    Some(Blocked {
         reason: PodBlocked::NoIpv4Address,
         message: format!(
             "its pod has the address {address} and none of IPv4, the only one that stellar-core uses: give the pods of the \
@@ -106,97 +133,97 @@ fn without_ipv4(status: &PodStatus) -> Option<Blocked> {
     })
 }
 
-/// The last Event about each StatefulSet and pod, by its uid.
+/// The time and content of the latest failure Event about each StatefulSet and pod, keyed by the object's UID.
 pub(crate) type LastEvents<'a> = HashMap<&'a str, (Timestamp, Blocked)>;
 
-/// Finds the last Event about each object.
+/// Finds the latest failure Event about each object.
 pub(crate) fn last_events(events: &[Arc<Event>]) -> LastEvents<'_> {
-    let mut last = LastEvents::new();
+    let mut latest = LastEvents::new();
     for event in events {
-        let Some((uid, found)) = event.involved_object.uid.as_deref().zip(explained(event)) else {
-            continue;
-        };
-        if last.get(uid).is_none_or(|before| before.0 < found.0) {
-            last.insert(uid, found);
+        if let Some(uid) = event.involved_object.uid.as_deref()
+            && let Some(time) = last_occurrence(event)
+            && let Some(blocker) = event_blocker(event)
+            && latest.get(uid).is_none_or(|(previous_time, _)| *previous_time < time)
+        {
+            latest.insert(uid, (time, blocker));
         }
     }
-    last
+    latest
 }
 
-/// Why the volumes of a pod cannot be mounted; `None` once a container has started. Only Events show that.
+/// Returns the reason why one of the pod's volumes cannot be mounted. Kubernetes reports this only through Events.
 pub(crate) fn mount_failure(pod: &Pod, events: &LastEvents<'_>) -> Option<Blocked> {
     let (_, failure) = events.get(pod.metadata.uid.as_deref()?)?;
-    let status = pod.status.as_ref()?;
-    let mut containers = [&status.init_container_statuses, &status.container_statuses]
-        .into_iter()
-        .flatten()
-        .flatten();
-    let has_started = containers.any(|one| {
-        let state = one.state.as_ref();
-        state.is_some_and(|state| state.running.is_some() || state.terminated.is_some())
-    });
-    // An Event outlives its cause.
-    let is_over = has_started || pod.metadata.deletion_timestamp.is_some();
-    (!is_over).then(|| failure.clone())
+
+    // An Event outlives its cause. Once any container has started, the volumes must have been mounted.
+    let has_started = all_container_statuses(pod.status.as_ref()?)
+        .filter_map(|status| status.state.as_ref())
+        .any(|state| state.running.is_some() || state.terminated.is_some());
+    if has_started || pod.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+
+    Some(failure.clone())
 }
 
-/// Why the API server refuses the pod of a StatefulSet, or a kubelet cannot mount a volume of a pod, and when.
+/// Returns the latest of an Event's timestamps. Which of them are set depends on the API that wrote the Event.
+fn last_occurrence(event: &Event) -> Option<Timestamp> {
+    let last_timestamp = event.last_timestamp.as_ref().map(|time| time.0);
+    let event_time = event.event_time.as_ref().map(|time| time.0);
+    let series = event.series.as_ref();
+    let last_observed = series.and_then(|series| Some(series.last_observed_time.as_ref()?.0));
+
+    last_timestamp.max(last_observed).max(event_time)
+}
+
+/// Interprets a `FailedCreate` Event about a StatefulSet, or a `FailedMount` Event about a pod.
 ///
-/// The sources are `recordPodEvent` in `pkg/controller/statefulset/stateful_pod_control.go` of Kubernetes, and
-/// `FailedMountVolume` in `pkg/kubelet/events/event.go`.
-fn explained(event: &Event) -> Option<(Timestamp, Blocked)> {
-    let series = event
-        .series
-        .as_ref()
-        .and_then(|series| series.last_observed_time.as_ref());
-    let time = event.last_timestamp.as_ref().map(|time| time.0);
-    let time = time
-        .max(series.map(|time| time.0))
-        .max(event.event_time.as_ref().map(|time| time.0))?;
+/// In Kubernetes, see `recordPodEvent` in `pkg/controller/statefulset/stateful_pod_control.go` and `FailedMountVolume`
+/// in `pkg/kubelet/events/event.go`.
+fn event_blocker(event: &Event) -> Option<Blocked> {
     let message = event.message.as_deref().unwrap_or_default();
-    let (reason, message) = if event.involved_object.kind.as_deref() == Some("Pod") {
-        let attempts = event.series.as_ref().and_then(|series| series.count).max(event.count);
-        // The first attempt often fails, as while the kubelet has not read a new ConfigMap.
-        if attempts.unwrap_or(1) < REPEATED_FAILURE_THRESHOLD {
-            return None;
-        }
-        let message = format!("a volume cannot be mounted: {}", words(message));
-        (PodBlocked::FailedMount, message)
-    } else {
-        let words = words(message.split_once("failed error: ").map_or(message, |(_, words)| words));
-        (
-            PodBlocked::PodRefused,
-            format!("the API server refuses its pod: {words}"),
-        )
-    };
-    let blocked = Blocked {
-        reason,
-        message,
+
+    if event.involved_object.kind.as_deref() != Some("Pod") {
+        let api_error = message.split_once("failed error: ").map_or(message, |(_, error)| error);
+        return Some(Blocked {
+            reason: PodBlocked::PodRefused,
+            message: format!("the API server refuses its pod: {}", sanitise(api_error)),
+            passes: false,
+        });
+    }
+
+    // The first attempt often fails, for example because the kubelet has not yet seen a new ConfigMap.
+    let attempts = event.series.as_ref().and_then(|series| series.count).max(event.count);
+    if attempts.unwrap_or(1) < REPEATED_FAILURE_THRESHOLD {
+        return None;
+    }
+
+    Some(Blocked {
+        reason: PodBlocked::FailedMount,
+        message: format!("a volume cannot be mounted: {}", sanitise(message)),
         passes: false,
-    };
-    Some((time, blocked))
+    })
 }
 
-/// Whether something may keep this container from running. The caches keep nothing else of a container's failures.
+/// Returns `true` if something prevents the container from running. Only then do the caches keep its failure details.
 pub(super) fn is_container_blocked(status: &ContainerStatus) -> bool {
-    container(status).is_some()
+    container_blocker(status).is_some()
 }
 
-fn container(status: &ContainerStatus) -> Option<Blocked> {
-    // The condition `Ledger` says what such a container waits for.
+fn container_blocker(status: &ContainerStatus) -> Option<Blocked> {
+    // Pods from an earlier release deliver their volume report by failing once. The `Ledger` condition covers that
+    // case.
     if status.ready || legacy_volume_report(status).is_some() {
         return None;
     }
+
     let state = status.state.as_ref()?;
     let name = &status.name;
-    let waiting = state.waiting.as_ref();
-    let reason = waiting
-        .and_then(|waiting| waiting.reason.as_deref())
-        .unwrap_or_default();
-    let said = waiting.and_then(|waiting| waiting.message.as_deref());
-    let words = words(said.filter(|said| !said.is_empty()).unwrap_or(reason));
-    let is_held = name == labels::QUORUM_CONTAINER && state.running.is_some();
-    if is_held || ended(status, state).is_some_and(|ended| ended.exit_code == i32::from(KEY_REPORTED)) {
+    let termination = failed_termination(status);
+
+    let awaits_quorum_set = (name == labels::QUORUM_CONTAINER && state.running.is_some())
+        || termination.is_some_and(|termination| termination.exit_code == i32::from(KEY_REPORTED));
+    if awaits_quorum_set {
         let message = "it has reported its public key, and starts once all validators of its group have: their quorum set is \
                        made from these keys";
         return Some(Blocked {
@@ -205,14 +232,21 @@ fn container(status: &ContainerStatus) -> Option<Blocked> {
             passes: true,
         });
     }
-    let (reason, message) = match reason {
+
+    let kubelet_reason = waiting_reason(state).unwrap_or_default();
+    let detail = match state.waiting.as_ref().and_then(|waiting| waiting.message.as_deref()) {
+        None | Some("") => sanitise(kubelet_reason),
+        Some(message) => sanitise(message),
+    };
+
+    let (reason, message) = match kubelet_reason {
         "CreateContainerConfigError" => (
             PodBlocked::CreateContainerConfigError,
-            format!("container {name} cannot be made: {words}. Create or correct that, and the pod starts by itself"),
+            format!("container {name} cannot be made: {detail}. Create or correct that, and the pod starts by itself"),
         ),
         "CreateContainerError" | "RunContainerError" | "PreCreateHookError" | "PostStartHookError" => (
             PodBlocked::CreateContainerError,
-            format!("container {name} cannot be started: {words}"),
+            format!("container {name} cannot be started: {detail}"),
         ),
         "ImagePullBackOff"
         | "ErrImagePull"
@@ -222,9 +256,9 @@ fn container(status: &ContainerStatus) -> Option<Blocked> {
         | "RegistryUnavailable"
         | "SignatureValidationFailed" => (
             PodBlocked::ImagePullBackOff,
-            format!("the image of container {name} cannot be pulled: {words}"),
+            format!("the image of container {name} cannot be pulled: {detail}"),
         ),
-        _ => (PodBlocked::CrashLoopBackOff, failure(name, ended(status, state)?)),
+        _ => (PodBlocked::CrashLoopBackOff, describe_failure(name, termination?)),
     };
     Some(Blocked {
         reason,
@@ -233,57 +267,73 @@ fn container(status: &ContainerStatus) -> Option<Blocked> {
     })
 }
 
-/// How the container failed, unless it only starts.
-fn ended<'a>(status: &'a ContainerStatus, state: &'a ContainerState) -> Option<&'a ContainerStateTerminated> {
-    let before = || status.last_state.as_ref()?.terminated.as_ref();
-    let is_sidecar_of_the_vote = status.name == labels::HEALTH_CONTAINER;
-    let reason = state.waiting.as_ref().and_then(|waiting| waiting.reason.as_deref());
-    let ended = match (&state.terminated, &state.running) {
-        (Some(ended), _) => Some(ended),
-        _ if reason == Some("CrashLoopBackOff") => before(),
-        // `health` is not ready as long as stellar-core does not vote, whatever happened to it before.
-        (_, Some(_)) if status.restart_count >= REPEATED_FAILURE_THRESHOLD && !is_sidecar_of_the_vote => {
-            before().filter(|ended| ended.exit_code != LOST_CONTAINER_EXIT_CODE)
-        }
-        _ => None,
-    };
-    ended.filter(|ended| ended.exit_code != 0)
+fn waiting_reason(state: &ContainerState) -> Option<&str> {
+    state.waiting.as_ref()?.reason.as_deref()
 }
 
-fn failure(name: &str, ended: &ContainerStateTerminated) -> String {
-    let can_hold = VOLUME_WRITERS.contains(&name);
-    if let Some(why) = ended
-        .message
-        .as_ref()
-        .filter(|_| can_hold && ended.exit_code == i32::from(BLOCKED_EXIT_CODE))
-    {
-        return format!(
-            "container {name} holds the pod: {}",
-            truncate(without_seeds(why.clone()), MAX_HOLD_MESSAGE_CHARS)
-        );
+/// Returns the failed run that explains why a container is not ready, or `None` if the container is merely starting.
+fn failed_termination(status: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+    let state = status.state.as_ref()?;
+    let previous_run = status.last_state.as_ref().and_then(|state| state.terminated.as_ref());
+
+    // A container that keeps restarting counts as failing until it becomes ready. The `health` sidecar is exempt,
+    // because it is not ready whenever stellar-core is not voting, regardless of its own history.
+    let is_between_crashes = state.running.is_some()
+        && status.restart_count >= REPEATED_FAILURE_THRESHOLD
+        && status.name != labels::HEALTH_CONTAINER;
+
+    let termination = if state.terminated.is_some() {
+        state.terminated.as_ref()
+    } else if waiting_reason(state) == Some("CrashLoopBackOff") {
+        previous_run
+    } else if is_between_crashes {
+        previous_run.filter(|run| run.exit_code != LOST_CONTAINER_EXIT_CODE)
+    } else {
+        None
+    };
+    termination.filter(|run| run.exit_code != 0)
+}
+
+fn describe_failure(name: &str, termination: &ContainerStateTerminated) -> String {
+    let code = termination.exit_code;
+
+    let blocks_on_purpose = VOLUME_WRITERS.contains(&name) && code == i32::from(BLOCKED_EXIT_CODE);
+    if blocks_on_purpose && let Some(message) = &termination.message {
+        let detail = truncate(without_seeds(message.clone()), MAX_HOLD_MESSAGE_CHARS);
+        return format!("container {name} holds the pod: {detail}");
     }
-    let reason = ended.reason.as_deref().filter(|reason| *reason != "Error");
-    let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
-    let code = ended.exit_code;
-    let words = match words(said(name, ended)) {
-        _ if ended.reason.as_deref() == Some("OOMKilled") => {
-            "it ran out of memory, so raise its limits.memory".to_owned()
-        }
-        none if none.is_empty() => format!("`kubectl logs` with `-c {name} --previous` says why"),
-        words => words,
+
+    let reason = match termination.reason.as_deref() {
+        None | Some("Error") => String::new(),
+        Some(reason) => format!(" ({reason})"),
     };
-    format!("container {name} ended with exit code {code}{reason}: {words}")
+
+    let quoted = sanitise(quotable_message(name, termination));
+    let detail = if termination.reason.as_deref() == Some("OOMKilled") {
+        "it ran out of memory, so raise its limits.memory".to_owned()
+    } else if quoted.is_empty() {
+        format!("`kubectl logs` with `-c {name} --previous` says why")
+    } else {
+        quoted
+    };
+
+    format!("container {name} ended with exit code {code}{reason}: {detail}")
 }
 
-/// The words on one line, bounded, without what a kubelet puts before them in every second attempt to pull an image.
-fn words(text: &str) -> String {
-    let text = without_seeds(text.split_whitespace().collect::<Vec<_>>().join(" "));
-    let pulled = text
-        .strip_prefix("Back-off pulling image ")
-        .and_then(|text| text.split_once("\": "))
-        .map_or(&*text, |(_, words)| words);
-    let words = pulled.strip_prefix("ErrImagePull: ").unwrap_or(pulled);
-    truncate(words.trim_end_matches('.').to_owned(), MAX_DETAIL_CHARS)
+/// Prepares external text for a status message: puts it on one line, redacts seeds and limits its length.
+fn sanitise(text: &str) -> String {
+    let line = without_seeds(text.split_whitespace().collect::<Vec<_>>().join(" "));
+
+    // The kubelet adds these prefixes on every other attempt to pull an image. Without them, the message is stable.
+    let mut detail = line.as_str();
+    if let Some(rest) = detail.strip_prefix("Back-off pulling image ")
+        && let Some((_image, error)) = rest.split_once("\": ")
+    {
+        detail = error;
+    }
+    detail = detail.strip_prefix("ErrImagePull: ").unwrap_or(detail);
+
+    truncate(detail.trim_end_matches('.').to_owned(), MAX_DETAIL_CHARS)
 }
 
 #[cfg(test)]

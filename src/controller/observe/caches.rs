@@ -1,8 +1,13 @@
-//! The reflector caches, and the snapshots taken from them.
+//! Keeps a local copy of the Kubernetes objects that the operator needs, and takes snapshots of them.
 //!
-//! Watches only: no lists in steady state. Every change that concerns a StellarNode completes [`Caches::changed`]; our
-//! own status writes do not. `trim` and `kubernetes::watched` decide which fields the caches keep, and `shelf`
-//! holds other people's objects.
+//! The caches are fed by watches, so there are no list requests in the steady state. [`Caches::changed`] wakes peer
+//! discovery when a change may affect its decisions, which excludes most of the operator's own status writes.
+//!
+//! The operator's scope consists of *parts*: either the whole cluster, or one part for each watched namespace. Each
+//! kind has one store per part, and a store is *complete* once it has received its initial list.
+//!
+//! To limit memory use, `trim` and `kubernetes::watched` drop unused fields, and `packed_store` compacts the objects
+//! that belong to other applications.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -29,7 +34,7 @@ use super::namespaces::Namespaces;
 use super::observed::Observed;
 use super::packed_store::{NameDigest, SplitStore};
 use super::readers::Readers;
-use super::stores::{is_complete, wait_for_stores};
+use super::stores::{for_part, is_complete, wait_for_stores};
 use super::trim::Cached as _;
 use super::voting_timer::VotingTimer;
 use super::watches::Watches;
@@ -45,20 +50,20 @@ use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::peers::NodeId;
 
-/// Page size for ConfigMaps with their data, which are few but may be large.
-const LISTS_PAGE: u32 = 4;
+/// The page size for listing peer lists, which are few but may be large.
+const PEER_LIST_PAGE_SIZE: u32 = 4;
 
-/// The Events of the StatefulSet controller about a pod that it could not create (`recordPodEvent` in
+/// Selects Events about a pod that the StatefulSet controller could not create (`recordPodEvent` in
 /// `pkg/controller/statefulset/stateful_pod_control.go`).
-const REFUSALS: &str = "involvedObject.kind=StatefulSet,reason=FailedCreate";
+const FAILED_CREATE_EVENTS: &str = "involvedObject.kind=StatefulSet,reason=FailedCreate";
 
-/// The Events of kubelets about volumes that they cannot mount.
-const FAILED_MOUNTS: &str = "involvedObject.kind=Pod,reason=FailedMount";
+/// Selects Events about a volume that a kubelet could not mount.
+const FAILED_MOUNT_EVENTS: &str = "involvedObject.kind=Pod,reason=FailedMount";
 
-/// Kinds that the command `peers` skips if its user may not list them. The operator needs all of them.
+/// A kind that the `peers` command skips if the user may not list it. The operator itself needs all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OptionalKind {
-    /// The Leases with the slots.
+    /// The Leases that record restart slots.
     Slots,
     /// The PodDisruptionBudgets of the groups.
     Budgets,
@@ -71,86 +76,101 @@ pub enum OptionalKind {
 /// The caches of all watched kinds.
 #[derive(Debug)]
 pub struct Caches {
-    /// The scope of each store of a kind, in this order.
+    /// The parts of the scope, in the same order as the stores of each kind.
     parts: Vec<ScopePart>,
     nodes: Vec<Store<CachedNode>>,
     stateful_sets: Vec<SplitStore<StatefulSet>>,
-    /// By the selectors [`labels::PODS`].
+    /// One set of stores for each of the label selectors in [`labels::PODS`].
     pods: [Vec<SplitStore<Pod>>; 2],
     peer_lists: Vec<Store<ConfigMap>>,
+    /// The metadata of all ConfigMaps, which shows whether the name of a peer list is already taken.
     config_map_metadata: Vec<SplitStore<PartialObjectMeta<ConfigMap>>>,
     budgets: Vec<Store<PodDisruptionBudget>>,
-    /// They explain and decide nothing: no decision waits for this cache.
+    /// Events only improve status messages, so no decision waits for these stores.
     pod_events: Vec<Store<Event>>,
-    /// The scope of the Leases.
+    /// The operator's own namespace, which is the only one in which Leases are watched.
     lease_scope: ScopePart,
     leases: Vec<Store<Lease>>,
     namespaces: Namespaces,
     conversions: Arc<Conversions>,
     voting_timer: VotingTimer,
-    // Dropping the caches ends the watches.
+    /// Dropping this stops the watches.
     watches: Watches,
 }
 
 impl Caches {
-    /// Starts the watches. [`Self::wait_until_complete`] waits until every cache is complete.
+    /// Starts the watches. Call [`Self::wait_until_complete`] before relying on the caches.
     pub fn start(client: &Client, scope: &Scope, own_namespace: &str) -> Self {
         Self::start_without(client, scope, own_namespace, &[])
     }
 
-    /// Like [`start`](Self::start), but skips these kinds; their caches stay empty.
+    /// Like [`start`](Self::start), but does not watch the kinds in `without`, whose caches stay empty.
     pub fn start_without(client: &Client, scope: &Scope, own_namespace: &str, without: &[OptionalKind]) -> Self {
         let mut watches = Watches::default();
-        let all = watch_config();
-        let ours = all.clone().labels(labels::LISTS_AND_SLOTS).page_size(LISTS_PAGE);
-        let of_groups = all.clone().labels(labels::BUDGETS);
         let parts = scope.parts();
-        let watch_nodes = |part: &ScopePart| {
-            watches
-                .start(&Readers::default(), watcher(api_of(part, client), all.clone()))
-                .store
-        };
-        let nodes: Vec<Store<CachedNode>> = parts.iter().map(watch_nodes).collect();
+        let unfiltered = watch_config();
+        let lists_and_slots = unfiltered
+            .clone()
+            .labels(labels::LISTS_AND_SLOTS)
+            .page_size(PEER_LIST_PAGE_SIZE);
+
+        // The other watches consult the StellarNodes and StatefulSets to tell which of their objects are relevant.
+        let mut nodes: Vec<Store<CachedNode>> = Vec::new();
+        for part in &parts {
+            let events = watcher(api_of(part, client), unfiltered.clone());
+            nodes.push(watches.start(&Readers::default(), events).store);
+        }
         let mut readers = Readers::from(nodes.clone());
-        let stateful_sets = watches.start_in(client, &parts, &readers, &all);
+        let stateful_sets = watches.start_in(client, &parts, &readers, &unfiltered);
         readers.stateful_sets = stores(&stateful_sets);
-        let pods =
-            labels::PODS.map(|selector| watches.start_in(client, &parts, &readers, &all.clone().labels(selector)));
-        let lists = watches.start_in(client, &parts, &readers, &ours);
-        let foreign = watches.start_in(client, &parts, &readers, &all);
-        let slots_in = ScopePart::namespace(own_namespace);
-        let (mut with_budgets, mut with_refusals) = (parts.as_slice(), parts.as_slice());
-        let mut with_slots = std::slice::from_ref(&slots_in);
-        for skipped in without {
-            match skipped {
-                OptionalKind::Budgets => with_budgets = &[],
-                OptionalKind::Refusals => with_refusals = &[],
-                OptionalKind::Slots => with_slots = &[],
-                OptionalKind::Namespaces => {}
+
+        let pods = labels::PODS.map(|selector| {
+            let config = unfiltered.clone().labels(selector);
+            watches.start_in(client, &parts, &readers, &config)
+        });
+        let peer_lists = watches.start_in(client, &parts, &readers, &lists_and_slots);
+        let config_map_metadata = watches.start_in(client, &parts, &readers, &unfiltered);
+
+        let budgets = if without.contains(&OptionalKind::Budgets) {
+            Vec::new()
+        } else {
+            watches.start_in(client, &parts, &readers, &unfiltered.clone().labels(labels::BUDGETS))
+        };
+
+        let mut pod_events = Vec::new();
+        if !without.contains(&OptionalKind::Refusals) {
+            for selector in [FAILED_CREATE_EVENTS, FAILED_MOUNT_EVENTS] {
+                let config = unfiltered.clone().fields(selector);
+                pod_events.extend(watches.start_in(client, &parts, &readers, &config));
             }
         }
-        let budgets = watches.start_in(client, with_budgets, &readers, &of_groups);
-        let mut refusals = Vec::new();
-        for selected in [REFUSALS, FAILED_MOUNTS] {
-            let selected = all.clone().fields(selected);
-            refusals.extend(watches.start_in(client, with_refusals, &readers, &selected));
-        }
-        let leases = watches.start_in(client, with_slots, &readers, &ours);
+
+        let lease_scope = ScopePart::namespace(own_namespace);
+        let leases = if without.contains(&OptionalKind::Slots) {
+            Vec::new()
+        } else {
+            watches.start_in(client, std::slice::from_ref(&lease_scope), &readers, &lists_and_slots)
+        };
+
         let namespaces = match scope {
             _ if without.contains(&OptionalKind::Namespaces) => Namespaces::none(),
-            Scope::All => Namespaces::Watched(watches.start(&readers, watcher(Api::all(client.clone()), all)).store),
+            Scope::All => {
+                let events = watcher(Api::all(client.clone()), unfiltered);
+                Namespaces::Watched(watches.start(&readers, events).store)
+            }
             Scope::Namespaces(names) => Namespaces::Polled(watches.follow_namespaces(client, names)),
         };
+
         Self {
             parts,
             nodes,
             stateful_sets,
             pods,
-            peer_lists: stores(&lists),
-            config_map_metadata: foreign,
+            peer_lists: stores(&peer_lists),
+            config_map_metadata,
             budgets: stores(&budgets),
-            pod_events: stores(&refusals),
-            lease_scope: slots_in,
+            pod_events: stores(&pod_events),
+            lease_scope,
             leases: stores(&leases),
             namespaces,
             conversions: Arc::default(),
@@ -159,7 +179,7 @@ impl Caches {
         }
     }
 
-    /// Waits until every cache is complete.
+    /// Waits until every cache that decisions depend on is complete.
     pub async fn wait_until_complete(&self) {
         wait_for_stores(&self.nodes).await;
         wait_for_stores(&stores(&self.stateful_sets)).await;
@@ -171,74 +191,77 @@ impl Caches {
         self.namespaces.wait_for(None).await;
     }
 
-    /// Waits until the caches of one part of the scope are complete, and those that say who is a member have every change
-    /// from before this call.
+    /// Waits until a new leader can safely act on one part of the scope.
+    ///
+    /// All caches for that part must be complete. The caches that determine group membership (StellarNodes,
+    /// StatefulSets and pods) must also include every change made before this call.
     pub(crate) async fn catch_up(&self, part: &ScopePart, client: &Client) {
-        let Some(place) = self.parts.iter().position(|own| own.name() == part.name()) else {
+        let Some(index) = self.parts.iter().position(|watched| watched.name() == part.name()) else {
             return;
         };
-        fn at<K>(stores: &[K], place: usize) -> &[K] {
-            stores.get(place..=place).unwrap_or_default()
-        }
+
         wait_for_stores(&self.leases).await;
-        wait_for_stores(at(&self.nodes, place)).await;
-        wait_for_stores(&stores(at(&self.stateful_sets, place))).await;
+        wait_for_stores(for_part(&self.nodes, index)).await;
+        wait_for_stores(&stores(for_part(&self.stateful_sets, index))).await;
         for pods in &self.pods {
-            wait_for_stores(&stores(at(pods, place))).await;
+            wait_for_stores(&stores(for_part(pods, index))).await;
         }
-        wait_for_stores(at(&self.peer_lists, place)).await;
-        wait_for_stores(&stores(at(&self.config_map_metadata, place))).await;
-        wait_for_stores(at(&self.budgets, place)).await;
+        wait_for_stores(for_part(&self.peer_lists, index)).await;
+        wait_for_stores(&stores(for_part(&self.config_map_metadata, index))).await;
+        wait_for_stores(for_part(&self.budgets, index)).await;
         self.namespaces.wait_for(part.name()).await;
-        for nodes in at(&self.nodes, place) {
+
+        if let Some(nodes) = self.nodes.get(index) {
             Cache::new(nodes, part).catch_up(client, IfForbidden::Skip).await;
         }
-        for sets in at(&self.stateful_sets, place) {
-            Cache::with_packed_store(sets.clone(), part)
-                .catch_up(client, IfForbidden::Skip)
-                .await;
+        if let Some(sets) = self.stateful_sets.get(index) {
+            let cache = Cache::with_packed_store(sets.clone(), part);
+            cache.catch_up(client, IfForbidden::Skip).await;
         }
         for (stores, selector) in self.pods.iter().zip(labels::PODS) {
-            for pods in at(stores, place) {
-                let pods = Cache::with_packed_store(pods.clone(), part).with_label_selector(selector);
-                pods.catch_up(client, IfForbidden::Skip).await;
+            if let Some(pods) = stores.get(index) {
+                let cache = Cache::with_packed_store(pods.clone(), part).with_label_selector(selector);
+                cache.catch_up(client, IfForbidden::Skip).await;
             }
         }
     }
 
-    /// Waits until the cache that only explains is complete as well. The operator does not wait for it: its roles may
-    /// be those of an earlier version.
+    /// Waits until the cache of Events, which explain why pods are not running, is complete.
+    ///
+    /// The operator does not call this, because it may have RBAC roles from an earlier release that do not cover
+    /// Events.
     pub async fn wait_until_explained(&self) {
         wait_for_stores(&self.pod_events).await;
     }
 
-    /// The caches that are still incomplete, in readable form: `pods in namespace team-a`.
+    /// Describes the caches that are still incomplete, for example as `pods in namespace team-a`.
     pub fn incomplete(&self) -> Vec<String> {
-        fn of<K>(kind: &str, stores: &[Store<K>], parts: &[ScopePart]) -> Vec<String>
-        where
-            K: Resource<DynamicType = ()> + Clone + 'static,
-        {
-            let both = stores.iter().zip(parts).filter(|(store, _)| !is_complete(store));
-            both.map(|(_, part)| format!("{kind} {part}")).collect()
-        }
         let parts = &self.parts;
-        let mut all = of("stellarnodes", &self.nodes, parts);
-        all.extend(of("statefulsets", &stores(&self.stateful_sets), parts));
-        let pods: BTreeSet<String> = self
-            .pods
-            .iter()
-            .flat_map(|pods| of("pods", &stores(pods), parts))
-            .collect();
-        all.extend(pods);
-        all.extend(of("lists among the configmaps", &self.peer_lists, parts));
-        all.extend(of("names of the configmaps", &stores(&self.config_map_metadata), parts));
-        all.extend(of("poddisruptionbudgets", &self.budgets, parts));
-        all.extend(of("leases", &self.leases, std::slice::from_ref(&self.lease_scope)));
-        all.extend(self.namespaces.incomplete());
-        all
+        let lease_scope = std::slice::from_ref(&self.lease_scope);
+        let config_maps = stores(&self.config_map_metadata);
+
+        // Each part has two pod stores, but should be mentioned only once.
+        let mut pods = BTreeSet::new();
+        for pod_stores in &self.pods {
+            pods.extend(describe_incomplete("pods", &stores(pod_stores), parts));
+        }
+
+        let mut names = describe_incomplete("stellarnodes", &self.nodes, parts);
+        names.extend(describe_incomplete("statefulsets", &stores(&self.stateful_sets), parts));
+        names.extend(pods);
+        names.extend(describe_incomplete(
+            "lists among the configmaps",
+            &self.peer_lists,
+            parts,
+        ));
+        names.extend(describe_incomplete("names of the configmaps", &config_maps, parts));
+        names.extend(describe_incomplete("poddisruptionbudgets", &self.budgets, parts));
+        names.extend(describe_incomplete("leases", &self.leases, lease_scope));
+        names.extend(self.namespaces.incomplete());
+        names
     }
 
-    /// Waits until a watch ends for good, which only a bug can cause. The caches are useless from then on.
+    /// Waits until a watch stops permanently, which only a bug can cause. The caches must not be used after that.
     pub async fn broken(&self) {
         self.watches.broken.notified().await;
     }
@@ -248,86 +271,101 @@ impl Caches {
         self.watches.changed.notified().await;
     }
 
-    /// Completes [`changed`](Self::changed), for a change that no watch brings.
+    /// Wakes the caller of [`changed`](Self::changed), for a change that does not come from a watch.
     pub fn decide_again(&self) {
         self.watches.changed.notify_one();
     }
 
-    /// The cache of StellarNodes for each part of the scope, in the order of [`Scope::parts`].
+    /// Returns the store of StellarNodes for each part of the scope, in the order of [`Scope::parts`].
     pub(crate) fn node_stores(&self) -> &[Store<CachedNode>] {
         &self.nodes
     }
 
-    /// The nodes of one cache to reconcile: first all, then each that changed or whose StatefulSet did.
+    /// Streams the nodes to reconcile: first all of them, and then each node when it or its StatefulSet changes.
     pub(crate) fn triggers(&self, nodes: Store<CachedNode>) -> impl Stream<Item = ObjectRef<CachedNode>> + use<> {
         self.watches.triggers.subscribe(nodes)
     }
 
-    /// The StellarNode of that name, if it exists and parses.
+    /// Returns a StellarNode, or `None` if it does not exist or failed to parse.
     pub fn node(&self, id: &NodeId) -> Option<StellarNode> {
         self.guarded(id).and_then(|node| node.0.as_ref().ok().cloned())
     }
 
-    /// All StellarNodes, parsed or not.
+    /// Returns all StellarNodes, including those that failed to parse.
     pub fn nodes(&self) -> Vec<Arc<GuardedNode>> {
         base_nodes(&self.cached_nodes())
     }
 
-    /// All StellarNodes, with every field.
+    /// Returns all StellarNodes, with the fields that the released `StellarNode` type lacks.
     pub(crate) fn cached_nodes(&self) -> Vec<Arc<CachedNode>> {
-        all(&self.nodes)
+        all_objects(&self.nodes)
     }
 
-    /// The pods of StellarNodes and guests, and others with an instance label that have a seed.
+    /// Returns the pods of StellarNodes and user-managed nodes, and any other pod with an instance label and a seed.
     pub fn all_pods(&self) -> Vec<Arc<Pod>> {
-        read(&self.pods.concat(), &names_of_nodes(&self.cached_nodes()))
+        relevant_objects(&self.pods.concat(), &names_of_nodes(&self.cached_nodes()))
     }
 
-    /// The Events about pods that do not run.
+    /// Returns the Events that explain why pods are not running.
     pub fn events(&self) -> Vec<Arc<Event>> {
-        all(&self.pod_events)
+        all_objects(&self.pod_events)
     }
 
-    /// The pods in a namespace with the instance label of a StellarNode, current or deleted.
+    /// Like [`all_pods`](Self::all_pods), but for one namespace. This includes the pods of deleted StellarNodes.
     pub fn pods(&self, namespace: &str) -> Vec<Arc<Pod>> {
         let mut pods = self.all_pods();
         pods.retain(|pod| pod.metadata.namespace.as_deref() == Some(namespace));
         pods
     }
 
-    /// The validators whose pod reports the same public key as another pod.
+    /// Returns the validators whose pod reports the same public key as another pod.
     pub fn shared_keys(&self) -> BTreeMap<NodeId, SharedKey> {
-        shared_keys::find(&self.nodes(), &all(&stores(&self.stateful_sets)), &self.all_pods())
+        shared_keys::find(
+            &self.nodes(),
+            &all_objects(&stores(&self.stateful_sets)),
+            &self.all_pods(),
+        )
     }
 
-    /// The StellarNode of that name, parsed or not.
+    /// Returns a StellarNode inside its deserialisation guard, which holds either the node or its parse error.
     pub fn guarded(&self, id: &NodeId) -> Option<Arc<GuardedNode>> {
         self.cached_node(id).map(|node| Arc::clone(&node.base))
     }
 
-    /// The StellarNode of that name, with every field.
+    /// Returns a StellarNode, with the fields that the released `StellarNode` type lacks.
     pub(crate) fn cached_node(&self, id: &NodeId) -> Option<Arc<CachedNode>> {
         let reference = ObjectRef::new(&id.name).within(&id.namespace);
         self.nodes.iter().find_map(|store| store.get(&reference))
     }
 
-    /// The StatefulSet of the guest of that name.
+    /// Returns the StatefulSet of a user-managed node.
     pub(crate) fn user_managed_stateful_set(&self, id: &NodeId) -> Option<Arc<StatefulSet>> {
-        let named = |name: &str| {
-            let reference = ObjectRef::new(name).within(&id.namespace);
-            let found = self.stateful_sets.iter().find_map(|sets| sets.store.get(&reference));
-            found.filter(|set| set.joined_peer_list().is_some())
-        };
-        named(&id.name).or_else(|| named(split_pod_name(&id.name)?.0).filter(|set| set.has_distinct_seeds()))
+        if let Some(set) = self.joined_stateful_set(&id.namespace, &id.name) {
+            return Some(set);
+        }
+
+        // If each pod has its own seed, the nodes are named after the pods instead of the StatefulSet.
+        let (set_name, _ordinal) = split_pod_name(&id.name)?;
+        self.joined_stateful_set(&id.namespace, set_name)
+            .filter(|set| set.has_distinct_seeds())
     }
 
-    /// What the caches say.
+    fn joined_stateful_set(&self, namespace: &str, name: &str) -> Option<Arc<StatefulSet>> {
+        let reference = ObjectRef::new(name).within(namespace);
+        self.stateful_sets
+            .iter()
+            .find_map(|sets| sets.store.get(&reference))
+            .filter(|set| set.joined_peer_list().is_some())
+    }
+
+    /// Builds the input for a decision from the cached objects.
     pub(crate) fn observe(&self, now: Timestamp) -> Observed {
         self.observe_with(&BTreeSet::new(), Vec::new(), now)
     }
 
-    /// The same, but it lists the pods of these namespaces now: a silent watch does not prove that nothing
-    /// changed.
+    /// Like [`observe`](Self::observe), but lists the pods in `namespaces` from the API server.
+    ///
+    /// A hanging watch looks the same as a quiet cluster, so the cache could show a failed pod as still voting.
     pub(crate) async fn observe_with_fresh_pods(
         &self,
         client: &Client,
@@ -338,20 +376,20 @@ impl Caches {
         for namespace in namespaces {
             for selector in labels::PODS {
                 let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
-                let selected = ListParams::default().labels(selector);
-                let take = |found: Vec<Pod>| {
-                    pods.extend(found.into_iter().map(|mut pod| {
+                list_in_parts(&api, ListParams::default().labels(selector), |page: Vec<Pod>| {
+                    for mut pod in page {
                         pod.trim();
-                        Arc::new(pod)
-                    }));
-                };
-                list_in_parts(&api, selected, take).await?;
+                        pods.push(Arc::new(pod));
+                    }
+                })
+                .await?;
             }
         }
+
         Ok(self.observe_with(namespaces, pods, now))
     }
 
-    /// The snapshot alone of what the caches say, with the pods of these namespaces listed now.
+    /// Takes a snapshot of the caches, except that the pods in `namespaces` are listed from the API server.
     pub async fn snapshot_now(
         &self,
         client: &Client,
@@ -361,28 +399,29 @@ impl Caches {
         Ok(self.observe_with_fresh_pods(client, namespaces, now).await?.snapshot)
     }
 
-    /// `listed` replaces the cached pods of these namespaces.
-    fn observe_with(&self, namespaces: &BTreeSet<&str>, listed: Vec<Arc<Pod>>, now: Timestamp) -> Observed {
+    /// Builds the input for a decision, using `fresh_pods` in place of the cached pods in `namespaces`.
+    fn observe_with(&self, namespaces: &BTreeSet<&str>, fresh_pods: Vec<Arc<Pod>>, now: Timestamp) -> Observed {
         let nodes = self.cached_nodes();
-        let names = names_of_nodes(&nodes);
-        let mut pods = read(&self.pods.concat(), &names);
+        let node_names = names_of_nodes(&nodes);
+
+        let mut pods = relevant_objects(&self.pods.concat(), &node_names);
         pods.retain(|pod| !namespaces.contains(pod.metadata.namespace.as_deref().unwrap_or_default()));
-        pods.extend(listed);
-        let stateful_sets = read(&self.stateful_sets, &names);
+        pods.extend(fresh_pods);
+
+        let stateful_sets = relevant_objects(&self.stateful_sets, &node_names);
+        let peer_list_names = names_of_peer_lists(&nodes, &stateful_sets, &pods);
         let objects = Objects {
             nodes: base_nodes(&nodes),
-            lists: all(&self.peer_lists),
-            foreign: read(
-                &self.config_map_metadata,
-                &names_of_lists(&nodes, &stateful_sets, &pods),
-            ),
+            lists: all_objects(&self.peer_lists),
+            foreign: relevant_objects(&self.config_map_metadata, &peer_list_names),
             stateful_sets,
             pods,
-            budgets: all(&self.budgets),
-            leases: all(&self.leases),
-            refusals: all(&self.pod_events),
+            budgets: all_objects(&self.budgets),
+            leases: all_objects(&self.leases),
+            refusals: all_objects(&self.pod_events),
             known: Arc::clone(&self.conversions),
         };
+
         let mut observed = Observed::from_objects(&objects, &nodes, now);
         observed.snapshot.paused_namespaces = self.namespaces.paused();
         self.voting_timer.update(&mut observed.snapshot, Instant::now());
@@ -390,18 +429,32 @@ impl Caches {
     }
 }
 
-fn all<K>(stores: &[Store<K>]) -> Vec<Arc<K>>
+fn describe_incomplete<K>(kind: &str, stores: &[Store<K>], parts: &[ScopePart]) -> Vec<String>
+where
+    K: Resource<DynamicType = ()> + Clone + 'static,
+{
+    stores
+        .iter()
+        .zip(parts)
+        .filter(|(store, _)| !is_complete(store))
+        .map(|(_, part)| format!("{kind} {part}"))
+        .collect()
+}
+
+fn all_objects<K>(stores: &[Store<K>]) -> Vec<Arc<K>>
 where
     K: Resource<DynamicType = ()> + Clone + 'static,
 {
     stores.iter().flat_map(Store::state).collect()
 }
 
+/// Returns the reflector stores, without the packed objects that are kept next to them.
 fn stores<K: Resource<DynamicType = ()> + Clone>(caches: &[SplitStore<K>]) -> Vec<Store<K>> {
     caches.iter().map(|cache| cache.store.clone()).collect()
 }
 
-fn read<K>(caches: &[SplitStore<K>], names: &HashSet<NameDigest>) -> Vec<Arc<K>>
+/// Returns the objects in the reflector stores, and the packed objects that are filed under one of `names`.
+fn relevant_objects<K>(caches: &[SplitStore<K>], names: &HashSet<NameDigest>) -> Vec<Arc<K>>
 where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned,
 {
@@ -415,43 +468,60 @@ fn names_of_nodes(nodes: &[Arc<CachedNode>]) -> HashSet<NameDigest> {
         .collect()
 }
 
-/// The lists that validators may refer to. The pod of a guest can outlive its StatefulSet.
-fn names_of_lists(nodes: &[Arc<CachedNode>], sets: &[Arc<StatefulSet>], pods: &[Arc<Pod>]) -> HashSet<NameDigest> {
-    let of_nodes = nodes.iter().map(|node| {
-        let list = node.validator_config().map(ValidatorConfig::known_peers_config_map);
-        NameDigest::in_namespace_of(&**node, list.unwrap_or(labels::DEFAULT_PEERS_CONFIG_MAP))
-    });
-    let of_sets = sets
-        .iter()
-        .filter_map(|set| Some(NameDigest::in_namespace_of(&**set, set.joined_peer_list()?)));
-    let of_pods = pods
-        .iter()
-        .filter_map(|pod| Some(NameDigest::in_namespace_of(&**pod, pod.labels().get(labels::JOINED)?)));
-    of_nodes.chain(of_sets).chain(of_pods).collect()
+/// Returns the names of the peer lists that nodes may refer to.
+fn names_of_peer_lists(nodes: &[Arc<CachedNode>], sets: &[Arc<StatefulSet>], pods: &[Arc<Pod>]) -> HashSet<NameDigest> {
+    let mut names = HashSet::new();
+
+    for node in nodes {
+        let configured = node.validator_config().map(ValidatorConfig::known_peers_config_map);
+        let peer_list = configured.unwrap_or(labels::DEFAULT_PEERS_CONFIG_MAP);
+        names.insert(NameDigest::in_namespace_of(&**node, peer_list));
+    }
+
+    for set in sets {
+        if let Some(peer_list) = set.joined_peer_list() {
+            names.insert(NameDigest::in_namespace_of(&**set, peer_list));
+        }
+    }
+
+    // A user-managed pod can outlive its StatefulSet.
+    for pod in pods {
+        if let Some(peer_list) = pod.labels().get(labels::JOINED) {
+            names.insert(NameDigest::in_namespace_of(&**pod, peer_list));
+        }
+    }
+
+    names
 }
 
+/// Lets the admission rules look up other nodes.
 impl Context for Caches {
     fn node(&self, namespace: &str, name: &str) -> Option<StellarNode> {
         Self::node(self, &NodeId::new(namespace, name))
     }
 
     fn each_validator(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode)) {
-        let is_there = |node: &StellarNode| {
-            node.spec.node_type == NodeType::Validator && node.metadata.namespace.as_deref() == Some(namespace)
-        };
-        for node in self.nodes.iter().flat_map(Store::state) {
-            if let Some(node) = node.base.0.as_ref().ok().filter(|node| is_there(node)) {
+        for cached in self.nodes.iter().flat_map(Store::state) {
+            if let Some(node) = cached.parsed()
+                && node.spec.node_type == NodeType::Validator
+                && node.metadata.namespace.as_deref() == Some(namespace)
+            {
                 visit(node);
             }
         }
     }
 
     fn ledger_protocol(&self, namespace: &str, network: &Network) -> Option<u32> {
-        let reported = self.nodes.iter().flat_map(Store::state).filter_map(|node| {
-            let (ledger, base) = (node.added.status.ledger.as_ref()?, node.base.0.as_ref().ok()?);
-            let is_there = base.metadata.namespace.as_deref() == Some(namespace);
-            (is_there && Network::parse(&base.spec.network) == *network).then_some(ledger.protocol_version)
-        });
-        reported.max()
+        let mut highest = None;
+        for cached in self.nodes.iter().flat_map(Store::state) {
+            if let Some(ledger) = &cached.added.status.ledger
+                && let Some(node) = cached.parsed()
+                && node.metadata.namespace.as_deref() == Some(namespace)
+                && Network::parse(&node.spec.network) == *network
+            {
+                highest = highest.max(Some(ledger.protocol_version));
+            }
+        }
+        highest
     }
 }

@@ -1,8 +1,10 @@
-//! Waits until a cache is as new as the API server.
+//! Makes a new leader wait until its caches have caught up with the API server.
 //!
-//! The watch of a standby replica may lag behind what the last leader saw. A reconcile of such an old spec could stop a
-//! validator that was resumed meanwhile, and discovery could take a new member off its list. This module must not
-//! restart a watch: the webhook needs it.
+//! A standby replica's watch may lag behind what the previous leader saw. Acting on that stale data could stop a
+//! validator that has since been resumed, or remove a new member from its peer list.
+//!
+//! Restarting the watch is not an option, because the webhook depends on it. Instead, this module lists the objects'
+//! current resource versions and waits until the cache has reached them.
 
 use std::fmt::Debug;
 
@@ -23,53 +25,58 @@ use crate::util::retry::retry_after;
 /// What to do if the operator may not list the objects, as in a watched namespace that was deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IfForbidden {
+    /// Keep retrying until the request is allowed.
     Wait,
-    /// For work that other namespaces need as well.
+    /// Give up, so that work for other namespaces is not blocked.
     Skip,
 }
 
-/// A cache, and the objects that it watches.
+/// A cache, together with the scope and the selector of its watch.
 pub(crate) struct Cache<'a, K: Resource<DynamicType = ()> + 'static> {
     objects: SplitStore<K>,
     part: &'a ScopePart,
-    selected: ListParams,
+    list_params: ListParams,
 }
 
 impl<'a, K> Cache<'a, K>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug,
 {
-    /// For a kind that has all its objects in the store.
+    /// Wraps a cache that keeps all of its objects in the reflector store.
     pub(crate) fn new(store: &Store<K>, part: &'a ScopePart) -> Self {
         Self::with_packed_store(SplitStore::new(store.clone()), part)
     }
 
+    /// Wraps a cache that keeps some of its objects in packed form.
     pub(super) fn with_packed_store(objects: SplitStore<K>, part: &'a ScopePart) -> Self {
-        let selected = ListParams::default();
         Self {
             objects,
             part,
-            selected,
+            list_params: ListParams::default(),
         }
     }
 
-    /// For a cache that watches only the objects of this label selector.
+    /// Sets the label selector, which must be the same as the watch's.
     pub(super) fn with_label_selector(self, selector: &str) -> Self {
-        let selected = self.selected.labels(selector);
-        Self { selected, ..self }
+        let list_params = self.list_params.labels(selector);
+        Self { list_params, ..self }
     }
 
-    /// Waits until the cache has every change from before this call. Later changes do not prolong the wait.
+    /// Waits until the cache has every change made before this call. Later changes do not prolong the wait.
     pub(crate) async fn catch_up(&self, client: &Client, if_forbidden: IfForbidden) {
-        let (kind, part) = (K::plural(&()), self.part);
-        let mut missed: Option<PendingChanges> = None;
+        let kind = K::plural(&());
+        let part = self.part;
+        let mut pending: Option<PendingChanges> = None;
+
         for attempt in 1.. {
             let cached = self.objects.versions();
-            let problem = match self.stored(client).await {
-                Ok(stored) => {
-                    let missed = missed.get_or_insert_with(|| PendingChanges::new(cached, &stored));
-                    missed.note_deletes(&stored);
-                    if timeout(retry_after(attempt), self.wait_for(missed)).await.is_ok() {
+            let problem = match self.list_versions(client).await {
+                Ok(listed) => {
+                    // The first list fixes the target. Later lists only reveal deletions.
+                    let pending = pending.get_or_insert_with(|| PendingChanges::new(cached, &listed));
+                    pending.update_deletions(&listed);
+
+                    if timeout(retry_after(attempt), self.wait_for(pending)).await.is_ok() {
                         return;
                     }
                     format!("the watch of {kind} {part} lags")
@@ -80,6 +87,7 @@ where
                     format!("cannot list the {kind} {part}: {error}")
                 }
             };
+
             if attempt == 1 {
                 tracing::warn!("{problem}; the new leader waits until its cache has caught up");
             } else {
@@ -88,57 +96,61 @@ where
         }
     }
 
-    async fn wait_for(&self, missed: &mut PendingChanges) {
+    async fn wait_for(&self, pending: &mut PendingChanges) {
         loop {
-            missed.forget_seen(&self.objects.versions());
-            if missed.written.is_empty() && missed.deleted.is_empty() {
+            pending.remove_arrived(&self.objects.versions());
+            if pending.written.is_empty() && pending.deleted.is_empty() {
                 return;
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn stored(&self, client: &Client) -> Result<Versions, ApiError> {
-        let mut stored = Versions::new();
+    /// Fetches the current resource version of each object from the API server.
+    async fn list_versions(&self, client: &Client) -> Result<Versions, ApiError> {
+        let mut versions = Versions::new();
         let api = api_of::<PartialObjectMeta<K>>(self.part, client);
-        list_in_parts(&api, self.selected.clone(), |page| {
-            stored.extend(page.iter().map(|object| id_and_version(object.meta())));
+        list_in_parts(&api, self.list_params.clone(), |page| {
+            versions.extend(page.iter().map(|object| id_and_version(object.meta())));
         })
         .await?;
-        Ok(stored)
+        Ok(versions)
     }
 }
 
-/// The changes that a cache has not shown yet.
+/// The changes that have not yet reached a cache.
 struct PendingChanges {
-    /// The objects that it must have, each in at least this version.
+    /// The objects that must appear in the cache, each with at least the given version.
     written: Versions,
-    /// The objects that it must lose.
+    /// The objects that must disappear from the cache.
     deleted: Versions,
 }
 
 impl PendingChanges {
-    /// `cached` must be read before `stored`: otherwise a new object would count as deleted.
-    fn new(mut cached: Versions, stored: &Versions) -> Self {
-        cached.retain(|uid, _| !stored.contains_key(uid));
+    /// Compares a cache with a list response. `cached` must be read first, or a new object would count as deleted.
+    fn new(mut cached: Versions, listed: &Versions) -> Self {
+        cached.retain(|id, _| !listed.contains_key(id));
         Self {
-            written: stored.clone(),
+            written: listed.clone(),
             deleted: cached,
         }
     }
 
-    /// An object that was deleted meanwhile may never appear in the cache. One that is listed again was not deleted: it
-    /// only lacked its label for a moment.
-    fn note_deletes(&mut self, stored: &Versions) {
-        self.deleted.retain(|uid, _| !stored.contains_key(uid));
-        self.deleted
-            .extend(self.written.extract_if(|uid, _| !stored.contains_key(uid)));
+    /// Uses a newer list response to stop waiting for changes that will never arrive.
+    fn update_deletions(&mut self, listed: &Versions) {
+        // An object that is listed again was never deleted. It only lacked the selected label for a moment.
+        self.deleted.retain(|id, _| !listed.contains_key(id));
+
+        // An object that has been deleted in the meantime may never appear in the cache.
+        let newly_deleted = self.written.extract_if(|id, _| !listed.contains_key(id));
+        self.deleted.extend(newly_deleted);
     }
 
-    fn forget_seen(&mut self, cached: &Versions) {
+    /// Removes the changes that the cache now reflects.
+    fn remove_arrived(&mut self, cached: &Versions) {
         self.written
-            .retain(|uid, written| cached.get(uid).is_none_or(|cached| cached < written));
-        self.deleted.retain(|uid, _| cached.contains_key(uid));
+            .retain(|id, required| cached.get(id).is_none_or(|version| version < required));
+        self.deleted.retain(|id, _| cached.contains_key(id));
     }
 }
 

@@ -1,7 +1,7 @@
-//! What keeps the pods of a Horizon or SorobanRpc from running. Pure.
+//! Finds out what prevents the pods of a Horizon or RPC node (a *consumer*) from running.
 //!
-//! Pods that the API server refuses are missing here: the Deployment says so in its own status, and the condition
-//! `Degraded` has its words.
+//! Pods that the API server rejects are not covered. The Deployment reports those in its own status, which the node's
+//! `Degraded` condition quotes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Event;
 use kube::ResourceExt as _;
 
 use super::blocked::{find_blocker, last_events, mount_failure};
-use super::starts::awaits_checkpoint;
+use super::starts::{awaits_checkpoint, init_container_statuses};
 use crate::controller::model::conditions::{ConditionType, Owner, PodBlocked};
 use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::snapshot::Blocked;
@@ -20,70 +20,82 @@ use crate::kubernetes::watched::Pod;
 use crate::labels;
 use crate::peers::NodeId;
 
-/// The pods of one Horizon or SorobanRpc.
+/// A summary of one consumer's pods.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConsumerPods {
-    /// Generation of its spec.
+    /// The generation of the StellarNode.
     pub(crate) generation: Option<i64>,
-    /// The first pod by name that does not run, and why.
+    /// The name of a blocked pod and what blocks it. If there are several, this is the first in alphabetical order.
     pub(crate) blocked: Option<(String, Blocked)>,
-    /// Whether a pod waits for the first checkpoint.
+    /// Whether a pod is waiting for the network to publish its first checkpoint.
     pub(crate) awaits_checkpoint: bool,
 }
 
+/// Returns a summary for every consumer, including those that have no pods.
 pub(super) fn find(
     nodes: &[Arc<GuardedNode>],
     pods: &[Arc<Pod>],
     events: &[Arc<Event>],
 ) -> BTreeMap<NodeId, ConsumerPods> {
-    let mut servers: BTreeMap<NodeId, ConsumerPods> = BTreeMap::new();
-    let nodes = nodes.iter().filter_map(|node| node.0.as_ref().ok());
-    for node in nodes.filter(|node| node.spec.node_type != NodeType::Validator) {
-        let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
-        servers.entry(id).or_default().generation = node.metadata.generation;
+    let mut consumers: BTreeMap<NodeId, ConsumerPods> = BTreeMap::new();
+    for node in nodes {
+        if let Ok(node) = &node.0
+            && node.spec.node_type != NodeType::Validator
+        {
+            let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
+            consumers.entry(id).or_default().generation = node.metadata.generation;
+        }
     }
-    if servers.is_empty() {
-        return servers;
+    if consumers.is_empty() {
+        return consumers;
     }
+
     let events = last_events(events);
-    for pod in pods.iter().filter(|pod| is_of_a_server(pod)) {
+    // Kubernetes replaces a pod that has ended, but keeps the old object.
+    for pod in pods.iter().filter(|pod| !pod.has_ended() && has_consumer_labels(pod)) {
         let instance = pod.labels().get(labels::INSTANCE).cloned();
         let id = NodeId::new(pod.namespace().unwrap_or_default(), instance.unwrap_or_default());
-        let Some(server) = servers.get_mut(&id) else { continue };
-        // Only stellar-core needs IPv4.
-        let why = find_blocker(pod).filter(|found| found.reason != PodBlocked::NoIpv4Address);
-        if let Some(why) = why.or_else(|| mount_failure(pod, &events))
-            && server.blocked.as_ref().is_none_or(|(first, _)| pod.name_any() < *first)
+        let Some(consumer) = consumers.get_mut(&id) else {
+            continue;
+        };
+
+        // A missing IPv4 address is reported only for validators.
+        let blocker = find_blocker(pod)
+            .filter(|blocker| blocker.reason != PodBlocked::NoIpv4Address)
+            .or_else(|| mount_failure(pod, &events));
+        if let Some(blocker) = blocker
+            && consumer.blocked.as_ref().is_none_or(|(name, _)| pod.name_any() < *name)
         {
-            server.blocked = Some((pod.name_any(), why));
+            consumer.blocked = Some((pod.name_any(), blocker));
         }
-        let statuses = pod.status.iter().flat_map(|status| &status.init_container_statuses);
-        server.awaits_checkpoint |=
-            pod.metadata.deletion_timestamp.is_none() && statuses.flatten().any(awaits_checkpoint);
+
+        if pod.metadata.deletion_timestamp.is_none() && init_container_statuses(pod).any(awaits_checkpoint) {
+            consumer.awaits_checkpoint = true;
+        }
     }
-    servers
+
+    consumers
 }
 
-/// The first condition of discovery that needs a person in the status of a Horizon or SorobanRpc, and since when it holds.
+/// Returns the first condition in a consumer's status that peer discovery wrote and that needs the user's attention,
+/// along with the time at which the condition began.
 pub(crate) fn stored_fault(node: &StellarNode) -> Option<(Condition<'_>, Timestamp)> {
-    let node_type = Some(node.spec.node_type).filter(|node_type| *node_type != NodeType::Validator)?;
-    let (fault, stored) = Condition::stored(node).find(|(one, _)| {
-        one.severity == Severity::NeedsUser && ConditionType::owner_of(one.r#type, node_type) != Some(Owner::Controller)
+    let node_type = node.spec.node_type;
+    if node_type == NodeType::Validator {
+        return None;
+    }
+
+    let (fault, stored) = Condition::stored(node).find(|(condition, _)| {
+        condition.severity == Severity::NeedsUser
+            && ConditionType::owner_of(condition.r#type, node_type) != Some(Owner::Controller)
     })?;
     Some((fault, stored.last_transition_time.as_ref()?.0))
 }
 
-/// Whether a pod belongs to a Horizon or SorobanRpc, and has not ended: Kubernetes keeps ended ones and replaces them.
-fn is_of_a_server(pod: &Pod) -> bool {
-    if pod.has_ended() {
-        return false;
-    }
-    let has = |label, values: &[&str]| {
-        pod.labels()
-            .get(label)
-            .is_some_and(|value| values.contains(&value.as_str()))
-    };
-    has(labels::NAME, &[labels::STELLAR_NODE]) && has(labels::COMPONENT, &[labels::HORIZON, labels::SOROBAN_RPC])
+fn has_consumer_labels(pod: &Pod) -> bool {
+    let name = pod.labels().get(labels::NAME).map(String::as_str);
+    let component = pod.labels().get(labels::COMPONENT).map(String::as_str);
+    name == Some(labels::STELLAR_NODE) && matches!(component, Some(labels::HORIZON | labels::SOROBAN_RPC))
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! StellarNodes and pods → the Horizon and RPC nodes of private networks. Pure.
+//! Collects the Horizon and RPC nodes (*consumers*) of private networks.
+//!
+//! Recovering a network can discard ledgers that a consumer has already ingested. Recovery therefore needs to know each
+//! consumer's pods, and whether the consumer stores data that outlives them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,59 +17,93 @@ use crate::kubernetes::watched::Pod;
 use crate::labels;
 use crate::peers::NodeId;
 
-/// Time in which a new node gets its first status.
-const FIRST_STATUS: SignedDuration = SignedDuration::from_secs(60);
+/// How long after its creation a node is expected to receive its first status.
+const MAX_FIRST_STATUS_DELAY: SignedDuration = SignedDuration::from_secs(60);
 
+/// The UID and IP address of each pod, grouped by the StellarNode that it belongs to.
+type PodsByNode = BTreeMap<NodeId, Vec<(String, Option<String>)>>;
+
+/// Returns the consumers of all private networks, sorted by namespace and name.
 pub(super) fn find(nodes: &[Arc<CachedNode>], pods: &[Arc<Pod>]) -> Vec<Consumer> {
-    let mut by_node: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
-    for (node, pod) in pods.iter().filter_map(|pod| of_a_server(pod)) {
-        by_node.entry(node).or_default().push(pod);
-    }
-    let consumers = nodes.iter().filter_map(|cached| {
-        let node = cached
-            .base
-            .0
-            .as_ref()
-            .ok()
-            .filter(|node| node.spec.node_type != NodeType::Validator)?;
-        let network = Some(Network::parse(&node.spec.network)).filter(Network::is_private)?;
-        let id = NodeId::new(node.namespace()?, node.name_any());
-        Some(Consumer {
-            pods: by_node.remove(&id).unwrap_or_default(),
-            node: id,
-            uid: node.uid()?,
-            network: network.short_hash().to_owned(),
-            data: data(node),
-            last_ledger: None,
-            current_ledger: None,
-            recovery_status: cached.added.status.recovery.clone(),
-            reset_for_plan: node.annotations().get(labels::RESET).cloned(),
-        })
-    });
-    let mut consumers: Vec<Consumer> = consumers.collect();
-    consumers.sort_by(|one, other| one.node.cmp(&other.node));
+    let mut pods_by_node = group_consumer_pods(pods);
+
+    let mut consumers: Vec<Consumer> = nodes
+        .iter()
+        .filter_map(|node| to_consumer(node, &mut pods_by_node))
+        .collect();
+    consumers.sort_by(|a, b| a.node.cmp(&b.node));
     consumers
 }
 
-fn of_a_server(pod: &Pod) -> Option<(NodeId, (String, Option<String>))> {
-    let component = pod.labels().get(labels::COMPONENT);
-    component.filter(|component| *component != labels::VALIDATOR && !pod.has_ended())?;
-    let node = NodeId::new(pod.namespace()?, pod.labels().get(labels::INSTANCE)?);
-    Some((
-        node,
-        (pod.uid()?, pod.status.as_ref().and_then(|status| status.pod_ip.clone())),
-    ))
+fn group_consumer_pods(pods: &[Arc<Pod>]) -> PodsByNode {
+    let mut pods_by_node = PodsByNode::new();
+    for pod in pods {
+        let component = pod.labels().get(labels::COMPONENT);
+        if component.is_none_or(|component| component == labels::VALIDATOR) || pod.has_ended() {
+            continue;
+        }
+
+        if let Some(namespace) = pod.namespace()
+            && let Some(instance) = pod.labels().get(labels::INSTANCE)
+            && let Some(uid) = pod.uid()
+        {
+            let node = NodeId::new(namespace, instance);
+            let ip = pod.status.as_ref().and_then(|status| status.pod_ip.clone());
+            pods_by_node.entry(node).or_default().push((uid, ip));
+        }
+    }
+    pods_by_node
 }
 
-fn data(node: &StellarNode) -> PersistentData {
-    let has_claim = node.spec.storage.as_ref().map(StorageConfig::mode) == Some(StorageMode::PersistentVolume);
+/// Converts a node and takes its pods from `pods_by_node`. Returns `None` unless it is a consumer of a private network.
+fn to_consumer(cached: &CachedNode, pods_by_node: &mut PodsByNode) -> Option<Consumer> {
+    let node = cached.parsed()?;
+    if node.spec.node_type == NodeType::Validator {
+        return None;
+    }
+
+    let network = Network::parse(&node.spec.network);
+    if !network.is_private() {
+        return None;
+    }
+
+    let id = NodeId::new(node.namespace()?, node.name_any());
+    Some(Consumer {
+        pods: pods_by_node.remove(&id).unwrap_or_default(),
+        node: id,
+        uid: node.uid()?,
+        network: network.short_hash().to_owned(),
+        data: persistent_data(node),
+        last_ledger: None,
+        current_ledger: None,
+        recovery_status: cached.added.status.recovery.clone(),
+        reset_for_plan: node.annotations().get(labels::RESET).cloned(),
+    })
+}
+
+/// Classifies the data that survives the node's pods. Horizon always has a database, but an RPC node needs a PVC.
+fn persistent_data(node: &StellarNode) -> PersistentData {
+    let has_pvc = node.spec.storage.as_ref().map(StorageConfig::mode) == Some(StorageMode::PersistentVolume);
+
+    if node.spec.node_type == NodeType::SorobanRpc && !has_pvc {
+        PersistentData::Nothing
+    } else if has_never_been_ready(node) {
+        PersistentData::Unused
+    } else {
+        PersistentData::Used
+    }
+}
+
+/// Returns `true` if the node's `Ready` condition has been false since about the time of its creation.
+fn has_never_been_ready(node: &StellarNode) -> bool {
     let mut conditions = node.status.iter().flat_map(|status| &status.conditions);
-    let unready = conditions.find(|one| one.r#type == ConditionType::Ready.as_str() && one.status == "False");
-    let times = unready.and_then(|unready| unready.last_transition_time.as_ref().zip(node.creation_timestamp()));
-    match times {
-        _ if node.spec.node_type == NodeType::SorobanRpc && !has_claim => PersistentData::Nothing,
-        Some((since, created)) if since.0.duration_since(created.0).abs() <= FIRST_STATUS => PersistentData::Unused,
-        _ => PersistentData::Used,
+    let not_ready_since = conditions
+        .find(|condition| condition.r#type == ConditionType::Ready.as_str() && condition.status == "False")
+        .and_then(|condition| condition.last_transition_time.as_ref());
+
+    match (not_ready_since, node.creation_timestamp()) {
+        (Some(since), Some(created)) => since.0.duration_since(created.0).abs() <= MAX_FIRST_STATUS_DELAY,
+        _ => false,
     }
 }
 
@@ -101,7 +138,11 @@ mod tests {
                 "spec": { "nodeType": node_type, "network": "A b", "version": "27", "storage": storage },
                 "status": { "conditions": [ready] },
             });
-            assert_eq!(data(&serde_json::from_value(node.clone()).unwrap()), expected, "{node}");
+            assert_eq!(
+                persistent_data(&serde_json::from_value(node.clone()).unwrap()),
+                expected,
+                "{node}"
+            );
         }
     }
 }

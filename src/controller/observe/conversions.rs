@@ -1,6 +1,8 @@
-//! The conversions of earlier snapshots: an object that did not change is converted once.
+//! Caches the conversion of Kubernetes objects into snapshot data.
 //!
-//! Pure but for this memory. It changes the cost of a snapshot and never its content.
+//! Peer discovery takes a snapshot of every validator after each change, although few objects differ from the previous
+//! snapshot. With this cache, each version of an object is converted once. The cache affects the cost of a snapshot,
+//! but never its content.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
@@ -19,38 +21,78 @@ use crate::core_config::QuorumSet;
 use crate::crd::{GroupQuorum, GuardedNode, Network, NodeType, SeedSource, StellarNode};
 use crate::kubernetes::watched::{Pod, StatefulSet};
 
-/// What earlier snapshots converted.
+/// The conversion results that are carried over from one snapshot to the next.
 #[derive(Debug, Default)]
 pub struct Conversions(Mutex<ConversionCache>);
 
-#[derive(Debug, Default)]
-pub(super) struct ConversionCache {
-    /// Most instances of a cluster are no validators, so the box saves memory.
-    pub(super) instances: Instances<Option<Box<Converted>>>,
-    pub(super) interned: Interned,
-    /// By the uid of the ConfigMap.
-    lists: HashMap<String, (Arc<ConfigMap>, SharedList)>,
+impl Conversions {
+    /// Locks the cache while a snapshot is built.
+    pub(super) fn lock(&self) -> MutexGuard<'_, ConversionCache> {
+        self.0.lock().unwrap_or_else(|poisoned| {
+            // A panic may have left an update half done, so start afresh.
+            let mut cache = poisoned.into_inner();
+            *cache = ConversionCache::default();
+            self.0.clear_poison();
+            cache
+        })
+    }
 }
 
-/// One copy of each value that many validators have. A decision then compares them by their address.
+#[derive(Debug, Default)]
+pub(super) struct ConversionCache {
+    /// The objects grouped by instance label, each group with its conversion if it is a validator. Most groups are not
+    /// validators, so the box saves memory.
+    pub(super) instances: Instances<Option<Box<Converted>>>,
+    pub(super) interned: Interned,
+    /// Each peer list's ConfigMap and its conversion, keyed by UID.
+    peer_lists: HashMap<String, (Arc<ConfigMap>, SharedList)>,
+}
+
+impl ConversionCache {
+    /// Converts the ConfigMap of a peer list, or returns the previous result if the ConfigMap is unchanged.
+    pub(super) fn peer_list(&mut self, config_map: &Arc<ConfigMap>) -> SharedList {
+        let uid = config_map.metadata.uid.as_deref().unwrap_or_default();
+        if let Some((source, list)) = self.peer_lists.get(uid)
+            && Arc::ptr_eq(source, config_map)
+        {
+            return list.clone();
+        }
+
+        let list = SharedList::from(convert::published_list(config_map));
+        self.peer_lists
+            .insert(uid.to_owned(), (Arc::clone(config_map), list.clone()));
+        list
+    }
+
+    /// Drops the peer lists that are not in `lists`, and the interned values that no validator uses any more.
+    pub(super) fn prune(&mut self, lists: &[Arc<ConfigMap>]) {
+        if self.peer_lists.len() > lists.len() {
+            let existing: HashSet<&str> = lists.iter().filter_map(|list| list.metadata.uid.as_deref()).collect();
+            self.peer_lists.retain(|uid, _| existing.contains(uid.as_str()));
+        }
+
+        self.interned.networks.retain(Network::is_shared);
+        self.interned.quorum_sets.retain(|set| Arc::strong_count(set) > 1);
+    }
+}
+
+/// A single shared copy of each value that many validators have in common, so that they can be compared by address.
 #[derive(Debug, Default)]
 pub(super) struct Interned {
     quorum_sets: HashSet<Arc<QuorumSet>>,
     networks: HashSet<Network>,
 }
 
-/// The objects of one validator, and what they became.
-#[derive(Debug)]
-pub(super) struct Converted {
-    pub(super) sources: Sources,
-    /// The validator without what other objects than its own say about it.
-    pub(super) record: Record,
-    /// The seed of its spec, if neither its pod nor its template has that yet.
-    pub(super) awaited_seed: Option<SeedSource>,
-    spec_hash: String,
+fn intern<T: Clone + Eq + Hash>(pool: &mut HashSet<T>, value: T) -> T {
+    if let Some(existing) = pool.get(&value) {
+        return existing.clone();
+    }
+
+    pool.insert(value.clone());
+    value
 }
 
-/// The objects of one validator.
+/// The Kubernetes objects that make up one validator.
 #[derive(Debug)]
 pub(super) struct Sources {
     pub(super) node: Arc<GuardedNode>,
@@ -58,112 +100,98 @@ pub(super) struct Sources {
     pub(super) pod: Option<Arc<Pod>>,
 }
 
-/// Whether two versions of a node have one spec and one generated quorum set. The whole set is compared, because two
-/// can be made within the second that `since` tells.
-fn builds_the_same(before: &StellarNode, node: &StellarNode) -> bool {
-    fn quorum(node: &StellarNode) -> Option<&GroupQuorum> {
-        node.spec.validator_config.as_ref()?.quorum.as_ref()
-    }
-    let (old, new) = (&before.metadata, &node.metadata);
-    old.uid == new.uid && new.generation.is_some() && old.generation == new.generation && quorum(before) == quorum(node)
-}
-
-impl Conversions {
-    /// The conversions, for one snapshot.
-    pub(super) fn lock(&self) -> MutexGuard<'_, ConversionCache> {
-        self.0.lock().unwrap_or_else(|poisoned| {
-            // A panic may have left an update half done.
-            let mut known = poisoned.into_inner();
-            *known = ConversionCache::default();
-            self.0.clear_poison();
-            known
-        })
-    }
+/// One validator's objects and the result of converting them.
+#[derive(Debug)]
+pub(super) struct Converted {
+    pub(super) sources: Sources,
+    /// Everything that follows from `sources` alone. Each snapshot adds what depends on other objects, such as Events.
+    pub(super) record: Record,
+    /// The seed that the spec refers to, if neither the pod nor the pod template uses it yet.
+    pub(super) awaited_seed: Option<SeedSource>,
+    spec_hash: String,
 }
 
 impl Converted {
-    /// Converts the objects of a validator; `None` for any other node. `before` is the last conversion under its name.
+    /// Converts a validator's objects. Returns `None` for any other type of node.
+    ///
+    /// The spec hash and the quorum set are the most expensive parts, so they are taken from `previous` where possible.
     pub(super) fn new(
-        from: Sources,
+        sources: Sources,
         cached: Option<&CachedNode>,
-        before: Option<&Self>,
+        previous: Option<&Self>,
         interned: &mut Interned,
     ) -> Option<Self> {
-        let node = from.node.0.as_ref().ok();
-        let node = node.filter(|node| node.spec.node_type == NodeType::Validator)?;
-        let whole = cached.map_or(Ok(Node::from_base(node)), CachedNode::as_node).ok()?;
-        let known = before.filter(|before| {
-            before
-                .sources
-                .node
-                .0
-                .as_ref()
-                .is_ok_and(|old| builds_the_same(old, node))
-        });
-        // The hash and the quorum set cost more than the rest.
-        let hash = known.map_or_else(|| whole.spec_hash(), |known| known.spec_hash.clone());
-        let mut validator = convert::to_validator(whole, &hash, from.workload.as_deref(), from.pod.as_deref())?;
-        validator.network = only_copy(&mut interned.networks, validator.network);
-        let known = known.filter(|known| known.record.validator.public_key == validator.public_key);
-        validator.quorum_set = if let Some(known) = known {
-            known.record.validator.quorum_set.clone()
+        let node = sources.node.0.as_ref().ok()?;
+        if node.spec.node_type != NodeType::Validator {
+            return None;
+        }
+
+        let full_node = match cached {
+            Some(cached) => cached.as_node().ok()?,
+            None => Node::from_base(node),
+        };
+        let stateful_set = sources.workload.as_deref();
+        let pod = sources.pod.as_deref();
+
+        let reusable = previous.filter(|previous| previous.has_same_spec(node));
+        let spec_hash = match reusable {
+            Some(previous) => previous.spec_hash.clone(),
+            None => full_node.spec_hash(),
+        };
+
+        let mut validator = convert::to_validator(full_node, &spec_hash, stateful_set, pod)?;
+        validator.network = intern(&mut interned.networks, validator.network);
+        validator.quorum_set = if let Some(previous) = reusable
+            && previous.record.validator.public_key == validator.public_key
+        {
+            previous.record.validator.quorum_set.clone()
         } else {
             let key = validator.public_key.as_deref();
-            let set = key.and_then(|key| QuorumSet::of_validator(&node.spec, key));
-            set.map(|set| only_copy(&mut interned.quorum_sets, Arc::new(set)))
+            let quorum_set = key.and_then(|key| QuorumSet::of_validator(&node.spec, key));
+            quorum_set.map(|set| intern(&mut interned.quorum_sets, Arc::new(set)))
         };
-        let mut details = details::for_validator(node, &validator.network, cached, from.pod.as_deref());
-        details.pending_update = from
-            .workload
-            .as_ref()
-            .and_then(|stored| details::pending_update(whole, &hash, stored));
-        votes::mark_outdated_if_unable_to_vote(&mut validator, &details.upgrades, from.workload.as_deref());
+
+        let mut details = details::for_validator(node, &validator.network, cached, pod);
+        details.pending_update = stateful_set.and_then(|set| details::pending_update(full_node, &spec_hash, set));
+        votes::mark_outdated_if_unable_to_vote(&mut validator, &details.upgrades, stateful_set);
+
         Some(Self {
             record: Record::new(validator, details),
-            awaited_seed: awaited_seed(node, &from),
-            spec_hash: hash,
-            sources: from,
+            awaited_seed: awaited_seed(node, stateful_set, pod),
+            spec_hash,
+            sources,
         })
     }
-}
 
-fn only_copy<T: Clone + Eq + Hash>(known: &mut HashSet<T>, value: T) -> T {
-    known.get(&value).cloned().unwrap_or_else(|| {
-        known.insert(value.clone());
-        value
-    })
-}
+    /// Returns `true` if `node` has the same spec and generated quorum set as the version that was converted.
+    fn has_same_spec(&self, node: &StellarNode) -> bool {
+        let Ok(previous) = &self.sources.node.0 else {
+            return false;
+        };
 
-impl ConversionCache {
-    /// The published list in a ConfigMap.
-    pub(super) fn peer_list(&mut self, object: &Arc<ConfigMap>) -> SharedList {
-        let uid = object.metadata.uid.as_deref().unwrap_or_default();
-        if let Some((from, to)) = self.lists.get(uid)
-            && Arc::ptr_eq(from, object)
-        {
-            return to.clone();
-        }
-        let to = SharedList::from(convert::published_list(object));
-        self.lists.insert(uid.to_owned(), (Arc::clone(object), to.clone()));
-        to
-    }
+        let is_same_generation = previous.metadata.uid == node.metadata.uid
+            && node.metadata.generation.is_some()
+            && previous.metadata.generation == node.metadata.generation;
 
-    /// Forgets what no longer exists.
-    pub(super) fn prune(&mut self, lists: &[Arc<ConfigMap>]) {
-        if self.lists.len() > lists.len() {
-            let present: HashSet<&str> = lists.iter().filter_map(|list| list.metadata.uid.as_deref()).collect();
-            self.lists.retain(|uid, _| present.contains(uid.as_str()));
-        }
-        self.interned.networks.retain(Network::is_shared);
-        self.interned.quorum_sets.retain(|set| Arc::strong_count(set) > 1);
+        // The generated quorum set comes from the status, so it can change within a generation. Its timestamp is not
+        // enough to compare, because two sets can be generated in the same second.
+        is_same_generation && group_quorum(previous) == group_quorum(node)
     }
 }
 
-fn awaited_seed(node: &StellarNode, from: &Sources) -> Option<SeedSource> {
-    let source = node.spec.validator_config.as_ref()?.seed_source()?;
-    let workload = from.workload.as_ref();
-    let template = workload.and_then(|workload| workload.spec.as_ref()?.template.spec.as_ref());
-    let pod = from.pod.as_ref().and_then(|pod| pod.spec.as_ref());
-    let mut own = pod.into_iter().chain(template);
-    (!own.any(|pod| seeds_of(pod).contains(&source))).then_some(source)
+fn group_quorum(node: &StellarNode) -> Option<&GroupQuorum> {
+    node.spec.validator_config.as_ref()?.quorum.as_ref()
+}
+
+fn awaited_seed(node: &StellarNode, stateful_set: Option<&StatefulSet>, pod: Option<&Pod>) -> Option<SeedSource> {
+    let seed = node.spec.validator_config.as_ref()?.seed_source()?;
+
+    let pod_spec = pod.and_then(|pod| pod.spec.as_ref());
+    let template_spec = stateful_set.and_then(|set| set.spec.as_ref()?.template.spec.as_ref());
+    let is_in_use = [pod_spec, template_spec]
+        .into_iter()
+        .flatten()
+        .any(|spec| seeds_of(spec).contains(&seed));
+
+    if is_in_use { None } else { Some(seed) }
 }

@@ -1,8 +1,11 @@
-//! Kubernetes objects → the plain data of a snapshot.
+//! Converts individual Kubernetes objects into the plain data types of a snapshot.
 //!
-//! Pure. A field that is missing or malformed counts as absent; it never removes a peer.
+//! The operator keeps its state in annotations and statuses, and pods report to it through the termination messages of
+//! their init containers. This module parses both. Tenants can tamper with them, so a malformed value counts as absent,
+//! which never causes a peer to be removed.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -12,9 +15,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
 use serde::de::DeserializeOwned;
 
-use super::blocked::find_blocker;
+use super::blocked::{find_blocker, ip_addresses};
 use super::namespaces::pauses_restarts;
-use super::starts::start_result;
+use super::starts::{init_container_statuses, start_result};
 use crate::controller::exclusivity::shared_keys::{announced_key, reported_key};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::node::Node;
@@ -35,90 +38,86 @@ use crate::peers::{NodeId, PeerList, Report, port_of_address};
 
 pub use crate::released::validator;
 
-/// Converts a StellarNode with its StatefulSet and pod; `None` if it is no validator. `hash` is its spec hash.
+/// Converts a StellarNode with its StatefulSet and pod. Returns `None` if the node is not a validator.
 pub(crate) fn to_validator(
-    whole: Node<'_>,
-    hash: &str,
-    workload: Option<&StatefulSet>,
+    full_node: Node<'_>,
+    spec_hash: &str,
+    stateful_set: Option<&StatefulSet>,
     pod: Option<&KubePod>,
 ) -> Option<Validator> {
-    let node = whole.base;
+    let node = full_node.base;
     if node.spec.node_type != NodeType::Validator {
         return None;
     }
+
     let namespace = node.namespace()?;
-    let config = node.spec.validator_config.as_ref();
-    let annotation = |name: &str| node.annotations().get(name).cloned();
-    let spec_port = config.map_or_else(crate::crd::default_peer_port, ValidatorConfig::peer_port);
     let id = NodeId::new(namespace.clone(), node.name_any());
-    let spec_hash = wanted_template(whole, hash, workload);
-    let workload = workload.map(|object| Workload {
-        convertible: resources::is_convertible(object, node),
-        ..convert_workload(object, &id)
+    let config = node.spec.validator_config.as_ref();
+    let spec_port = config.map_or_else(crate::crd::default_peer_port, ValidatorConfig::peer_port);
+    let peer_list = config.map_or(
+        labels::DEFAULT_PEERS_CONFIG_MAP,
+        ValidatorConfig::known_peers_config_map,
+    );
+
+    let workload = stateful_set.map(|set| Workload {
+        convertible: resources::is_convertible(set, node),
+        ..convert_workload(set, &id)
     });
+
     Some(Validator {
         uid: node.uid()?,
-        created: node
-            .metadata
-            .creation_timestamp
-            .as_ref()
-            .map_or(Timestamp::UNIX_EPOCH, |time| time.0),
+        created: node.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0),
         network: Network::parse(&node.spec.network),
         list: ListId {
             namespace,
-            name: config
-                .map_or(labels::DEFAULT_PEERS_CONFIG_MAP, |config| {
-                    config.known_peers_config_map()
-                })
-                .to_owned(),
+            name: peer_list.to_owned(),
         },
         peer_group: config.and_then(|config| config.peer_group.clone()),
         spec_port,
         suspended: node.spec.suspended,
         deleting: node.metadata.deletion_timestamp.is_some(),
-        paused: pauses_restarts(annotation(labels::PAUSE_RESTARTS).as_ref()),
-        approved: annotation(labels::APPROVE_RESTART),
+        paused: pauses_restarts(node.annotations().get(labels::PAUSE_RESTARTS)),
+        approved: node.annotations().get(labels::APPROVE_RESTART).cloned(),
         changed: last_modified(node),
-        spec_hash,
+        spec_hash: desired_template_id(full_node, spec_hash, stateful_set),
         seed_held_by: None,
         public_key: public_key(node, pod).map(str::to_owned),
         quorum_set: None,
         made_quorum: MadeQuorum::of(node),
-        mirror: mirror(node, &id),
+        mirror: membership_from_status(node, &id),
         verdict: Verdict::of(node),
         workload,
         pod: pod.map(|pod| Pod {
-            has_older_quorum_set: has_older_quorum_set(node, pod) || follows(pod),
+            has_older_quorum_set: has_older_quorum_set(node, pod) || is_follower(pod),
             ..convert_pod(pod, spec_port)
         }),
         id,
     })
 }
 
-/// Whether a pod says that it was built with another quorum set than its node has now. Pods of earlier versions do not
-/// say it.
+/// Returns `true` if the pod was built with a different quorum set than the node has now.
+///
+/// Pods from earlier releases lack the annotation and count as current.
 fn has_older_quorum_set(node: &StellarNode, pod: &KubePod) -> bool {
-    let built = pod.annotations().get(labels::QUORUM_SET);
-    built.is_some_and(|built| *built != resources::quorum_hash(&node.spec))
+    let pod_hash = pod.annotations().get(labels::QUORUM_SET);
+    pod_hash.is_some_and(|hash| *hash != resources::quorum_hash(&node.spec))
 }
 
-/// Whether a pod trusts one validator in place of its quorum set.
-fn follows(pod: &KubePod) -> bool {
-    let statuses = pod.status.iter().flat_map(|status| &status.init_container_statuses);
-    let mut all = statuses.flatten().filter_map(start_result);
-    all.any(|(started, _)| started.follows.is_some())
+/// Returns `true` if the pod was started as a follower, which trusts a single validator instead of its quorum set.
+fn is_follower(pod: &KubePod) -> bool {
+    init_container_statuses(pod)
+        .filter_map(start_result)
+        .any(|(started, _)| started.follows.is_some())
 }
 
-/// The public key that a validator's pod reports. While it has no such pod, the one that it declares or has in its
-/// status.
+/// Returns the public key that the pod reports, or else the key that the node declares, or else the key in its status.
 fn public_key<'a>(node: &'a StellarNode, pod: Option<&'a KubePod>) -> Option<&'a str> {
-    let recorded = || node.status.as_ref()?.peers.as_ref()?.public_key.as_deref();
     pod.and_then(|pod| reported_key(pod).or_else(|| announced_key(pod)))
         .or_else(|| declared_key(node))
-        .or_else(recorded)
+        .or_else(|| node.status.as_ref()?.peers.as_ref()?.public_key.as_deref())
 }
 
-/// When a field manager last changed anything but the status (Kubernetes docs, "Server-Side Apply", managedFields).
+/// Returns when anything other than the node's status was last modified, according to its `managedFields`.
 pub(crate) fn last_modified(node: &StellarNode) -> Option<Timestamp> {
     let managers = node.metadata.managed_fields.iter().flatten();
     managers
@@ -127,15 +126,20 @@ pub(crate) fn last_modified(node: &StellarNode) -> Option<Timestamp> {
         .max()
 }
 
-/// The pod template that the validator should have; `None` for an invalid spec, which takes no slot and leaves the
-/// running pod alone.
-fn wanted_template(node: Node<'_>, hash: &str, stored: Option<&StatefulSet>) -> Option<String> {
-    let is_built = stored.is_some_and(|stored| stored::built_from(stored) == Some(hash));
-    (is_built || resources::check_node(node).is_ok()).then(|| template::wanted(node.base, hash, stored))
+/// Returns the identifier of the pod template that the validator should have.
+///
+/// Returns `None` for an invalid spec, so that the validator takes no restart slot and its pod keeps running.
+fn desired_template_id(node: Node<'_>, spec_hash: &str, stored: Option<&StatefulSet>) -> Option<String> {
+    let is_applied = stored.is_some_and(|stored| stored::built_from(stored) == Some(spec_hash));
+    if !is_applied && resources::check_node(node).is_err() {
+        return None;
+    }
+
+    Some(template::wanted(node.base, spec_hash, stored))
 }
 
-/// The membership in the status of a StellarNode.
-fn mirror(node: &StellarNode, id: &NodeId) -> Option<MemberRecord> {
+/// Reads the copy (*mirror*) of a validator's membership record from its status. The original is on the StatefulSet.
+fn membership_from_status(node: &StellarNode, id: &NodeId) -> Option<MemberRecord> {
     let status = node.status.as_ref()?;
     let joined = status
         .conditions
@@ -144,14 +148,15 @@ fn mirror(node: &StellarNode, id: &NodeId) -> Option<MemberRecord> {
     mirrored(id, status.peers.as_ref()?, joined.last_transition_time.as_ref()?.0)
 }
 
-/// The membership in a status, of a validator that joined at `joined`; `None` if the operator cannot have written the
-/// address.
+/// Rebuilds the membership record that `status.peers` mirrors, for a validator that joined its group at `joined`.
+///
+/// Returns `None` if the address is missing, or is not one that the operator could have written.
 pub fn mirrored(id: &NodeId, peers: &PeersStatus, joined: Timestamp) -> Option<MemberRecord> {
-    let address = peers
-        .lost
-        .as_ref()
-        .map(|lost| &lost.address)
-        .or(peers.address.as_ref())?;
+    let address = match &peers.lost {
+        Some(lost) => &lost.address,
+        None => peers.address.as_ref()?,
+    };
+
     Some(MemberRecord {
         joined,
         port: port_of_address(id, address)?,
@@ -163,28 +168,32 @@ pub fn mirrored(id: &NodeId, peers: &PeersStatus, joined: Timestamp) -> Option<M
     })
 }
 
-/// Longest JSON annotation that the operator writes.
+/// An upper bound on the size of the JSON annotations that the operator writes to a tenant's objects.
 const MAX_RECORD_BYTES: usize = 1024;
 
-/// Parses a JSON annotation. An annotation that is malformed, or longer than the operator writes, counts as absent.
+/// Parses a JSON annotation. Returns `None` if it is missing, malformed or too long to be the operator's.
 pub(super) fn json_annotation<T: DeserializeOwned>(annotations: &BTreeMap<String, String>, name: &str) -> Option<T> {
     let text = annotations.get(name).filter(|text| text.len() <= MAX_RECORD_BYTES)?;
     serde_json::from_str(text).ok()
 }
 
-/// The membership in a StatefulSet's annotation. Anyone with write access to StatefulSets can forge it, and its address
-/// goes into the lists of other namespaces. So a record with an address that the operator cannot have written is
-/// ignored.
+/// Reads a validator's membership record from an annotation on its StatefulSet.
+///
+/// Anyone who can edit the StatefulSet can forge the record, and its address ends up in the peer lists of other
+/// namespaces. The record is therefore ignored unless the operator could have written that address.
 pub(super) fn member_record(annotations: &BTreeMap<String, String>, name: &str, id: &NodeId) -> Option<MemberRecord> {
     let record: MemberRecord = json_annotation(annotations, name)?;
-    (port_of_address(id, &record.address) == Some(record.port)).then_some(record)
+    let has_valid_address = port_of_address(id, &record.address) == Some(record.port);
+    has_valid_address.then_some(record)
 }
 
+/// Converts a StatefulSet. The caller fills in `convertible` and `refused`, which depend on other objects.
 pub(super) fn convert_workload(object: &StatefulSet, id: &NodeId) -> Workload {
     let annotations = object.annotations();
     let spec = object.spec.as_ref();
     let status = object.status.as_ref();
-    let pods = spec.map(|spec| &spec.template);
+    let pod_spec = spec.and_then(|spec| spec.template.spec.as_ref());
+
     Workload {
         name: object.name_any(),
         resource_version: object.resource_version().unwrap_or_default(),
@@ -194,8 +203,8 @@ pub(super) fn convert_workload(object: &StatefulSet, id: &NodeId) -> Workload {
         update_revision: status.and_then(|status| status.update_revision.clone()),
         waits_for_person: leaves_updates_to_a_person(object),
         convertible: false,
-        reports: pods.and_then(|pods| pods.spec.as_ref()).is_some_and(renders),
-        history: pods.and_then(|pods| served_history(pods.spec.as_ref()?)),
+        reports: pod_spec.is_some_and(has_render_container),
+        history: pod_spec.and_then(history_sidecar_port),
         spec_hash: template::of_stored(object),
         drift: Drift::of(&object.metadata),
         member: member_record(annotations, labels::MEMBER, id),
@@ -208,65 +217,73 @@ pub(super) fn convert_workload(object: &StatefulSet, id: &NodeId) -> Workload {
     }
 }
 
-/// Whether the update strategy of a StatefulSet leaves the replacement of its pod to a person.
+/// Returns `true` if Kubernetes will not update the StatefulSet's pod by itself, because of a partition or `OnDelete`.
 pub fn leaves_updates_to_a_person(stored: &impl StoredStatefulSet) -> bool {
     let strategy = stored.update_strategy();
     let partition = strategy.and_then(|strategy| strategy.rolling_update.as_ref()?.partition);
     partition.unwrap_or(0) > 0 || strategy.is_some_and(|strategy| strategy.type_.as_deref() == Some("OnDelete"))
 }
 
-/// Whether a pod reports which peers it loaded: it has our `render-config`.
-fn renders(pod: &PodSpec) -> bool {
-    let all = pod.init_containers.as_deref().unwrap_or_default();
-    all.iter().any(|one| one.name == labels::RENDER_CONTAINER)
+/// Returns `true` if the pod has the operator's `render-config` container, which reports the peers that it loaded.
+fn has_render_container(pod: &PodSpec) -> bool {
+    find_init_container(pod, labels::RENDER_CONTAINER).is_some()
 }
 
-/// The port of a pod's `history` sidecar.
-fn served_history(pod: &PodSpec) -> Option<u16> {
-    let all = pod.init_containers.as_deref().unwrap_or_default();
-    let sidecar = all.iter().find(|one| one.name == labels::HISTORY_CONTAINER)?;
+fn history_sidecar_port(pod: &PodSpec) -> Option<u16> {
+    let sidecar = find_init_container(pod, labels::HISTORY_CONTAINER)?;
     history_port(sidecar.ports.as_deref())
 }
 
-/// The port among those of a `history` sidecar at which it serves the archive.
+fn find_init_container<'a>(pod: &'a PodSpec, name: &str) -> Option<&'a Container> {
+    pod.init_containers
+        .iter()
+        .flatten()
+        .find(|container| container.name == name)
+}
+
+/// Returns the port on which a `history` sidecar with these ports serves its archive.
 pub fn history_port(ports: Option<&[ContainerPort]>) -> Option<u16> {
     let port = tcp_ports(ports).find(|port| port.name.as_deref() == Some(labels::HISTORY_CONTAINER))?;
     u16::try_from(port.container_port).ok()
 }
 
-/// `dialled` is the peer port, which may be the only way to find the core container of a pod that we did not build.
-pub(super) fn convert_pod(object: &KubePod, dialled: u16) -> Pod {
+/// Converts a pod. If the operator did not build the pod, `expected_peer_port` helps to identify stellar-core's
+/// container.
+pub(super) fn convert_pod(object: &KubePod, expected_peer_port: u16) -> Pod {
     let spec = object.spec.as_ref();
     let status = object.status.as_ref();
     let deleting = object.metadata.deletion_timestamp.is_some();
+
     let containers = spec.map(|spec| spec.containers.iter()).unwrap_or_default();
-    let core = core_container::find(&containers, || dialled);
-    let statuses = status
-        .and_then(|status| status.container_statuses.as_deref())
+    let core = core_container::find(&containers, || expected_peer_port);
+    let core_status = core.and_then(|core| container_status(object, &core.name));
+    let started = core_status.and_then(running_since);
+
+    // A pod counts as voting while its Ready condition is true.
+    let mut voting_since = None;
+    let mut not_voting_since = None;
+    let conditions = status
+        .and_then(|status| status.conditions.as_deref())
         .unwrap_or_default();
-    let core_status = core.and_then(|core| statuses.iter().find(|status| status.name == core.name));
-    let ready_condition = status.and_then(|status| {
-        status
-            .conditions
-            .as_ref()?
-            .iter()
-            .find(|condition| condition.type_ == "Ready")
-    });
-    let silent_since = ready_condition
-        .filter(|condition| condition.status != "True")
-        .and_then(|condition| Some(condition.last_transition_time.as_ref()?.0));
-    let ready_condition = ready_condition.filter(|condition| condition.status == "True" && !deleting);
-    let started = core_status
-        .and_then(|status| status.state.as_ref()?.running.as_ref()?.started_at.as_ref())
-        .map(|time| time.0);
-    let (report, rendered) = status
-        .and_then(|status| loaded(status.init_container_statuses.as_deref()?, started))
-        .map_or((None, None), |(report, rendered)| (report, Some(rendered)));
-    // Without our sidecar, the Ready condition stands for both.
-    let ready = match core_status.filter(|_| spec.is_some_and(renders)) {
-        Some(status) => status.ready && !deleting,
-        None => ready_condition.is_some(),
+    if let Some(condition) = conditions.iter().find(|condition| condition.type_ == "Ready") {
+        let since = condition.last_transition_time.as_ref().map(|time| time.0);
+        if condition.status != "True" {
+            not_voting_since = since;
+        } else if !deleting {
+            voting_since = Some(since.unwrap_or(Timestamp::UNIX_EPOCH));
+        }
+    }
+
+    // `ready` is weaker than voting, and means that stellar-core accepts peers. Only the pods that the operator builds
+    // have separate probes for the two.
+    let ready = match core_status {
+        Some(core_status) if spec.is_some_and(has_render_container) => core_status.ready && !deleting,
+        _ => voting_since.is_some(),
     };
+
+    let init_statuses = status.and_then(|status| status.init_container_statuses.as_deref());
+    let loaded_peers = init_statuses.and_then(|statuses| loaded_peers(statuses, started));
+
     Pod {
         uid: object.uid().unwrap_or_default(),
         resource_version: object.resource_version().unwrap_or_default(),
@@ -279,33 +296,32 @@ pub(super) fn convert_pod(object: &KubePod, dialled: u16) -> Pod {
         list: object.labels().get(labels::PEERS).cloned(),
         has_older_quorum_set: false,
         dials_peers: object.annotations().contains_key(labels::DIALS_PEERS),
-        rendered,
+        rendered: loaded_peers.as_ref().map(|loaded| loaded.reported_at),
         started,
         ready,
-        voting_since: ready_condition.map(|condition| {
-            condition
-                .last_transition_time
-                .as_ref()
-                .map_or(Timestamp::UNIX_EPOCH, |time| time.0)
-        }),
-        silent_since,
+        voting_since,
+        silent_since: not_voting_since,
         voted_for: None,
         answers: false,
-        report,
+        report: loaded_peers.and_then(|loaded| loaded.report),
         blocked: find_blocker(object),
     }
 }
 
-/// stellar-core parses no IPv6 literal, so a dual-stack pod contributes its IPv4 address.
+pub(super) fn container_status<'a>(pod: &'a KubePod, name: &str) -> Option<&'a ContainerStatus> {
+    let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
+    statuses.iter().find(|status| status.name == name)
+}
+
+/// Returns when a container started, or `None` if it is not running.
+pub(super) fn running_since(status: &ContainerStatus) -> Option<Timestamp> {
+    Some(status.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0)
+}
+
+/// Returns the pod's IPv4 address, even if it is not the primary one. stellar-core cannot parse IPv6 addresses.
 fn ipv4(status: &PodStatus) -> Option<String> {
-    let others = status.pod_ips.iter().flatten().map(|entry| entry.ip.as_str());
-    let is_ipv4 = |ip: &&str| ip.parse::<std::net::Ipv4Addr>().is_ok();
-    status
-        .pod_ip
-        .as_deref()
-        .into_iter()
-        .chain(others)
-        .find(is_ipv4)
+    ip_addresses(status)
+        .find(|ip| ip.parse::<Ipv4Addr>().is_ok())
         .map(str::to_owned)
 }
 
@@ -329,28 +345,45 @@ fn tcp_ports(ports: Option<&[ContainerPort]>) -> impl Iterator<Item = &Container
 }
 
 fn peer_port(container: &Container) -> Option<u16> {
-    let is_named = |port: &&ContainerPort| labels::PEER_PORT_NAMES.contains(&port.name.as_deref().unwrap_or_default());
-    let port = tcp_ports(container.ports.as_deref()).find(is_named)?;
+    let port = tcp_ports(container.ports.as_deref())
+        .find(|port| labels::PEER_PORT_NAMES.contains(&port.name.as_deref().unwrap_or_default()))?;
     u16::try_from(port.container_port).ok()
 }
 
-/// The report of `render-config`, and its time; `None` without one. It counts only with exit code 0, and if it finished
-/// before the core container started: after a sandbox restart the status can show a new IP next to the old message.
-/// The peers that `await-ledger` got with its order replace it.
-fn loaded(statuses: &[ContainerStatus], core_started: Option<Timestamp>) -> Option<(Option<Report>, Timestamp)> {
-    let status = statuses.iter().find(|status| status.name == labels::RENDER_CONTAINER)?;
-    let ended = status.state.as_ref()?.terminated.as_ref()?;
-    let finished = ended.finished_at.as_ref()?.0;
-    if ended.exit_code != 0 || core_started.is_some_and(|started| finished > started) {
-        return None;
-    }
-    let ordered = statuses.iter().find_map(start_result).filter(|(_, at)| *at >= finished);
-    if let Some((message, at)) = ordered.and_then(|(started, at)| Some((started.loaded?, at))) {
-        return Some((Report::parse(&message), at));
-    }
-    Some((Report::parse(ended.message.as_deref().unwrap_or_default()), finished))
+/// A pod's account of the peers that it wrote into stellar-core's config.
+struct LoadedPeers {
+    /// `None` if the termination message could not be parsed.
+    report: Option<Report>,
+    reported_at: Timestamp,
 }
 
+/// Reads the loaded peers from the termination messages of a pod's init containers.
+fn loaded_peers(statuses: &[ContainerStatus], core_started: Option<Timestamp>) -> Option<LoadedPeers> {
+    let render_status = statuses.iter().find(|status| status.name == labels::RENDER_CONTAINER)?;
+    let termination = render_status.state.as_ref()?.terminated.as_ref()?;
+    let rendered_at = termination.finished_at.as_ref()?.0;
+
+    // After a sandbox restart the status can mix two runs, so the report counts only if it predates stellar-core.
+    if termination.exit_code != 0 || core_started.is_some_and(|started| rendered_at > started) {
+        return None;
+    }
+
+    // A start permit can carry newer peers, which `await-ledger` loads in place of those from `render-config`.
+    if let Some((started, reported_at)) = statuses.iter().find_map(start_result)
+        && reported_at >= rendered_at
+        && let Some(message) = started.loaded
+    {
+        let report = Report::parse(&message);
+        return Some(LoadedPeers { report, reported_at });
+    }
+
+    Some(LoadedPeers {
+        report: Report::parse(termination.message.as_deref().unwrap_or_default()),
+        reported_at: rendered_at,
+    })
+}
+
+/// Converts the ConfigMap of a peer list.
 pub fn published_list(object: &ConfigMap) -> PublishedList {
     let data = object.data.clone().unwrap_or_default();
     PublishedList {
@@ -364,55 +397,58 @@ pub fn published_list(object: &ConfigMap) -> PublishedList {
     }
 }
 
-/// Converts one of our PodDisruptionBudgets and compares it with the one that we would write.
+/// Converts a group's PodDisruptionBudget. `max_unavailable` is `None` if the operator would not have written it so.
 pub fn published_budget(object: &PodDisruptionBudget) -> PublishedBudget {
     published_budget_for_pods(object, 0)
 }
 
-/// The same for a group that should have `pods` pods.
+/// Like [`published_budget`], for a group that should have `pods` pods.
 pub(crate) fn published_budget_for_pods(object: &PodDisruptionBudget, pods: u32) -> PublishedBudget {
     PublishedBudget {
         uid: object.uid().unwrap_or_default(),
         resource_version: object.resource_version().unwrap_or_default(),
-        max_unavailable: evictions(object, pods, resources::disruption_budget_for_pods),
+        max_unavailable: allowed_evictions(object, pods, resources::disruption_budget_for_pods),
     }
 }
 
-/// The evictions that a budget allows, if it is as we write a strict one.
+/// Returns how many evictions a budget allows, if it is a strict budget, which also protects pods that are not Ready.
 pub(super) fn strict_budget_evictions(object: &PodDisruptionBudget, pods: u32) -> Option<u32> {
-    evictions(object, pods, resources::strict_disruption_budget)
+    allowed_evictions(object, pods, resources::strict_disruption_budget)
 }
 
-/// The evictions that a budget allows; `None` if it differs from what `build` makes.
-fn evictions(object: &PodDisruptionBudget, pods: u32, build: fn(&str, u32, u32) -> serde_json::Value) -> Option<u32> {
-    let most = object
-        .spec
-        .as_ref()
-        .and_then(|spec| match (&spec.max_unavailable, &spec.min_available) {
-            (Some(IntOrString::Int(most)), _) => u32::try_from(*most).ok(),
-            (_, Some(IntOrString::Int(least))) => pods.checked_sub(u32::try_from(*least).ok()?),
-            _ => None,
-        });
-    let list = object.name_any();
-    let desired = |most| build(&list, most, pods)["spec"].take();
-    let is_ours = |most: &u32| resources::holds(&serde_json::json!(object.spec), &desired(*most));
-    most.filter(is_ours)
+/// Returns how many evictions a budget allows, or `None` if the budget differs from what `build` produces.
+fn allowed_evictions(
+    object: &PodDisruptionBudget,
+    pods: u32,
+    build: fn(&str, u32, u32) -> serde_json::Value,
+) -> Option<u32> {
+    let spec = object.spec.as_ref()?;
+    let evictions = match (&spec.max_unavailable, &spec.min_available) {
+        (Some(IntOrString::Int(max)), _) => u32::try_from(*max).ok()?,
+        (_, Some(IntOrString::Int(min))) => pods.checked_sub(u32::try_from(*min).ok()?)?,
+        _ => return None,
+    };
+
+    let expected = build(&object.name_any(), evictions, pods);
+    let is_unmodified = resources::holds(&serde_json::json!(spec), &expected["spec"]);
+    is_unmodified.then_some(evictions)
 }
 
-/// Parses an annotation that only the operator writes. It grows with the number of namespaces, so its length has no
-/// limit.
-fn own_json<T: DeserializeOwned + Default>(annotations: &BTreeMap<String, String>, name: &str) -> T {
+/// Parses a JSON annotation that only the operator can write, falling back to the default.
+///
+/// There is no size limit, because these annotations grow with the number of namespaces.
+fn trusted_annotation<T: DeserializeOwned + Default>(annotations: &BTreeMap<String, String>, name: &str) -> T {
     let text = annotations.get(name);
     text.and_then(|text| serde_json::from_str(text).ok())
         .unwrap_or_default()
 }
 
-/// The record in the Lease with the slots; `None` if it has none, or a damaged one.
+/// Returns the rollout record in a network's Lease, or `None` if the record is missing or damaged.
 pub(super) fn rollout_record(object: &Lease) -> Option<RolloutRecord> {
     serde_json::from_str(object.annotations().get(labels::ROLLOUT)?).ok()
 }
 
-/// Converts the Lease with the slots of a network. A Lease that is damaged blocks all slots until a person deletes it.
+/// Converts the Lease that records a network's restart slots. A damaged Lease blocks all slots until a user deletes it.
 pub fn slot_lease(object: &Lease) -> SlotLease {
     let annotations = object.annotations();
     let slots = match annotations.get(labels::SLOTS) {
@@ -420,13 +456,14 @@ pub fn slot_lease(object: &Lease) -> SlotLease {
         Some(json) => serde_json::from_str(json).ok(),
     };
     let is_record_damaged = annotations.contains_key(labels::ROLLOUT) && rollout_record(object).is_none();
+
     SlotLease {
         resource_version: object.resource_version(),
         readable: slots.is_some() && !is_record_damaged && is_ours(object.labels()),
         created: object.creation_timestamp().map(|time| time.0),
         slots: slots.unwrap_or_default(),
-        served: own_json(annotations, labels::SLOTS_SERVED),
-        joined: own_json(annotations, labels::JOINED_LISTS),
+        served: trusted_annotation(annotations, labels::SLOTS_SERVED),
+        joined: trusted_annotation(annotations, labels::JOINED_LISTS),
     }
 }
 

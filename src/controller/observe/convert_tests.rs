@@ -43,7 +43,7 @@ fn a_report_counts_only_from_before_the_core_container() {
         .unwrap()
     };
     let started: Timestamp = "2026-01-01T00:00:10Z".parse().unwrap();
-    let counts = |exit_code, finished, core| loaded(&statuses(exit_code, finished), core).is_some();
+    let counts = |exit_code, finished, core| loaded_peers(&statuses(exit_code, finished), core).is_some();
     assert!(counts(0, "2026-01-01T00:00:09Z", Some(started)));
     assert!(
         counts(0, "2026-01-01T00:00:10Z", Some(started)),
@@ -65,7 +65,7 @@ fn the_status_remembers_a_member_and_since_when_its_address_is_lost() {
             "type": "Joined", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z",
         });
         node.status = serde_json::from_value(json!({ "conditions": [joined], "peers": peers })).unwrap();
-        mirror(&node, &NodeId::new("stellar", "validator-1"))
+        membership_from_status(&node, &NodeId::new("stellar", "validator-1"))
             .map(|record| (record.address, record.port, record.lost.map(|time| time.to_string())))
     };
     let address = "10.0.0.1:11700".to_owned();

@@ -1,4 +1,7 @@
-//! A StellarNode and its pod → the details of its record. Pure.
+//! Collects a validator's [`Details`] from its StellarNode and pod.
+//!
+//! The released `Validator` type cannot gain fields, so `Details` holds the rest of what the operator knows about a
+//! validator: the state of its volume, its votes for network upgrades and its organisation.
 
 use std::sync::Arc;
 
@@ -19,7 +22,9 @@ use crate::kubernetes::stored::built_from;
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 
-/// `cached` has the added fields of the node; a node from a released function has none.
+/// Returns the validator's details, except for `pending_update` and `polled`, which are filled in later.
+///
+/// `cached` supplies the fields that `StellarNode` lacks. It is `None` for a node that came through the public API.
 pub(super) fn for_validator(
     node: &StellarNode,
     network: &Network,
@@ -32,22 +37,9 @@ pub(super) fn for_validator(
         diagnostics_target: pod
             .and_then(|pod| problems::for_validator(node, network, pod))
             .map(Arc::new),
-        volume: VolumeState {
-            is_ephemeral: node.spec.storage.as_ref().map(StorageConfig::mode) == Some(StorageMode::EmptyDir),
-            has_external_archive: cached.is_some_and(CachedNode::publishes_elsewhere),
-            has_backup: cached.is_some_and(|cached| cached.added.spec.validator_config.history.backup.is_some()),
-            backup_status: cached.and_then(|cached| cached.added.status.backup),
-            start: pod.and_then(starts::start_progress),
-            comparison_request: node
-                .annotations()
-                .get(labels::RECOVER)
-                .map(|text| ComparisonRequest::parse(text)),
-            ledger_condition: LedgerCondition::from_node(node),
-            recovery_status: cached.and_then(|cached| cached.added.status.recovery.clone()),
-        }
-        .into(),
+        volume: volume_state(node, cached, pod).into(),
         upgrades: votes::for_validator(node, cached.map(|cached| &cached.added), pod).into(),
-        organisation: cached.and_then(|cached| organisations::affiliation(cached, pod)),
+        organisation: cached.and_then(|cached| organisations::membership(cached, pod)),
         restart_anyway: node.annotations().get(labels::RESTART_ANYWAY).cloned(),
         veto: veto(pod),
         pending_update: None,
@@ -55,15 +47,34 @@ pub(super) fn for_validator(
     }
 }
 
+fn volume_state(node: &StellarNode, cached: Option<&CachedNode>, pod: Option<&Pod>) -> VolumeState {
+    let recover_annotation = node.annotations().get(labels::RECOVER);
+
+    VolumeState {
+        is_ephemeral: node.spec.storage.as_ref().map(StorageConfig::mode) == Some(StorageMode::EmptyDir),
+        has_external_archive: cached.is_some_and(CachedNode::has_external_archive),
+        has_backup: cached.is_some_and(|cached| cached.added.spec.validator_config.history.backup.is_some()),
+        backup_status: cached.and_then(|cached| cached.added.status.backup),
+        start: pod.and_then(starts::start_state),
+        comparison_request: recover_annotation.map(|text| ComparisonRequest::parse(text)),
+        ledger_condition: LedgerCondition::from_node(node),
+        recovery_status: cached.and_then(|cached| cached.added.status.recovery.clone()),
+    }
+}
+
+/// Returns the restart veto that is recorded in the pod's annotations, if there is one.
 pub(super) fn veto(pod: Option<&Pod>) -> Option<Arc<Veto>> {
     json_annotation(pod?.annotations(), labels::VETO).map(Arc::new)
 }
 
-/// `hash` is the spec hash of the node.
-pub(super) fn pending_update(node: Node<'_>, hash: &str, stored: &StatefulSet) -> Option<Arc<PendingUpdate>> {
-    if built_from(stored) == Some(hash) {
+/// Describes the update that the StatefulSet still needs, or returns `None` if it was built from the current spec.
+///
+/// Both hashes exclude the peers and the quorum set, so they are equal if the update changes nothing else.
+pub(super) fn pending_update(node: Node<'_>, spec_hash: &str, stored: &StatefulSet) -> Option<Arc<PendingUpdate>> {
+    if built_from(stored) == Some(spec_hash) {
         return None;
     }
+
     Some(Arc::new(PendingUpdate {
         from: stored.template_annotation(labels::SPEC_HASH_WITHOUT_QUORUM).cloned(),
         to: hash_without_quorum(&node.base.spec, node.added),

@@ -1,7 +1,8 @@
-//! The objects of each StellarNode, by namespace and instance label, kept from one snapshot to the next.
+//! Groups objects by StellarNode, and tracks which groups have changed since the previous snapshot.
 //!
-//! The caches replace an object that changed. So its address shows whether an object is new, and an update reads only
-//! the new and the replaced ones. This module converts nothing.
+//! An *instance* is a StellarNode together with the StatefulSets and pods whose `app.kubernetes.io/instance` label
+//! names it. The reflector caches allocate a new `Arc` whenever an object changes, so changes are detected by comparing
+//! addresses, without reading the unchanged objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,10 +18,10 @@ use crate::peers::NodeId;
 /// All instances, each with a `T` that the caller derives from its objects.
 #[derive(Debug, Default)]
 pub(super) struct Instances<T> {
-    all: BTreeMap<NodeId, Instance<T>>,
-    nodes: Seen<GuardedNode>,
-    stateful_sets: Seen<StatefulSet>,
-    pods: Seen<Pod>,
+    by_id: BTreeMap<NodeId, Instance<T>>,
+    nodes: ChangeTracker<GuardedNode>,
+    stateful_sets: ChangeTracker<StatefulSet>,
+    pods: ChangeTracker<Pod>,
 }
 
 /// A StellarNode, and the objects that have its name in their instance label. Any of them may be missing.
@@ -33,7 +34,7 @@ pub(super) struct Instance<T> {
 }
 
 impl<T: Default> Instances<T> {
-    /// Takes the present objects, and calls `derive` for each instance that changed.
+    /// Replaces the known objects with the given ones, and calls `derive` for each instance that has changed.
     pub(super) fn update(
         &mut self,
         nodes: &[Arc<GuardedNode>],
@@ -42,24 +43,28 @@ impl<T: Default> Instances<T> {
         mut derive: impl FnMut(&Instance<T>) -> T,
     ) {
         let mut changed = BTreeSet::new();
-        for (id, node) in self.nodes.update(nodes, by_name, &mut changed) {
-            self.all.entry(id).or_default().node = Some(node);
+        for (id, node) in self.nodes.update(nodes, id_from_name, &mut changed) {
+            self.by_id.entry(id).or_default().node = Some(node);
         }
-        for (id, set) in self.stateful_sets.update(stateful_sets, by_label, &mut changed) {
-            self.all.entry(id).or_default().stateful_sets.push(set);
+        for (id, set) in self.stateful_sets.update(stateful_sets, id_from_label, &mut changed) {
+            self.by_id.entry(id).or_default().stateful_sets.push(set);
         }
-        for (id, pod) in self.pods.update(pods, by_label, &mut changed) {
-            self.all.entry(id).or_default().pods.push(pod);
+        for (id, pod) in self.pods.update(pods, id_from_label, &mut changed) {
+            self.by_id.entry(id).or_default().pods.push(pod);
         }
+
         for id in changed {
-            let Some(instance) = self.all.get_mut(&id) else {
+            let Some(instance) = self.by_id.get_mut(&id) else {
                 continue;
             };
-            instance.node.take_if(|node| !self.nodes.has(node));
-            instance.stateful_sets.retain(|set| self.stateful_sets.has(set));
-            instance.pods.retain(|pod| self.pods.has(pod));
+
+            // Drop the objects that were deleted or replaced by a newer version.
+            instance.node.take_if(|node| !self.nodes.contains(node));
+            instance.stateful_sets.retain(|set| self.stateful_sets.contains(set));
+            instance.pods.retain(|pod| self.pods.contains(pod));
+
             if instance.node.is_none() && instance.stateful_sets.is_empty() && instance.pods.is_empty() {
-                self.all.remove(&id);
+                self.by_id.remove(&id);
             } else {
                 instance.derived = derive(instance);
             }
@@ -67,58 +72,82 @@ impl<T: Default> Instances<T> {
     }
 
     pub(super) fn get(&self, id: &NodeId) -> Option<&Instance<T>> {
-        self.all.get(id)
+        self.by_id.get(id)
     }
 
-    /// The instances, sorted by namespace and name.
+    /// Returns the instances, sorted by namespace and name.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&NodeId, &Instance<T>)> {
-        self.all.iter()
+        self.by_id.iter()
     }
 }
 
-fn by_name(node: &GuardedNode) -> Option<NodeId> {
+fn id_from_name(node: &GuardedNode) -> Option<NodeId> {
     Some(NodeId::new(node.namespace()?, node.name_any()))
 }
 
-fn by_label<K: ResourceExt>(object: &K) -> Option<NodeId> {
+fn id_from_label<K: ResourceExt>(object: &K) -> Option<NodeId> {
     Some(NodeId::new(object.namespace()?, object.labels().get(labels::INSTANCE)?))
 }
 
-/// The objects of one kind by their address, and whether the running update found each. The map holds the objects, so
-/// no other object can get one of these addresses.
+/// The known objects of one kind, keyed by address.
 #[derive(Debug)]
-struct Seen<K>(AHashMap<usize, (Arc<K>, bool)>);
+struct ChangeTracker<K>(AHashMap<usize, Tracked<K>>);
 
-impl<K> Default for Seen<K> {
+#[derive(Debug)]
+struct Tracked<K> {
+    /// Holding the object prevents its address from being reused.
+    object: Arc<K>,
+    /// Whether the update in progress has come across this object. It is false between updates.
+    is_marked: bool,
+}
+
+impl<K> Default for ChangeTracker<K> {
     fn default() -> Self {
         Self(AHashMap::new())
     }
 }
 
-impl<K> Seen<K> {
-    fn has(&self, object: &Arc<K>) -> bool {
+impl<K> ChangeTracker<K> {
+    fn contains(&self, object: &Arc<K>) -> bool {
         self.0.contains_key(&Arc::as_ptr(object).addr())
     }
 
-    /// Returns the new objects. Adds their instances to `changed`, and those of the objects that are gone.
+    /// Returns the objects that are new. Adds every instance that gained or lost an object to `changed`.
     fn update(
         &mut self,
         objects: &[Arc<K>],
         instance_of: fn(&K) -> Option<NodeId>,
         changed: &mut BTreeSet<NodeId>,
     ) -> Vec<(NodeId, Arc<K>)> {
-        let mut new = Vec::new();
+        let mut added = Vec::new();
         for object in objects {
-            let (_, found) = self.0.entry(Arc::as_ptr(object).addr()).or_insert_with(|| {
-                new.extend(instance_of(object).map(|id| (id, Arc::clone(object))));
-                (Arc::clone(object), false)
-            });
-            *found = true;
+            let address = Arc::as_ptr(object).addr();
+            if let Some(tracked) = self.0.get_mut(&address) {
+                tracked.is_marked = true;
+                continue;
+            }
+
+            let tracked = Tracked {
+                object: Arc::clone(object),
+                is_marked: true,
+            };
+            self.0.insert(address, tracked);
+            if let Some(id) = instance_of(object) {
+                changed.insert(id.clone());
+                added.push((id, Arc::clone(object)));
+            }
         }
-        let gone = self.0.extract_if(|_, (_, found)| !std::mem::take(found));
-        changed.extend(gone.filter_map(|(_, (object, _))| instance_of(&object)));
-        changed.extend(new.iter().map(|(id, _)| id.clone()));
-        new
+
+        // Remove the unmarked objects, and clear the marks for the next update.
+        self.0.retain(|_, tracked| {
+            let still_exists = std::mem::take(&mut tracked.is_marked);
+            if !still_exists && let Some(id) = instance_of(&tracked.object) {
+                changed.insert(id);
+            }
+            still_exists
+        });
+
+        added
     }
 }
 

@@ -1,26 +1,36 @@
-//! The reflector caches, and the conversion of their objects into a snapshot.
+//! Watches the cluster and turns its objects into the input for the operator's decisions.
 //!
-//! | module | what it is for |
+//! Watches fill the [`caches`]. For each decision, the cached objects are converted into an [`observed::Observed`],
+//! which is plain data, so that the code that decides needs no I/O.
+//!
+//! These modules maintain the caches:
+//!
+//! | module | purpose |
 //! |---|---|
-//! | [`observed`] | all that one decision knows |
-//! | [`caches`], `watches` | the reflector caches, and the events that trigger a decision |
-//! | `triggers` | the events that trigger a reconcile |
-//! | `stores`, `catch_up` | the waits for a cache: until it is complete, and as new as the API server |
-//! | `trim`, `readers` | the fields that a cache keeps |
-//! | `shelf`, `packed` | how a cache keeps other people's objects |
-//! | `namespaces` | the namespaces whose restarts are paused |
-//! | [`assemble`], [`convert`], `details` | Kubernetes objects → a snapshot, and the record of each validator |
-//! | `guests` | the same for users' own StatefulSets |
-//! | `instances` | the objects of each StellarNode, and which of them changed |
-//! | `conversions` | what earlier snapshots converted |
-//! | `server_pods` | what the pods of Horizon and SorobanRpc wait for |
-//! | `blocked` | why the containers of a pod do not run |
-//! | `troubles` | the nodes to examine for a volume that fills, corrupt data or an old release |
-//! | `cached_node` | a StellarNode as its cache holds it |
-//! | `votes` | what StellarNodes and pods say about upgrades |
-//! | `organisations` | what StellarNodes, pods and budgets say about organisations |
-//! | `starts`, `volumes` | what pods and claims say about the ledger on each volume |
-//! | `witness` | how long this process has seen each pod vote |
+//! | [`caches`], `watches` | run the watches, and wake peer discovery after a relevant change |
+//! | `triggers` | tells the StellarNode controller which nodes to reconcile |
+//! | `stores`, `catch_up` | wait until a cache is complete, and until it has caught up with the API server |
+//! | `trim`, `readers` | drop the fields and objects that the operator does not need |
+//! | `packed_store`, `packed` | store the objects of other applications compactly |
+//! | `cached_node` | defines the cached form of a StellarNode |
+//! | `namespaces` | tracks the namespaces in which restarts are paused |
+//! | `volumes` | polls PVCs while a decision needs them |
+//!
+//! These modules interpret the objects:
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`observed`] | defines the complete input of a decision |
+//! | [`assemble`], [`convert`], `details` | build the snapshot and the record of each validator |
+//! | `user_managed` | builds the records of user-managed nodes |
+//! | `instances`, `conversions` | avoid converting unchanged objects again |
+//! | `consumers`, `consumer_pods` | summarise Horizon and RPC nodes and their pods |
+//! | `blocked` | explains why a pod is not running |
+//! | `problems` | selects the nodes to check for a full volume, corrupt data or an outdated release |
+//! | `starts` | reads what a starting pod reports about the ledger on its volume |
+//! | `votes` | reads the state of network upgrades |
+//! | `organisations` | reads each validator's organisation and the budgets that protect it |
+//! | `voting_timer` | measures how long each pod has been voting |
 
 use kube::core::NamespaceResourceScope;
 use kube::{Api, Client, Resource};
@@ -60,7 +70,7 @@ pub(crate) mod watches;
 #[doc(hidden)]
 pub use crate::aliases::controller_observe::*;
 
-/// The API of one kind in a part of the scope.
+/// Returns the API for kind `K` in one part of the operator's scope, which is a namespace or the whole cluster.
 pub fn api_of<K>(part: &ScopePart, client: &Client) -> Api<K>
 where
     K: Resource<Scope = NamespaceResourceScope>,

@@ -1,6 +1,6 @@
-//! The namespaces whose restarts are paused by the annotation `stellar.org/pause-restarts` of the Namespace.
+//! Tracks which Namespaces have the `stellar.org/pause-restarts` annotation.
 //!
-//! The annotation stops restarts, not discovery.
+//! The annotation stops the operator from restarting validators in that namespace. Peer discovery continues.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,70 +21,81 @@ use crate::labels;
 /// How often the namespaces are read while one of them cannot be watched.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Shortest time between two rounds of reads, if another program changes a namespace all the time.
-const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
+/// The minimum time between rounds of reads, in case another program modifies a Namespace constantly.
+const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The namespaces whose restarts are paused.
-///
-/// A Role can grant `get` on its own Namespace and not `watch`. An operator limited to some namespaces reads them when
-/// one changes, if a ClusterRole lets it watch them by name, and else every few seconds.
+/// The source from which the operator learns which namespaces are paused.
 #[derive(Debug)]
 pub(crate) enum Namespaces {
-    /// All namespaces, from a watch.
+    /// A cluster-wide operator watches all Namespaces.
     Watched(Store<PartialObjectMeta<Namespace>>),
+    /// An operator that is limited to certain namespaces uses [`follow_namespaces`], because a Role can grant `get` on
+    /// its own Namespace but not `watch`.
     Polled(watch::Receiver<PauseStates>),
 }
 
-/// Whether each namespace was paused when it was last read; `None` until it has answered once.
+/// Whether each namespace was paused when it was last read. The value is `None` until the first successful read.
 pub(crate) type PauseStates = BTreeMap<String, Option<bool>>;
 
 impl Namespaces {
-    /// No namespace is known to be paused.
+    /// Returns a source in which no namespace is ever paused.
     pub(crate) fn none() -> Self {
-        Self::Polled(watch::channel(PauseStates::new()).1)
+        let (_, receiver) = watch::channel(PauseStates::new());
+        Self::Polled(receiver)
     }
 
-    /// Waits until the state of this namespace is known, or that of all.
+    /// Waits until the state of `namespace` is known. With `None`, waits for all namespaces.
     pub(crate) async fn wait_for(&self, namespace: Option<&str>) {
-        let is_known = |pauses: &PauseStates| {
-            let mut unknown = pauses.iter().filter(|(_, paused)| paused.is_none());
-            !unknown.any(|(name, _)| namespace.is_none_or(|namespace| namespace == name))
-        };
         match self {
             Self::Watched(store) => wait_for_stores(std::slice::from_ref(store)).await,
-            Self::Polled(paused) => {
-                // An error means that the polling task has ended: the program shuts down.
-                if paused.clone().wait_for(is_known).await.is_err() {
+            Self::Polled(states) => {
+                let mut states = states.clone();
+                if states.wait_for(|states| is_known(states, namespace)).await.is_err() {
+                    // The polling task has ended, so the process is shutting down.
                     std::future::pending::<()>().await;
                 }
             }
         }
     }
 
-    /// The incomplete part, in readable form.
+    /// Returns a name for this cache if it is still incomplete, for use in messages.
     pub(crate) fn incomplete(&self) -> Option<String> {
         let is_complete = match self {
             Self::Watched(store) => is_complete(store),
-            Self::Polled(paused) => paused.borrow().values().all(Option::is_some),
+            Self::Polled(states) => is_known(&states.borrow(), None),
         };
-        (!is_complete).then(|| "the namespaces themselves".to_owned())
+
+        if is_complete {
+            None
+        } else {
+            Some("the namespaces themselves".to_owned())
+        }
     }
 
+    /// Returns the names of the paused namespaces.
     pub(crate) fn paused(&self) -> BTreeSet<String> {
         match self {
-            Self::Watched(store) => {
-                let all = store.state().into_iter();
-                all.filter(|namespace| is_paused(&namespace.metadata))
-                    .map(|namespace| namespace.name_any())
-                    .collect()
-            }
-            Self::Polled(pauses) => {
-                let all = pauses.borrow().clone().into_iter();
-                all.filter(|(_, paused)| *paused == Some(true))
-                    .map(|(name, _)| name)
-                    .collect()
-            }
+            Self::Watched(store) => store
+                .state()
+                .into_iter()
+                .filter(|namespace| is_paused(&namespace.metadata))
+                .map(|namespace| namespace.name_any())
+                .collect(),
+            Self::Polled(states) => states
+                .borrow()
+                .iter()
+                .filter(|(_, paused)| **paused == Some(true))
+                .map(|(name, _)| name.clone())
+                .collect(),
         }
+    }
+}
+
+/// Returns `false` while the first read of `namespace` is outstanding. With `None`, checks all namespaces.
+fn is_known(states: &PauseStates, namespace: Option<&str>) -> bool {
+    match namespace {
+        Some(name) => states.get(name).is_none_or(Option::is_some),
+        None => states.values().all(Option::is_some),
     }
 }
 
@@ -93,51 +104,62 @@ pub(super) fn is_paused(metadata: &ObjectMeta) -> bool {
     pauses_restarts(annotations.and_then(|annotations| annotations.get(labels::PAUSE_RESTARTS)))
 }
 
-/// Whether the annotation pauses restarts: any value but `false` does, to be on the safe side.
+/// Interprets the `stellar.org/pause-restarts` annotation. To be safe, any value other than `false` pauses restarts.
 pub(crate) fn pauses_restarts(annotation: Option<&String>) -> bool {
     annotation.is_some_and(|value| value != "false")
 }
 
-/// Reads the namespaces forever. A namespace that cannot be read keeps its last state: a failed read must not end a
-/// pause.
+/// Keeps `sender` up to date with the state of the named namespaces, and notifies `changed` of any difference.
+///
+/// If a ClusterRole allows watching the namespaces by name, they are read after each change. Otherwise they are polled.
+/// A namespace that cannot be read keeps its previous state, because a failed read must not end a pause.
 pub(crate) async fn follow_namespaces(
     api: Api<Namespace>,
     names: Vec<String>,
     sender: watch::Sender<PauseStates>,
     changed: Arc<Notify>,
 ) {
-    let mut known = sender.borrow().clone();
-    let mut failing = false;
+    let mut states = sender.borrow().clone();
+    let mut is_failing = false;
+
     let mut changes = Changes::default();
     for name in &names {
         changes.add(api.clone(), name);
     }
+
     loop {
         let mut failure = None;
         for name in &names {
             match deadline(api.get_metadata_opt(name)).await {
-                // A namespace that does not exist yet pauses nothing.
                 Ok(namespace) => {
+                    // A namespace that does not exist yet is not paused.
                     let paused = namespace.is_some_and(|namespace| is_paused(&namespace.metadata));
-                    known.insert(name.clone(), Some(paused));
+                    states.insert(name.clone(), Some(paused));
                 }
                 Err(error) => failure = Some((name, error)),
             }
         }
-        match &failure {
-            Some((namespace, error)) if !failing => tracing::warn!(
+
+        // Log only the first failure of an outage.
+        if !is_failing && let Some((namespace, error)) = &failure {
+            tracing::warn!(
                 namespace,
                 error = error as &dyn std::error::Error,
                 "namespace cannot be read; its restarts stay paused or not, as before"
-            ),
-            _ => {}
+            );
         }
-        failing = failure.is_some();
-        if sender.send_if_modified(|before| std::mem::replace(before, known.clone()) != known) {
+        is_failing = failure.is_some();
+
+        let has_changed = sender.send_if_modified(|published| {
+            let previous = std::mem::replace(published, states.clone());
+            previous != states
+        });
+        if has_changed {
             changed.notify_one();
         }
-        let rest = if failing { POLL_INTERVAL } else { LONGEST_REST };
-        tokio::time::sleep(SHORTEST_PAUSE).await;
-        changes.wait(POLL_INTERVAL, rest).await;
+
+        let max_wait = if is_failing { POLL_INTERVAL } else { LONGEST_REST };
+        tokio::time::sleep(MIN_POLL_INTERVAL).await;
+        changes.wait(POLL_INTERVAL, max_wait).await;
     }
 }

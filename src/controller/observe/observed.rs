@@ -1,4 +1,7 @@
-//! All that one decision knows. Pure.
+//! Defines [`Observed`], the complete input of one peer discovery cycle.
+//!
+//! Decisions are pure functions of this value (rule R1). It is built from the cached Kubernetes objects, after which
+//! the discovery loop adds the data that it polls: PVCs and the responses of the pods' sidecars.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,48 +29,50 @@ use crate::controller::model::user_managed::UserManagedNode;
 use crate::controller::model::volumes::Volumes;
 use crate::crd::RecoveryStatus;
 use crate::labels;
+use crate::ledger::Ledger;
 use crate::ledger::identity_report::IdentityReport;
 use crate::ledger::start::Started;
 use crate::peers::NodeId;
 use crate::util::shared::Shared;
 
-/// The whole input of a decision.
+/// Everything that the operator knows about the cluster when it makes a decision.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Observed {
     pub snapshot: Snapshot,
-    /// The rest of the record of each of its validators.
+    /// Further details about each validator in the snapshot.
     pub(crate) roster: Roster,
-    /// Claims outlive their validators, so they are known by namespace.
+    /// The PVCs. They are grouped by namespace because they outlive their validators.
     pub(crate) volumes: Volumes,
-    /// Sorted by name.
+    /// The Horizon and RPC nodes of private networks, sorted by namespace and name.
     pub(crate) consumers: Vec<Consumer>,
+    /// The software versions that run on private networks. A protocol upgrade must not leave any of them behind.
     pub(crate) programs: Vec<NodeVersion>,
-    /// The disruption budgets that protect pods that are not Ready, too, with the evictions that each allows.
+    /// The number of evictions allowed by each disruption budget that also protects pods that are not Ready.
     pub(crate) strict_budgets: BTreeMap<ListId, u32>,
-    /// The disruption budgets that cover guests, with the pods that each keeps.
+    /// The `minAvailable` of each disruption budget that covers user-managed pods.
     pub(crate) user_managed_budgets: BTreeMap<ListId, u32>,
-    /// The record of each Lease that was read, by the key of its slots. An earlier release wrote none.
+    /// The rollout record of each Lease, keyed like `snapshot.slots`. A Lease from an earlier release has no record.
     pub(crate) rollouts: BTreeMap<String, Option<RolloutRecord>>,
-    /// `None` in a program that asks no pod.
+    /// The validators from which each node receives votes. `None` if this process does not poll pods.
     pub(crate) quorum_reports: Option<Shared<QuorumReports>>,
-    /// The condition `Reachable` of each validator that has one; `None` without `--probe-peers`.
+    /// The `Reachable` condition of each probed validator. `None` without `--probe-peers`.
     pub(crate) probes: Option<BTreeMap<NodeId, Finding>>,
     /// The validators whose pod reports the same public key as another pod.
     pub(crate) shared_keys: BTreeMap<NodeId, SharedKey>,
-    /// The pods of each Horizon and SorobanRpc.
+    /// A summary of the pods of each Horizon and RPC node.
     pub(crate) consumer_pods: BTreeMap<NodeId, ConsumerPods>,
-    /// The Horizon and RPC nodes whose volume or release may be in trouble.
+    /// The Horizon and RPC nodes to check for a problem with their volume or release.
     pub(crate) consumers_to_diagnose: Vec<DiagnosticsTarget>,
     pub(crate) diagnostics: Shared<DiagnosticsByPod>,
-    /// The namespaces whose caches may be old or incomplete.
+    /// The namespaces whose caches may be stale or incomplete.
     pub(crate) unsynced_namespaces: BTreeSet<String>,
-    /// The one setting that the released options lack.
+    /// The spacing between restarts. This is a setting, but the released `Options` type cannot gain a field.
     pub(crate) spacing: Spacing,
 }
 
 impl Observed {
-    /// These validators, and nothing else.
+    /// Creates an observation in which everything but the snapshot and the roster is empty.
     pub(crate) fn new(snapshot: Snapshot, roster: Roster) -> Self {
         Self {
             snapshot,
@@ -89,44 +94,49 @@ impl Observed {
         }
     }
 
-    /// For simulations without ledgers. Each pod that has rendered its config has a sidecar, and has started on its own
-    /// volume. Its ledger rises while it votes.
+    /// Creates an observation for simulations that do not model ledgers.
+    ///
+    /// Each pod that has rendered its config is assumed to have a sidecar and to have started from an intact volume.
+    /// Its ledger advances while it votes.
     #[doc(hidden)]
     pub fn with_sidecars(snapshot: Snapshot) -> Self {
         let mut roster = Roster::default();
         for validator in &snapshot.validators {
-            let Some((pod, rendered)) = validator.pod.as_ref().and_then(|pod| Some((pod, pod.rendered?))) else {
-                continue;
-            };
+            let Some(pod) = &validator.pod else { continue };
+            let Some(rendered) = pod.rendered else { continue };
+
             let details = roster.get_mut(&validator.id);
             details.has_sidecar = true;
             details.volume.start = Some(StartState {
                 started: Some((Started::default(), rendered)),
                 ..StartState::default()
             });
-            let pace = if validator.is_voting() {
+
+            let progress = if validator.is_voting() {
                 LedgerProgress::Advancing
             } else {
                 LedgerProgress::Stalled
             };
-            details.polled.progress = pod.ready.then_some(pace);
+            details.polled.progress = pod.ready.then_some(progress);
         }
+
         Self::new(snapshot, roster)
     }
 
-    /// What these objects say. `nodes` are their StellarNodes with every field. The caller adds claims and answers.
+    /// Builds an observation from Kubernetes objects. The caller adds the PVCs and the pods' responses.
+    ///
+    /// `nodes` are the same nodes as `objects.nodes`, with the fields that the released `StellarNode` type lacks.
     pub(crate) fn from_objects(objects: &Objects, nodes: &[Arc<CachedNode>], now: Timestamp) -> Self {
         let (snapshot, roster) = objects.build_snapshot(nodes, now);
         let rollouts = objects.leases.iter().filter_map(|lease| {
-            Some((
-                lease.labels().get(labels::NETWORK)?.clone(),
-                convert::rollout_record(lease),
-            ))
+            let network = lease.labels().get(labels::NETWORK)?;
+            Some((network.clone(), convert::rollout_record(lease)))
         });
+
         let mut observed = Self {
             rollouts: rollouts.collect(),
             consumers: consumers::find(nodes, &objects.pods),
-            programs: votes::programs(nodes, &objects.pods),
+            programs: votes::node_versions(nodes, &objects.pods),
             strict_budgets: organisations::strict_budgets(&snapshot, objects),
             user_managed_budgets: user_managed::budgets(objects),
             shared_keys: shared_keys::find(&objects.nodes, &objects.stateful_sets, &objects.pods),
@@ -134,101 +144,104 @@ impl Observed {
             consumers_to_diagnose: problems::for_consumers(&objects.nodes, &objects.pods),
             ..Self::new(snapshot, roster)
         };
-        observed.programs.extend(user_managed::programs(&observed));
+
+        observed.programs.extend(user_managed::node_versions(&observed));
         observed.shared_keys.extend(user_managed::shared_keys(&observed));
         observed
     }
 
-    /// The stored `status.recovery` of a node of any type.
+    /// Returns the stored `status.recovery` of a node of any type.
     pub(crate) fn stored_recovery(&self, node: &NodeId) -> Option<&RecoveryStatus> {
         match self.consumers.binary_search_by_key(&node, |consumer| &consumer.node) {
-            Ok(place) => self.consumers[place].recovery_status.as_ref(),
+            Ok(index) => self.consumers[index].recovery_status.as_ref(),
             Err(_) => self.roster.get(node).volume.recovery_status.as_ref(),
         }
     }
 
-    /// The nodes of any type whose volume or release may be in trouble.
+    /// Returns the nodes of any type to check for a problem with their volume or release.
     pub(crate) fn nodes_to_diagnose(&self) -> impl Iterator<Item = &DiagnosticsTarget> + Clone {
         self.roster.diagnostics_targets().chain(&self.consumers_to_diagnose)
     }
 
-    /// All guests, listed or not.
+    /// Returns all user-managed nodes, including those that are not on a peer list, such as watchers.
     pub(crate) fn user_managed_nodes(&self) -> impl Iterator<Item = (&Validator, &Details, &UserManagedNode)> {
         let listed = self
             .snapshot
             .validators
             .iter()
-            .filter(|one| self.roster.is_user_managed(one));
-        let listed = listed.map(|one| (&**one, self.roster.get(&one.id)));
-        let unlisted = self.roster.unlisted.iter().map(|one| (&*one.validator, &*one.details));
+            .filter(|validator| self.roster.is_user_managed(validator))
+            .map(|validator| (&**validator, self.roster.get(&validator.id)));
+        let unlisted = self
+            .roster
+            .unlisted
+            .iter()
+            .map(|record| (&*record.validator, &*record.details));
+
         listed
             .chain(unlisted)
-            .filter_map(|(one, details)| Some((one, details, details.user_managed.as_deref()?)))
+            .filter_map(|(validator, details)| Some((validator, details, details.user_managed.as_deref()?)))
     }
 
     pub(crate) fn find_user_managed(&self, uid: &str) -> Option<(&Validator, &UserManagedNode)> {
-        self.user_managed_nodes()
-            .find_map(|(one, _, guest)| (one.uid == uid).then_some((one, guest)))
+        let (validator, _, node) = self.user_managed_nodes().find(|(validator, ..)| validator.uid == uid)?;
+        Some((validator, node))
     }
 
-    /// Puts the answers of pods into the records.
+    /// Adds the latest responses from the pods' sidecars to the nodes that they belong to.
     pub(crate) fn record_responses(
         &mut self,
-        live: &LiveLedgers,
+        ledgers: &LiveLedgers,
         maintenance: &MaintenanceReports,
-        guests: &BTreeMap<String, IdentityReport>,
+        identities: &BTreeMap<String, IdentityReport>,
     ) {
-        let of = |validator: &Validator| {
-            let pod = validator.pod.as_ref().map_or("", |pod| &pod.uid);
-            PollResults {
-                ledger_report: live.reports.get(pod).cloned(),
-                progress: live.progress.get(pod).copied(),
-                last_ledger: live.last_ledgers.get(&validator.uid).copied(),
-                maintenance: maintenance
-                    .get(pod)
-                    .cloned()
-                    .map(MaintenancePoll::from)
-                    .unwrap_or_default(),
-                identity_report: guests.get(pod).cloned(),
-            }
-        };
         for record in &mut self.roster.unlisted {
-            record.details.polled = of(&record.validator);
+            record.details.polled = poll_results(&record.validator, ledgers, maintenance, identities);
         }
+
         for validator in &self.snapshot.validators {
-            let answers = of(validator);
-            if answers != PollResults::default() {
-                self.roster.get_mut(&validator.id).polled = answers;
+            let results = poll_results(validator, ledgers, maintenance, identities);
+            // The details are copied on write, so leave them alone if there is nothing to add.
+            if results != PollResults::default() {
+                self.roster.get_mut(&validator.id).polled = results;
             }
         }
+
         for consumer in &mut self.consumers {
-            consumer.last_ledger = live.last_ledgers.get(&consumer.uid).copied();
-            let ledgers = consumer.pods.iter().map(|(pod, _)| Some(live.reports.get(pod)?.ledger));
-            consumer.current_ledger = ledgers.reduce(|all, next| all.filter(|_| all == next)).flatten();
+            consumer.last_ledger = ledgers.last_ledgers.get(&consumer.uid).copied();
+            consumer.current_ledger = common_ledger(consumer, ledgers);
         }
     }
 
-    /// What newer objects say, with the claims that this has, and the answers of the pods that are still there.
+    /// Combines the Kubernetes objects in `newer` with the polled data in `self`.
+    ///
+    /// If a validator's pod has been replaced in between, the old pod's responses are dropped, except for its last
+    /// ledger.
     pub(crate) fn with_objects_from(&self, mut newer: Self) -> Self {
-        let pod = |validator: &Shared<Validator>| validator.pod.as_ref().map(|pod| pod.uid.clone());
-        let before: BTreeMap<_, _> = self
+        let previous_pods: BTreeMap<_, _> = self
             .snapshot
             .validators
             .iter()
-            .map(|one| (&one.uid, pod(one)))
+            .map(|validator| (&validator.uid, pod_uid(validator)))
             .collect();
+
         for validator in &newer.snapshot.validators {
-            let answers = &self.roster.get(&validator.id).polled;
-            match before
-                .get(&validator.uid)
-                .filter(|_| *answers != PollResults::default())
-            {
-                Some(uid) if *uid == pod(validator) => newer.roster.get_mut(&validator.id).polled = answers.clone(),
-                Some(_) => newer.roster.get_mut(&validator.id).polled.last_ledger = answers.last_ledger,
-                None => {}
+            let Some(&previous_pod) = previous_pods.get(&validator.uid) else {
+                continue;
+            };
+            let results = &self.roster.get(&validator.id).polled;
+            if *results == PollResults::default() {
+                continue;
+            }
+
+            let details = newer.roster.get_mut(&validator.id);
+            if previous_pod == pod_uid(validator) {
+                details.polled = results.clone();
+            } else {
+                details.polled.last_ledger = results.last_ledger;
             }
         }
-        // Each field is named, so that a new input does not compile until it has a source.
+
+        // Every field is listed, so that whoever adds one has to choose its source.
         Self {
             snapshot: newer.snapshot,
             roster: newer.roster,
@@ -250,7 +263,42 @@ impl Observed {
     }
 }
 
-/// As if no volume of an earlier network existed, and no pod waited for an order.
+fn pod_uid(validator: &Validator) -> Option<&str> {
+    validator.pod.as_ref().map(|pod| pod.uid.as_str())
+}
+
+fn poll_results(
+    validator: &Validator,
+    ledgers: &LiveLedgers,
+    maintenance: &MaintenanceReports,
+    identities: &BTreeMap<String, IdentityReport>,
+) -> PollResults {
+    let pod_uid = pod_uid(validator).unwrap_or_default();
+    let maintenance = maintenance.get(pod_uid).cloned();
+
+    PollResults {
+        ledger_report: ledgers.reports.get(pod_uid).cloned(),
+        progress: ledgers.progress.get(pod_uid).copied(),
+        last_ledger: ledgers.last_ledgers.get(&validator.uid).copied(),
+        maintenance: maintenance.map(MaintenancePoll::from).unwrap_or_default(),
+        identity_report: identities.get(pod_uid).cloned(),
+    }
+}
+
+/// Returns the ledger that all of a consumer's pods report, or `None` if any pod disagrees or has not responded.
+fn common_ledger(consumer: &Consumer, ledgers: &LiveLedgers) -> Option<Ledger> {
+    let mut common = None;
+    for (pod_uid, _) in &consumer.pods {
+        let ledger = ledgers.reports.get(pod_uid)?.ledger;
+        if common.is_some_and(|common| common != ledger) {
+            return None;
+        }
+        common = Some(ledger);
+    }
+    common
+}
+
+/// Assumes that no volume is left from an earlier network, and that no pod is waiting for a start permit.
 impl From<Snapshot> for Observed {
     fn from(snapshot: Snapshot) -> Self {
         Self::new(snapshot, Roster::default())
@@ -258,7 +306,7 @@ impl From<Snapshot> for Observed {
 }
 
 impl Objects {
-    /// What these objects say, if no StellarNode has an added field.
+    /// Builds an observation from these objects. Fields that the `StellarNode` type lacks are treated as unset.
     pub fn observe(&self, now: Timestamp) -> Observed {
         Observed::from_objects(self, &[], now)
     }

@@ -1,4 +1,4 @@
-//! StellarNodes, pods and budgets → what they say about organisations. Pure.
+//! Reads the state that the operator needs to keep an organisation voting through restarts and evictions (rule R15).
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kube::ResourceExt as _;
 
-use super::assemble::Objects;
+use super::assemble::{Objects, list_id};
 use super::cached_node::CachedNode;
 use super::convert::strict_budget_evictions;
 use crate::controller::model::budget::ExpectedPods;
@@ -16,26 +16,37 @@ use crate::kubernetes::watched::Pod;
 use crate::labels;
 use crate::ledger::maintenance::parse_members;
 
-pub(super) fn affiliation(node: &CachedNode, pod: Option<&Pod>) -> Option<OrgMembership> {
-    let running = pod.and_then(|pod| pod.annotations().get(labels::ORGANISATION));
-    (running.is_some() || !node.organisation().is_empty()).then(|| OrgMembership {
-        desired_members: Arc::clone(node.organisation()),
-        monitored_keys: running.map(|text| parse_members(text)),
+/// Returns the organisation members that the validator's spec lists, and those that its running pod monitors.
+///
+/// The two differ until a changed spec has been rolled out. Returns `None` if neither names an organisation.
+pub(super) fn membership(node: &CachedNode, pod: Option<&Pod>) -> Option<OrgMembership> {
+    let pod_annotation = pod.and_then(|pod| pod.annotations().get(labels::ORGANISATION));
+    if pod_annotation.is_none() && node.org_members().is_empty() {
+        return None;
+    }
+
+    Some(OrgMembership {
+        desired_members: Arc::clone(node.org_members()),
+        monitored_keys: pod_annotation.map(|text| parse_members(text)),
         stored_status: node.added.status.organisation.clone().unwrap_or_default(),
     })
 }
 
+/// Returns the number of evictions that each strict PodDisruptionBudget allows.
+///
+/// A *strict* budget also protects pods that are not Ready, because they may still be voting.
 pub(super) fn strict_budgets(snapshot: &Snapshot, objects: &Objects) -> BTreeMap<ListId, u32> {
-    let expected = LazyCell::new(|| ExpectedPods::new(&snapshot.validators));
-    let strict_budgets = objects.budgets.iter().filter_map(|budget| {
-        let policy = budget.spec.as_ref()?.unhealthy_pod_eviction_policy.as_deref();
-        policy.filter(|policy| *policy == labels::STRICT_EVICTION)?;
-        let id = ListId {
-            namespace: budget.namespace()?,
-            name: budget.name_any(),
-        };
-        let most = strict_budget_evictions(budget, expected.count(&id))?;
-        Some((id, most))
-    });
-    strict_budgets.collect()
+    let expected_pods = LazyCell::new(|| ExpectedPods::new(&snapshot.validators));
+
+    let mut budgets = BTreeMap::new();
+    for budget in &objects.budgets {
+        if let Some(spec) = &budget.spec
+            && spec.unhealthy_pod_eviction_policy.as_deref() == Some(labels::STRICT_EVICTION)
+            && let Some(id) = list_id(&**budget)
+            && let Some(evictions) = strict_budget_evictions(budget, expected_pods.count(&id))
+        {
+            budgets.insert(id, evictions);
+        }
+    }
+    budgets
 }

@@ -1,4 +1,8 @@
-//! An object in few bytes: its JSON, split into a form and the values that fill it. Similar objects share one form.
+//! A compact in-memory encoding for objects that are rarely read.
+//!
+//! An object's JSON is split into a *skeleton* and the values that fill it. For example, `{"name":"a","port":80}` has
+//! the skeleton `{"name":"\0","port":\0}` and the values `a\080\0`. Similar objects, such as the pods of a Deployment,
+//! have the same skeleton and can share a single copy of it.
 
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -8,59 +12,68 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
-/// Stands for a value in a form, and ends each value. JSON escapes this byte.
+/// Marks a value's position in the skeleton, and terminates each value. This byte never appears unescaped in JSON.
 const GAP: u8 = 0;
 
 #[derive(Debug)]
 pub(crate) struct Packed {
-    /// The names of the fields, and the punctuation.
+    /// The JSON text, with a [`GAP`] in place of each string value and integer.
     pub(super) skeleton: Arc<[u8]>,
+    /// The text that belongs in the gaps, in order.
     values: Box<[u8]>,
 }
 
 impl Packed {
     pub(super) fn new(object: &impl Serialize) -> serde_json::Result<Self> {
-        let (mut form, mut values) = (Vec::new(), Vec::new());
+        let mut skeleton = Vec::new();
+        let mut values = Vec::new();
         let splitter = Splitter {
             values: &mut values,
             is_in_key: false,
         };
-        object.serialize(&mut Serializer::with_formatter(&mut form, splitter))?;
+        object.serialize(&mut Serializer::with_formatter(&mut skeleton, splitter))?;
+
         Ok(Self {
-            skeleton: form.into(),
+            skeleton: skeleton.into(),
             values: values.as_slice().into(),
         })
     }
 
     pub(super) fn unpack<K: DeserializeOwned>(&self) -> serde_json::Result<K> {
-        let is_gap = |byte: &u8| *byte == GAP;
-        let pairs = self.skeleton.split(is_gap).zip(self.values.split(is_gap));
-        let pieces: Vec<&[u8]> = pairs.flat_map(|(form, value)| [form, value]).collect();
-        serde_json::from_slice(&pieces.concat())
+        let fragments = self.skeleton.split(|&byte| byte == GAP);
+        let values = self.values.split(|&byte| byte == GAP);
+
+        let mut json = Vec::with_capacity(self.skeleton.len() + self.values.len());
+        for (fragment, value) in fragments.zip(values) {
+            json.extend_from_slice(fragment);
+            json.extend_from_slice(value);
+        }
+        serde_json::from_slice(&json)
     }
 }
 
-/// Diverts texts and integers from the form to `values`.
+/// A JSON formatter that diverts strings and integers to `values`. Object keys stay in the skeleton.
 struct Splitter<'a> {
     values: &'a mut Vec<u8>,
     is_in_key: bool,
 }
 
 impl Splitter<'_> {
-    fn write<W: Write + ?Sized>(&mut self, form: &mut W, piece: impl Display) -> io::Result<()> {
+    fn write<W: Write + ?Sized>(&mut self, skeleton: &mut W, piece: impl Display) -> io::Result<()> {
         if self.is_in_key {
-            return write!(form, "{piece}");
+            return write!(skeleton, "{piece}");
         }
+
         write!(self.values, "{piece}")?;
         self.values.push(GAP);
-        form.write_all(&[GAP])
+        skeleton.write_all(&[GAP])
     }
 }
 
 impl Formatter for Splitter<'_> {
-    fn begin_object_key<W: Write + ?Sized>(&mut self, form: &mut W, is_first: bool) -> io::Result<()> {
+    fn begin_object_key<W: Write + ?Sized>(&mut self, skeleton: &mut W, is_first: bool) -> io::Result<()> {
         self.is_in_key = true;
-        CompactFormatter.begin_object_key(form, is_first)
+        CompactFormatter.begin_object_key(skeleton, is_first)
     }
 
     fn end_object_key<W: Write + ?Sized>(&mut self, _: &mut W) -> io::Result<()> {
@@ -68,16 +81,16 @@ impl Formatter for Splitter<'_> {
         Ok(())
     }
 
-    fn write_string_fragment<W: Write + ?Sized>(&mut self, form: &mut W, text: &str) -> io::Result<()> {
-        self.write(form, text)
+    fn write_string_fragment<W: Write + ?Sized>(&mut self, skeleton: &mut W, text: &str) -> io::Result<()> {
+        self.write(skeleton, text)
     }
 
-    fn write_i32<W: Write + ?Sized>(&mut self, form: &mut W, number: i32) -> io::Result<()> {
-        self.write(form, number)
+    fn write_i32<W: Write + ?Sized>(&mut self, skeleton: &mut W, number: i32) -> io::Result<()> {
+        self.write(skeleton, number)
     }
 
-    fn write_i64<W: Write + ?Sized>(&mut self, form: &mut W, number: i64) -> io::Result<()> {
-        self.write(form, number)
+    fn write_i64<W: Write + ?Sized>(&mut self, skeleton: &mut W, number: i64) -> io::Result<()> {
+        self.write(skeleton, number)
     }
 }
 

@@ -1,8 +1,11 @@
-//! The part of a cache that holds other people's objects.
+//! Stores the objects of other applications compactly, next to a reflector store.
 //!
-//! Such an object matters only once a StellarNode or a list takes its name. The very next decision must then see it (rule
-//! R5), so a cache cannot drop it and read it again later. The shelf keeps it packed under that name. Until a decision
-//! asks for the name, no decision visits the object, and its changes start none.
+//! The watches receive many pods, StatefulSets and ConfigMaps that have nothing to do with Stellar. Such an object
+//! matters only once a StellarNode or a peer list takes its name. The very next decision must then see the object
+//! (rule R5), so the cache cannot discard it and fetch it again later.
+//!
+//! These objects are therefore [packed](Packed) and filed under that name. Until a decision requests the name, they are
+//! not unpacked, and changes to them do not trigger a decision.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,51 +21,53 @@ use super::packed::Packed;
 use super::triggers::digest_of;
 use crate::kubernetes::stored::version;
 
-/// The digest of a name in a namespace. A collision only shows a decision an object that it ignores.
+/// A hash of a namespace and a name. A collision is harmless: a decision receives an extra object, which it ignores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct NameDigest(u64);
 
 impl NameDigest {
-    /// A name in the namespace of this object.
+    /// Hashes `name` together with the namespace of `object`.
     pub(super) fn in_namespace_of(object: &impl Resource, name: &str) -> Self {
         Self(digest_of((&object.meta().namespace, name)))
     }
 }
 
-/// The digest that identifies an object. The API server chooses the uid, so a tenant cannot cause a collision.
+/// A hash that identifies an object. It includes the UID, which the API server chooses, so a tenant cannot cause a
+/// collision.
 type Id = u64;
 
 /// The resource version of each object.
 pub(super) type Versions = HashMap<Id, Option<u64>>;
 
 pub(super) fn id_and_version(metadata: &ObjectMeta) -> (Id, Option<u64>) {
-    (
-        digest_of((&metadata.namespace, &metadata.name, &metadata.uid)),
-        version(metadata),
-    )
+    let id = digest_of((&metadata.namespace, &metadata.name, &metadata.uid));
+    (id, version(metadata))
 }
 
 /// Where a cache keeps an object.
 #[derive(Debug)]
 pub(crate) enum Placement {
-    /// Each decision reads it.
+    /// In the reflector store, where every decision sees the object.
     Store,
-    /// A decision reads it if it asks for this name.
+    /// In the packed store, where a decision sees the object only if it requests this name.
     Packed(NameDigest, Packed),
-    /// No decision reads it. Only its version stays.
+    /// Nowhere. Only the resource version is kept, so that a new leader can tell when the cache has caught up.
     VersionOnly,
 }
 
 impl Placement {
+    /// Packs `object` for filing under `name`. An object without such a name can never be requested.
     pub(super) fn packed_under(name: Option<&String>, object: &(impl Resource + Serialize)) -> Self {
         let Some(name) = name else { return Self::VersionOnly };
-        Packed::new(object).map_or(Self::Store, |packed| {
-            Self::Packed(NameDigest::in_namespace_of(object, name), packed)
-        })
+
+        match Packed::new(object) {
+            Ok(packed) => Self::Packed(NameDigest::in_namespace_of(object, name), packed),
+            Err(_) => Self::Store,
+        }
     }
 }
 
-/// A cache: the store of a watch, and its shelf.
+/// The cache of one watch, whose objects are divided between a reflector store and a [`PackedStore`].
 #[derive(Clone, Debug)]
 pub(crate) struct SplitStore<K: Resource<DynamicType = ()> + 'static> {
     pub(super) store: Store<K>,
@@ -71,136 +76,176 @@ pub(crate) struct SplitStore<K: Resource<DynamicType = ()> + 'static> {
 
 impl<K: Resource<DynamicType = ()> + Clone> SplitStore<K> {
     pub(super) fn new(store: Store<K>) -> Self {
-        let shelf = PackedStore {
-            present: Contents::new(),
-            listed: Contents::new(),
+        let packed = PackedStore {
+            current: Contents::new(),
+            relisted: Contents::new(),
             requested_names: HashSet::new(),
         };
         Self {
             store,
-            packed: Arc::new(Mutex::new(shelf)),
+            packed: Arc::new(Mutex::new(packed)),
         }
     }
 
-    /// The watch also holds this lock while it writes the store, so a reader finds a moving object exactly once.
+    /// Locks the packed store.
+    ///
+    /// The watch also holds this lock while it updates the reflector store, so that a reader sees an object exactly
+    /// once even if it is moving between the two.
     pub(super) fn lock(&self) -> MutexGuard<'_, PackedStore<K>> {
         self.packed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The objects in the store, and those under these names. From now on, a change under these names is news.
+    /// Returns all objects in the reflector store, and the packed objects that are filed under one of `names`.
+    ///
+    /// Until the next call, any change under those names triggers a decision.
     pub(super) fn read(&self, names: &HashSet<NameDigest>) -> Vec<Arc<K>>
     where
         K: DeserializeOwned,
     {
-        let mut shelf = self.lock();
-        shelf.requested_names.clone_from(names);
+        let mut packed = self.lock();
+        packed.requested_names.clone_from(names);
+
         let mut objects = self.store.state();
         for name in names {
-            let entries = shelf.present.entries.range_mut((*name, Id::MIN)..=(*name, Id::MAX));
-            objects.extend(entries.filter_map(|(_, entry)| entry.object()));
+            let entries = packed.current.entries.range_mut((*name, Id::MIN)..=(*name, Id::MAX));
+            objects.extend(entries.filter_map(|(_, entry)| entry.unpack()));
         }
         objects
     }
 
+    /// Returns the resource version of every watched object, wherever it is kept.
     pub(super) fn versions(&self) -> Versions {
-        let shelf = self.lock();
-        let shelved = shelf.present.known.iter().map(|(id, (version, _))| (*id, *version));
-        let stored = self.store.state().into_iter();
-        stored
-            .map(|object| id_and_version(object.meta()))
-            .chain(shelved)
-            .collect()
+        let packed = self.lock();
+
+        let objects = self.store.state();
+        let mut versions: Versions = objects.iter().map(|object| id_and_version(object.meta())).collect();
+        versions.extend(packed.current.index.iter().map(|(id, entry)| (*id, entry.version)));
+        versions
     }
 }
 
+/// The watched objects that are kept out of the reflector store.
 #[derive(Debug)]
 pub(super) struct PackedStore<K> {
-    present: Contents<K>,
-    /// Those of a list that is not complete yet.
-    listed: Contents<K>,
-    /// The names that the last decision asked for.
+    current: Contents<K>,
+    /// The objects received so far while the watch lists everything again. They replace `current` when the list ends.
+    relisted: Contents<K>,
+    /// The names that the latest decision requested.
     requested_names: HashSet<NameDigest>,
 }
 
 impl<K: Resource> PackedStore<K> {
-    /// Takes its part of an event. Returns the part for the store, and whether an object under a wanted name changed.
-    pub(super) fn route_event(&mut self, event: Event<K>, place: fn(&K) -> Placement) -> (Option<Event<K>>, bool) {
-        let (mut old, mut new) = (None, None);
-        if let Event::Apply(object) | Event::Delete(object) = &event {
-            old = self.present.remove(object.meta());
-        }
-        let rest = match event {
-            Event::Apply(object) => match place(&object) {
+    /// Applies a watch event to the packed store.
+    ///
+    /// Returns the event to pass on to the reflector store, if any, and whether an object under a requested name
+    /// changed.
+    pub(super) fn route_event(
+        &mut self,
+        event: Event<K>,
+        placement_of: fn(&K) -> Placement,
+    ) -> (Option<Event<K>>, bool) {
+        let old_name = match &event {
+            Event::Apply(object) | Event::Delete(object) => self.current.remove(object.meta()),
+            Event::Init | Event::InitApply(_) | Event::InitDone => None,
+        };
+
+        let mut new_name = None;
+        let store_event = match event {
+            Event::Apply(object) => match placement_of(&object) {
                 Placement::Store => Some(Event::Apply(object)),
-                place => {
-                    new = self.present.insert(object.meta(), place);
+                placement => {
+                    new_name = self.current.insert(object.meta(), placement);
+                    // The previous version of the object may be in the reflector store.
                     Some(Event::Delete(object))
                 }
             },
-            Event::InitApply(object) => match place(&object) {
+            Event::InitApply(object) => match placement_of(&object) {
                 Placement::Store => Some(Event::InitApply(object)),
-                place => {
-                    self.listed.insert(object.meta(), place);
+                placement => {
+                    self.relisted.insert(object.meta(), placement);
                     None
                 }
             },
             Event::Init => {
-                self.listed = Contents::new();
+                self.relisted = Contents::new();
                 Some(event)
             }
             Event::InitDone => {
-                self.present = std::mem::replace(&mut self.listed, Contents::new());
+                self.current = std::mem::replace(&mut self.relisted, Contents::new());
                 Some(event)
             }
             Event::Delete(_) => Some(event),
         };
-        (
-            rest,
-            old.iter().chain(&new).any(|name| self.requested_names.contains(name)),
-        )
+
+        (store_event, self.is_requested(old_name) || self.is_requested(new_name))
+    }
+
+    fn is_requested(&self, name: Option<NameDigest>) -> bool {
+        name.is_some_and(|name| self.requested_names.contains(&name))
     }
 }
 
 #[derive(Debug)]
 struct Contents<K> {
-    /// The version of each object, and the name of its entry.
-    known: HashMap<Id, (Option<u64>, Option<NameDigest>)>,
+    index: HashMap<Id, IndexEntry>,
+    /// The packed objects, ordered so that those under the same name are adjacent.
     entries: BTreeMap<(NameDigest, Id), Entry<K>>,
+    /// One shared copy of each JSON skeleton that the packed objects use.
     skeletons: HashSet<Arc<[u8]>>,
+}
+
+#[derive(Debug)]
+struct IndexEntry {
+    version: Option<u64>,
+    /// The name under which the object is filed, or `None` if only its version is kept.
+    name: Option<NameDigest>,
 }
 
 impl<K> Contents<K> {
     fn new() -> Self {
         Self {
-            known: HashMap::new(),
+            index: HashMap::new(),
             entries: BTreeMap::new(),
             skeletons: HashSet::new(),
         }
     }
 
-    fn insert(&mut self, metadata: &ObjectMeta, place: Placement) -> Option<NameDigest> {
+    /// Adds an object and returns the name under which it is filed.
+    fn insert(&mut self, metadata: &ObjectMeta, placement: Placement) -> Option<NameDigest> {
         let (id, version) = id_and_version(metadata);
-        let Placement::Packed(name, mut packed) = place else {
-            self.known.insert(id, (version, None));
+        let Placement::Packed(name, mut packed) = placement else {
+            self.index.insert(id, IndexEntry { version, name: None });
             return None;
         };
-        match self.skeletons.get(&packed.skeleton) {
-            Some(form) => packed.skeleton = Arc::clone(form),
-            None => _ = self.skeletons.insert(Arc::clone(&packed.skeleton)),
+
+        if let Some(shared) = self.skeletons.get(&packed.skeleton) {
+            packed.skeleton = Arc::clone(shared);
+        } else {
+            self.skeletons.insert(Arc::clone(&packed.skeleton));
         }
-        self.known.insert(id, (version, Some(name)));
+
+        self.index.insert(
+            id,
+            IndexEntry {
+                version,
+                name: Some(name),
+            },
+        );
         self.entries.insert((name, id), Entry { packed, unpacked: None });
         Some(name)
     }
 
+    /// Removes an object and returns the name under which it was filed.
     fn remove(&mut self, metadata: &ObjectMeta) -> Option<NameDigest> {
         let (id, _) = id_and_version(metadata);
-        let name = self.known.remove(&id)?.1?;
-        let form = self.entries.remove(&(name, id))?.packed.skeleton;
-        // The other owner is `forms`.
-        if Arc::strong_count(&form) == 2 {
-            self.skeletons.remove(&form);
+        let name = self.index.remove(&id)?.name?;
+        let skeleton = self.entries.remove(&(name, id))?.packed.skeleton;
+
+        // The skeleton is unused if the only references are this local variable and `self.skeletons`.
+        if Arc::strong_count(&skeleton) == 2 {
+            self.skeletons.remove(&skeleton);
         }
+
         Some(name)
     }
 }
@@ -208,12 +253,12 @@ impl<K> Contents<K> {
 #[derive(Debug)]
 struct Entry<K> {
     packed: Packed,
-    /// It stays, because a snapshot converts only the objects at new addresses.
+    /// The object, once it has been requested. It is kept because snapshots treat a new address as a change.
     unpacked: Option<Arc<K>>,
 }
 
 impl<K: DeserializeOwned> Entry<K> {
-    fn object(&mut self) -> Option<Arc<K>> {
+    fn unpack(&mut self) -> Option<Arc<K>> {
         if self.unpacked.is_none() {
             match self.packed.unpack() {
                 Ok(object) => self.unpacked = Some(Arc::new(object)),

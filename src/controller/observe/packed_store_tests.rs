@@ -142,7 +142,7 @@ fn a_seed_a_key_or_a_guest_counts_under_any_name() {
     fn is_stored<K: Cached + DeserializeOwned>(more: &Value) -> bool {
         let mut object: K = from_value(object("a", "a", more)).unwrap();
         object.trim();
-        matches!(object.place(), Placement::Store)
+        matches!(object.placement(), Placement::Store)
     }
     for (key, counts) in [(labels::SEED_KEY, true), ("password", false)] {
         let variable = json!({ "name": "A", "valueFrom": { "secretKeyRef": { "name": "s", "key": key } } });
@@ -170,8 +170,8 @@ proptest! {
     ) {
         let ((plain, mut all), (rest, mut writer)) = (store::<Pod>(), store::<Pod>());
         let cache = SplitStore::new(rest);
-        for (version, (change, name, instance, is_guest)) in steps.into_iter().enumerate() {
-            let labels = json!({ labels::JOINED: is_guest.then_some("list") });
+        for (version, (change, name, instance, is_user_managed)) in steps.into_iter().enumerate() {
+            let labels = json!({ labels::JOINED: is_user_managed.then_some("list") });
             let more = json!({ "metadata": { "resourceVersion": version.to_string(), "labels": labels } });
             let pod: Pod = from_value(object(&name, &instance, &more)).unwrap();
             let names = HashSet::from(["x", "y"].map(|name| NameDigest::in_namespace_of(&pod, name)));
@@ -183,7 +183,7 @@ proptest! {
             };
             for event in events {
                 all.apply_watcher_event(&event);
-                if let (Some(event), _) = cache.lock().route_event(event, Pod::place) {
+                if let (Some(event), _) = cache.lock().route_event(event, Pod::placement) {
                     writer.apply_watcher_event(&event);
                 }
             }
@@ -193,8 +193,8 @@ proptest! {
             });
             prop_assert_eq!(found, expected);
             prop_assert_eq!(cache.versions(), SplitStore::new(plain.clone()).versions());
-            let shelf = cache.lock();
-            prop_assert_eq!(shelf.present.skeletons.len(), shelf.present.entries.len().min(1));
+            let packed = cache.lock();
+            prop_assert_eq!(packed.current.skeletons.len(), packed.current.entries.len().min(1));
         }
     }
 }

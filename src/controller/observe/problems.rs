@@ -1,4 +1,7 @@
-//! Pods and StellarNodes → the nodes to examine for a volume that fills, corrupt data or an old release. Pure.
+//! Selects the pods to check for a full volume, corrupt data or a release that is too old for the network.
+//!
+//! Each [`DiagnosticsTarget`] holds what the Kubernetes objects reveal, and the address of the `health` sidecar if the
+//! pod has one. Peer discovery polls that sidecar and reports any problem as a status condition.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -16,47 +19,56 @@ use crate::kubernetes::watched::Pod;
 use crate::labels;
 use crate::peers::NodeId;
 
-/// A pod without a sidecar counts only while it is not Ready.
+/// Returns the target for a validator. A pod without a sidecar is checked only while it is not Ready.
 pub(super) fn for_validator(node: &StellarNode, network: &Network, pod: &Pod) -> Option<DiagnosticsTarget> {
-    let port = has_sidecar(pod).then_some(labels::HEALTH_PORT);
-    if !is_candidate(pod) || (port.is_none() && is_ready(pod)) {
+    let sidecar_port = has_sidecar(pod).then_some(labels::HEALTH_PORT);
+    if !is_live_node_pod(pod) || (sidecar_port.is_none() && is_ready(pod)) {
         return None;
     }
-    Some(DiagnosticsTarget {
-        termination_message: volume_writer_failure(pod),
-        ..examined(node, network.clone(), pod, port)?
-    })
+
+    let mut target = new_target(node, network.clone(), pod, sidecar_port)?;
+    target.termination_message = volume_writer_failure(pod);
+    Some(target)
 }
 
-/// Each Horizon and RPC with the first of its pods that is not Ready.
+/// Returns a target for each Horizon or RPC node with a pod that is not Ready. Of several, the first by name is used.
 pub(super) fn for_consumers(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>]) -> Vec<DiagnosticsTarget> {
-    let unready = LazyCell::new(|| {
+    let unready_pods = LazyCell::new(|| {
         let mut by_node: BTreeMap<_, Vec<&Pod>> = BTreeMap::new();
-        for pod in pods.iter().filter(|pod| !is_ready(pod) && is_candidate(pod)) {
+        for pod in pods.iter().filter(|pod| !is_ready(pod) && is_live_node_pod(pod)) {
             let node = (&pod.metadata.namespace, pod.labels().get(labels::INSTANCE));
             by_node.entry(node).or_default().push(pod);
         }
         by_node
     });
-    let parsed = nodes.iter().filter_map(|node| node.0.as_ref().ok());
-    let servers = parsed.filter(|node| node.spec.node_type != NodeType::Validator);
-    let found = servers.filter_map(|node| {
-        let pods = unready.get(&(&node.metadata.namespace, node.metadata.name.as_ref()))?;
-        let network = Network::parse(&node.spec.network);
-        let port = network.is_private().then_some(labels::CONSUMER_HEALTH_PORT);
-        examined(node, network, pods.iter().min_by_key(|pod| &pod.metadata.name)?, port)
-    });
-    found.collect()
+
+    let mut targets = Vec::new();
+    for node in nodes {
+        if let Ok(node) = &node.0
+            && node.spec.node_type != NodeType::Validator
+            && let Some(pods) = unready_pods.get(&(&node.metadata.namespace, node.metadata.name.as_ref()))
+            && let Some(pod) = pods.iter().min_by_key(|pod| &pod.metadata.name)
+        {
+            // These nodes can have a sidecar only on a private network.
+            let network = Network::parse(&node.spec.network);
+            let sidecar_port = network.is_private().then_some(labels::CONSUMER_HEALTH_PORT);
+            targets.extend(new_target(node, network, pod, sidecar_port));
+        }
+    }
+    targets
 }
 
-fn is_candidate(pod: &Pod) -> bool {
+/// Returns `true` if the pod is labelled as a StellarNode's, and is neither terminating nor finished.
+fn is_live_node_pod(pod: &Pod) -> bool {
     let name = pod.labels().get(labels::NAME);
     pod.metadata.deletion_timestamp.is_none()
         && !pod.has_ended()
         && name.is_some_and(|name| name == labels::STELLAR_NODE)
 }
 
-fn examined(node: &StellarNode, network: Network, pod: &Pod, port: Option<u16>) -> Option<DiagnosticsTarget> {
+fn new_target(node: &StellarNode, network: Network, pod: &Pod, sidecar_port: Option<u16>) -> Option<DiagnosticsTarget> {
+    let pod_ip = pod.status.as_ref().and_then(|status| status.pod_ip.clone());
+
     Some(DiagnosticsTarget {
         node: NodeId::new(node.namespace()?, node.name_any()),
         network,
@@ -65,7 +77,7 @@ fn examined(node: &StellarNode, network: Network, pod: &Pod, port: Option<u16>) 
         stored_problems: Problem::all_from_node(node),
         pod_uid: pod.uid()?,
         is_ready: is_ready(pod),
-        sidecar: pod.status.as_ref().and_then(|status| status.pod_ip.clone()).zip(port),
+        sidecar: pod_ip.zip(sidecar_port),
         termination_message: None,
     })
 }

@@ -1,14 +1,17 @@
-//! The caches of those who read lists: StellarNodes and guests. The other caches keep only what concerns them.
+//! Looks up the *readers* of peer lists: StellarNodes and user-managed StatefulSets.
+//!
+//! The watches of other kinds use this to tell which of their objects are relevant, so that they can drop the data of
+//! the rest and ignore changes to them.
 
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt as _};
 
 use super::cached_node::CachedNode;
-use super::stores::wait_for_stores;
+use super::stores::{for_part, wait_for_stores};
 use crate::kubernetes::join::MAX_PODS;
 use crate::kubernetes::watched::StatefulSet;
 
-/// Each has one store for each part of the scope.
+/// The stores that hold the readers. Each kind has a store for each watched namespace, or one for the whole cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Readers {
     pub(crate) nodes: Vec<Store<CachedNode>>,
@@ -25,48 +28,59 @@ impl From<Vec<Store<CachedNode>>> for Readers {
 }
 
 impl Readers {
-    /// Waits only for one part: another namespace may never answer.
-    pub(super) async fn wait_for(&self, part: usize) {
-        wait_for_stores(self.nodes.get(part..=part).unwrap_or_default()).await;
-        wait_for_stores(self.stateful_sets.get(part..=part).unwrap_or_default()).await;
+    /// Waits until the stores at `index` are complete. The others are ignored, because they may never complete.
+    pub(super) async fn wait_for(&self, index: usize) {
+        wait_for_stores(for_part(&self.nodes, index)).await;
+        wait_for_stores(for_part(&self.stateful_sets, index)).await;
     }
 
+    /// Returns an upper bound on the number of members that a peer list can have.
     pub(super) fn max_members(&self) -> usize {
-        let guests = self
+        let user_managed_pods: usize = self
             .stateful_sets
             .iter()
             .flat_map(Store::state)
             .filter(|set| set.joined_peer_list().is_some())
-            .map(|set| if set.has_distinct_seeds() { MAX_PODS as usize } else { 1 });
-        self.nodes.iter().map(Store::len).sum::<usize>() + guests.sum::<usize>()
+            .map(|set| if set.has_distinct_seeds() { MAX_PODS as usize } else { 1 })
+            .sum();
+        let stellar_nodes: usize = self.nodes.iter().map(Store::len).sum();
+
+        stellar_nodes + user_managed_pods
     }
 
+    /// Returns `true` if a StellarNode or a user-managed StatefulSet has this name.
     pub(super) fn contains(&self, namespace: &str, name: &str) -> bool {
-        let (node, set) = (
-            ObjectRef::new(name).within(namespace),
-            ObjectRef::new(name).within(namespace),
-        );
-        self.nodes.iter().any(|store| store.get(&node).is_some())
-            || self
-                .stateful_sets
-                .iter()
-                .any(|store| store.get(&set).is_some_and(|set| set.joined_peer_list().is_some()))
+        let node_ref = ObjectRef::new(name).within(namespace);
+        if self.nodes.iter().any(|store| store.get(&node_ref).is_some()) {
+            return true;
+        }
+
+        let set_ref = ObjectRef::new(name).within(namespace);
+        self.stateful_sets
+            .iter()
+            .filter_map(|store| store.get(&set_ref))
+            .any(|set| set.joined_peer_list().is_some())
     }
 
-    /// Whether one of them reads a list of this name.
+    /// Returns `true` if any reader uses this ConfigMap as its peer list.
     pub(super) fn uses_peer_list(&self, config_map: &impl Resource) -> bool {
-        let (namespace, name) = (&config_map.meta().namespace, config_map.name_any());
-        let refers = |node: &CachedNode| {
-            let config = node
-                .base
-                .0
-                .as_ref()
-                .ok()
-                .and_then(|node| node.spec.validator_config.as_ref());
-            node.meta().namespace == *namespace && config.is_some_and(|config| config.known_peers_config_map() == name)
-        };
-        let joins = |set: &StatefulSet| set.metadata.namespace == *namespace && set.joined_peer_list() == Some(&name);
-        self.nodes.iter().any(|store| store.find(refers).is_some())
-            || self.stateful_sets.iter().any(|store| store.find(joins).is_some())
+        let namespace = &config_map.meta().namespace;
+        let name = config_map.name_any();
+
+        let node = self.nodes.iter().find_map(|store| {
+            store.find(|node| {
+                let config = node.validator_config();
+                node.meta().namespace == *namespace
+                    && config.is_some_and(|config| config.known_peers_config_map() == name)
+            })
+        });
+        if node.is_some() {
+            return true;
+        }
+
+        let stateful_set = self.stateful_sets.iter().find_map(|store| {
+            store.find(|set| set.metadata.namespace == *namespace && set.joined_peer_list() == Some(&name))
+        });
+        stateful_set.is_some()
     }
 }

@@ -1,8 +1,18 @@
-//! Pods → what they say about their ledgers. Pure.
+//! Reads how far a validator's pod has got in its start on a private network.
+//!
+//! A pod whose volume is unverified must not run stellar-core without permission. The exchange has three steps:
+//!
+//! 1. The `report-ledger` init container writes a [`VolumeReport`] to its termination message.
+//! 2. The operator replies with a [`StartPermit`] in a pod annotation.
+//! 3. The `await-ledger` init container exits, and confirms with [`Started`] in its termination message.
+//!
+//! *Legacy* pods, which an earlier release built (template format 3), have no `report-ledger`. There, `await-ledger`
+//! delivers the report by failing once with a special exit code, and waits for the permit after it has been restarted.
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ContainerStateTerminated;
 use kube::ResourceExt as _;
+use serde::de::DeserializeOwned;
 
 use crate::controller::model::starts::StartState;
 use crate::kubernetes::watched::{ContainerStatus, Pod};
@@ -11,60 +21,90 @@ use crate::ledger::from_text;
 use crate::ledger::start::{REPORTED_EXIT_CODE, StartPermit, Started, VolumeReport};
 use crate::peers::REPORT_LIMIT;
 
-fn statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    let lists = pod.status.iter().flat_map(|status| &status.init_container_statuses);
-    lists.flatten()
+pub(super) fn init_container_statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    pod.status
+        .iter()
+        .flat_map(|status| &status.init_container_statuses)
+        .flatten()
 }
 
-/// Whether the operator has built this pod, and it has rendered its config. Other pods have no `health` container.
+/// Returns `true` if the pod has run `render-config`. That shows that the operator built it, with a `health` sidecar.
 pub(super) fn has_sidecar(pod: &Pod) -> bool {
-    let has_ended = |status: &ContainerStatus| status.state.as_ref().is_some_and(|state| state.terminated.is_some());
-    statuses(pod).any(|status| status.name == labels::RENDER_CONTAINER && has_ended(status))
+    init_container_statuses(pod).any(|status| status.name == labels::RENDER_CONTAINER && termination(status).is_some())
 }
 
-pub(super) fn start_progress(pod: &Pod) -> Option<StartState> {
-    let named = |name: &str| statuses(pod).find(|status| status.name == name);
-    let (reporter, waiter) = (named(labels::REPORT_CONTAINER), named(labels::AWAIT_CONTAINER));
-    let volume = pod.annotations().get(labels::VOLUME);
-    // A pod that no node has taken has no statuses.
-    waiter.map(drop).or(volume.map(drop))?;
-    let uid = pod.uid()?;
-    let report = match reporter {
-        Some(reporter) => succeeded::<VolumeReport>(reporter),
-        None => waiter.and_then(|waiter| legacy_volume_report(waiter).or_else(|| lost_report(waiter))),
+/// Returns the state of the exchange, or `None` if the pod does not use start permits.
+pub(super) fn start_state(pod: &Pod) -> Option<StartState> {
+    let report_container = init_container_statuses(pod).find(|status| status.name == labels::REPORT_CONTAINER);
+    let await_container = init_container_statuses(pod).find(|status| status.name == labels::AWAIT_CONTAINER);
+
+    // An unscheduled pod has no container statuses yet, and is recognised by its annotation.
+    let volume_name = pod.annotations().get(labels::VOLUME);
+    if await_container.is_none() && volume_name.is_none() {
+        return None;
+    }
+    let pod_uid = pod.uid()?;
+
+    let report = match (report_container, await_container) {
+        (Some(status), _) => parse_success::<VolumeReport>(status),
+        (None, Some(status)) => legacy_volume_report(status).or_else(|| lost_legacy_report(status)),
+        (None, None) => None,
     };
-    let order = report.as_ref().and_then(|(report, _)| {
-        let order: StartPermit = from_text(pod.annotations().get(labels::START)?)?;
-        order.is_for(&uid, report.ledger).then_some(order)
-    });
-    // In a new sandbox the init containers run again, and the status of a later one is old until its turn.
-    let is_current = |(_, at): &(Started, Timestamp)| report.as_ref().is_none_or(|(_, reported)| reported <= at);
+    let permit = report
+        .as_ref()
+        .and_then(|(report, _)| matching_permit(pod, &pod_uid, report));
+
+    // Init containers run again in a new pod sandbox. A confirmation that predates the report is from the previous run.
+    let mut started = await_container.and_then(start_result);
+    if let Some((_, reported_at)) = &report {
+        started = started.filter(|(_, started_at)| started_at >= reported_at);
+    }
+
     Some(StartState {
-        volume_name: volume.cloned().unwrap_or_default(),
-        started: waiter.and_then(start_result).filter(is_current),
-        is_legacy: waiter.is_some() && reporter.is_none(),
+        volume_name: volume_name.cloned().unwrap_or_default(),
+        started,
+        is_legacy: await_container.is_some() && report_container.is_none(),
         report,
-        permit: order,
+        permit,
     })
 }
 
-/// Whether this is a `history` sidecar whose startup probe has not passed: no validator has published a checkpoint.
+/// Returns the permit in the pod's annotation, if it was issued for this pod and for the ledger that the pod reported.
+fn matching_permit(pod: &Pod, pod_uid: &str, report: &VolumeReport) -> Option<StartPermit> {
+    let permit: StartPermit = from_text(pod.annotations().get(labels::START)?)?;
+    permit.is_for(pod_uid, report.ledger).then_some(permit)
+}
+
+/// Returns `true` for a `history` sidecar whose startup probe is still waiting for the network's first checkpoint.
 pub(crate) fn awaits_checkpoint(status: &ContainerStatus) -> bool {
     let is_running = status.state.as_ref().is_some_and(|state| state.running.is_some());
     status.name == labels::HISTORY_CONTAINER && is_running && !status.ready
 }
 
-/// The report that `await-ledger` makes by failing once, in a pod of format 3, and its time; `None` for any other status.
+/// Returns the report of a legacy pod and its time, or `None` for any other container status.
 pub(super) fn legacy_volume_report(status: &ContainerStatus) -> Option<(VolumeReport, Timestamp)> {
-    let now = status.state.as_ref()?.terminated.as_ref();
-    let ended = now.or_else(|| status.last_state.as_ref()?.terminated.as_ref())?;
-    message(ended, REPORTED_EXIT_CODE).filter(|_| status.name == labels::AWAIT_CONTAINER)
+    if status.name != labels::AWAIT_CONTAINER {
+        return None;
+    }
+
+    let latest_run = match &status.state.as_ref()?.terminated {
+        Some(current_run) => current_run,
+        None => status.last_state.as_ref()?.terminated.as_ref()?,
+    };
+    parse_message(latest_run, REPORTED_EXIT_CODE)
 }
 
-/// Stands for such a report once the kubelet has collected the failed container: the pod waits on an unknown volume.
-fn lost_report(status: &ContainerStatus) -> Option<(VolumeReport, Timestamp)> {
-    let since = status.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0;
-    let unknown = VolumeReport {
+/// Returns a placeholder if a legacy pod's report was lost because the kubelet garbage-collected the failed container.
+///
+/// The pod is still waiting for a permit, but the ledger on its volume is unknown.
+fn lost_legacy_report(status: &ContainerStatus) -> Option<(VolumeReport, Timestamp)> {
+    let has_restarted = status.restart_count > 0;
+    if !has_restarted {
+        return None;
+    }
+
+    let running_since = status.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0;
+    let placeholder = VolumeReport {
         ledger: None,
         is_marked: true,
         claim: None,
@@ -73,24 +113,35 @@ fn lost_report(status: &ContainerStatus) -> Option<(VolumeReport, Timestamp)> {
         backup: None,
         culprit: None,
     };
-    (status.restart_count > 0).then_some((unknown, since))
+    Some((placeholder, running_since))
 }
 
-/// How the container `await-ledger` let its pod go on, and when; `None` for any other status.
+/// Returns the confirmation from `await-ledger` and its time, or `None` for any other container status.
 pub(super) fn start_result(status: &ContainerStatus) -> Option<(Started, Timestamp)> {
-    Some(status)
-        .filter(|status| status.name == labels::AWAIT_CONTAINER)
-        .and_then(succeeded)
+    if status.name != labels::AWAIT_CONTAINER {
+        return None;
+    }
+
+    parse_success(status)
 }
 
-fn succeeded<T: serde::de::DeserializeOwned>(status: &ContainerStatus) -> Option<(T, Timestamp)> {
-    message(status.state.as_ref()?.terminated.as_ref()?, 0)
+fn termination(status: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+    status.state.as_ref()?.terminated.as_ref()
 }
 
-fn message<T: serde::de::DeserializeOwned>(ended: &ContainerStateTerminated, code: u8) -> Option<(T, Timestamp)> {
-    let text = ended.message.as_deref();
-    let text = text.filter(|text| ended.exit_code == i32::from(code) && text.len() <= REPORT_LIMIT)?;
-    Some((from_text(text)?, ended.finished_at.as_ref()?.0))
+/// Parses the termination message of a container that has exited successfully.
+fn parse_success<T: DeserializeOwned>(status: &ContainerStatus) -> Option<(T, Timestamp)> {
+    parse_message(termination(status)?, 0)
+}
+
+/// Returns a run's parsed termination message and its exit time, provided that it exited with `expected_code`.
+fn parse_message<T: DeserializeOwned>(run: &ContainerStateTerminated, expected_code: u8) -> Option<(T, Timestamp)> {
+    let text = run.message.as_deref()?;
+    if run.exit_code != i32::from(expected_code) || text.len() > REPORT_LIMIT {
+        return None;
+    }
+
+    Some((from_text(text)?, run.finished_at.as_ref()?.0))
 }
 
 #[cfg(test)]
@@ -116,7 +167,7 @@ mod tests {
         let pod = json!({ "metadata": { "uid": "pod" }, "status": { "initContainerStatuses": statuses } });
         let mut pod: Pod = serde_json::from_value(pod).unwrap();
         pod.trim();
-        (start_progress(&pod).unwrap(), find_blocker(&pod).is_some())
+        (start_state(&pod).unwrap(), find_blocker(&pod).is_some())
     }
 
     fn number(start: &StartState) -> Option<u32> {

@@ -1,4 +1,4 @@
-//! Waits for reflector caches to fill.
+//! Waits for reflector stores to become *complete*, which means that they have received their initial list.
 
 use std::future::pending;
 use std::time::Duration;
@@ -7,8 +7,13 @@ use futures::FutureExt as _;
 use kube::Resource;
 use kube::runtime::reflector::Store;
 
-/// How often a cache is checked that is still filling.
+/// How often an incomplete store is checked.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Returns the store for one part of the operator's scope as a slice, which is empty if the kind is not watched.
+pub(super) fn for_part<S>(stores: &[S], index: usize) -> &[S] {
+    stores.get(index..=index).unwrap_or_default()
+}
 
 pub(crate) fn is_complete<K>(store: &Store<K>) -> bool
 where
@@ -17,9 +22,9 @@ where
     matches!(store.wait_until_ready().now_or_never(), Some(Ok(())))
 }
 
-/// Waits until these caches are complete; forever if the watch of one has ended.
+/// Waits until all of the stores are complete. Never returns if a store's watch ends before that.
 ///
-/// A store wakes only its last waiter (`DelayedInit` of kube-runtime), so each waiter polls.
+/// This has to poll, because a store wakes only its most recent waiter (`DelayedInit` in kube-runtime).
 pub(crate) async fn wait_for_stores<K>(stores: &[Store<K>])
 where
     K: Resource<DynamicType = ()> + Clone + 'static,
@@ -28,8 +33,8 @@ where
         loop {
             match tokio::time::timeout(POLL_INTERVAL, store.wait_until_ready()).await {
                 Ok(Ok(())) => break,
-                Ok(Err(_)) => pending::<()>().await,
-                Err(_) => {}
+                Ok(Err(_writer_dropped)) => pending::<()>().await,
+                Err(_timed_out) => {}
             }
         }
     }

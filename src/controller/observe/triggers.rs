@@ -1,8 +1,9 @@
-//! The events of the caches that trigger a reconcile. The StellarNode controller therefore needs no second watch of
-//! StellarNodes or StatefulSets.
+//! Tells the StellarNode controller which nodes to reconcile, so that it needs no watches of its own for StellarNodes
+//! and StatefulSets.
 //!
-//! A slow controller must never delay the caches, which the webhook reads. kube's shared streams apply back pressure,
-//! so a broadcast channel carries the triggers.
+//! Each watch hashes the fields that a reconcile reads, and sends a *trigger* when that digest changes. The triggers go
+//! through a broadcast channel and not through kube's shared streams, which apply back pressure. A slow controller must
+//! never delay the caches, because the webhook reads them too.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -24,10 +25,10 @@ use crate::kubernetes::watched::StatefulSet;
 use crate::labels;
 use crate::peers::NodeId;
 
-/// The most triggers that wait for the controller. If it falls further behind, it reconciles every StellarNode.
+/// The maximum number of queued triggers. A controller that falls further behind reconciles every StellarNode.
 const BACKLOG: usize = 1024;
 
-/// The channel from the watches to the controller. It keeps nothing while no controller runs.
+/// The channel from the watches to the controller. Triggers are discarded while no controller is running.
 #[derive(Clone, Debug)]
 pub(crate) struct Triggers(broadcast::Sender<NodeId>);
 
@@ -38,118 +39,162 @@ impl Default for Triggers {
 }
 
 impl Triggers {
-    /// Triggers these nodes. The cache must have their events already.
+    /// Requests a reconcile of each node. The change must already be in the cache.
     pub(super) fn send(&self, nodes: Vec<NodeId>) {
         for node in nodes {
-            // It fails on a replica that does not lead.
+            // Sending fails if there is no subscriber, which is normal on a replica that is not the leader.
             let _ = self.0.send(node);
         }
     }
 
-    /// The nodes of this cache to reconcile: first all of them, then each that is triggered.
+    /// Streams the nodes to reconcile: first every node in the store, and then those that each trigger affects.
     pub(super) fn subscribe(&self, nodes: Store<CachedNode>) -> impl Stream<Item = ObjectRef<CachedNode>> + use<> {
         // Subscribe before reading the cache, so that no event falls between the two.
         let receiver = self.0.subscribe();
-        let first = nodes.state();
-        let later = stream::unfold((receiver, nodes), |(mut receiver, nodes)| async move {
-            let due = match receiver.recv().await {
-                Ok(id) => concerned(&id, &nodes),
+        let initial = nodes.state();
+
+        let triggered = stream::unfold((receiver, nodes), |(mut receiver, nodes)| async move {
+            let batch = match receiver.recv().await {
+                Ok(id) => affected_nodes(&id, &nodes),
                 Err(RecvError::Lagged(_)) => {
                     receiver = receiver.resubscribe();
                     nodes.state()
                 }
                 Err(RecvError::Closed) => return None,
             };
-            Some((due, (receiver, nodes)))
+            Some((batch, (receiver, nodes)))
         });
-        let due = stream::iter([first]).chain(later).flat_map(stream::iter);
-        due.map(|node| ObjectRef::from_obj(&*node))
+
+        stream::iter([initial])
+            .chain(triggered)
+            .flat_map(stream::iter)
+            .map(|node| ObjectRef::from_obj(&*node))
     }
 }
 
-/// The node of this name, and the consumers that may follow it.
-fn concerned(id: &NodeId, nodes: &Store<CachedNode>) -> Vec<Arc<CachedNode>> {
-    let mut due = nodes.state();
-    due.retain(|node| {
-        let is_named = node.meta().name.as_ref() == Some(&id.name);
-        let follows = || node.base.0.as_ref().is_ok_and(|node| is_consumer(&node.spec));
-        node.meta().namespace.as_ref() == Some(&id.namespace) && (is_named || follows())
+/// Returns the node `id`, and the Horizon and RPC nodes in its namespace that may take their settings from it.
+fn affected_nodes(id: &NodeId, store: &Store<CachedNode>) -> Vec<Arc<CachedNode>> {
+    let mut nodes = store.state();
+    nodes.retain(|node| {
+        if node.meta().namespace.as_ref() != Some(&id.namespace) {
+            return false;
+        }
+        node.meta().name.as_ref() == Some(&id.name) || node.parsed().is_some_and(|node| is_consumer(&node.spec))
     });
-    due
+    nodes
 }
 
-/// A digest of what a reconcile reads of each object of one watch. The objects have the names of their StellarNodes.
+/// The latest digest of each object in one watch.
 #[derive(Debug, Default)]
 pub(super) struct Digests {
-    cached: HashMap<NodeId, u64>,
-    /// Those of a list that is not complete yet.
-    listed: HashMap<NodeId, u64>,
+    current: HashMap<NodeId, u64>,
+    /// The digests received so far while the watch lists everything again. They replace `current` when the list ends.
+    relisted: HashMap<NodeId, u64>,
 }
 
 impl Digests {
-    /// The nodes that this event triggers. An object without a digest triggers none.
+    /// Records a watch event and returns the nodes to reconcile. An object that has no digest triggers nothing.
     pub(super) fn update<K: kube::Resource>(&mut self, event: &Event<K>, digest: fn(&K) -> Option<u64>) -> Vec<NodeId> {
-        let id = |object: &K| NodeId::new(object.namespace().unwrap_or_default(), object.name_any());
+        let mut triggered = Vec::new();
+
         match event {
-            Event::Apply(object) => match digest(object) {
-                Some(new) if self.cached.insert(id(object), new) != Some(new) => return vec![id(object)],
-                Some(_) => {}
-                None => _ = self.cached.remove(&id(object)),
-            },
-            Event::Delete(object) => {
-                self.cached.remove(&id(object));
-                return Vec::from_iter(digest(object).map(|_| id(object)));
+            Event::Apply(object) => {
+                if let Some(new_digest) = digest(object) {
+                    let old_digest = self.current.insert(node_id(object), new_digest);
+                    if old_digest != Some(new_digest) {
+                        triggered.push(node_id(object));
+                    }
+                } else {
+                    self.current.remove(&node_id(object));
+                }
             }
-            Event::Init => self.listed.clear(),
-            Event::InitApply(object) => self.listed.extend(digest(object).map(|new| (id(object), new))),
-            // Unchanged objects count, too: a reconcile may have read a state that the watch missed.
+            Event::Delete(object) => {
+                self.current.remove(&node_id(object));
+                if digest(object).is_some() {
+                    triggered.push(node_id(object));
+                }
+            }
+            Event::Init => self.relisted.clear(),
+            Event::InitApply(object) => {
+                if let Some(new_digest) = digest(object) {
+                    self.relisted.insert(node_id(object), new_digest);
+                }
+            }
             Event::InitDone => {
-                let before = std::mem::replace(&mut self.cached, std::mem::take(&mut self.listed));
-                let gone = before.into_keys().filter(|id| !self.cached.contains_key(id));
-                return gone.chain(self.cached.keys().cloned()).collect();
+                let previous = std::mem::replace(&mut self.current, std::mem::take(&mut self.relisted));
+                let deleted = previous.into_keys().filter(|id| !self.current.contains_key(id));
+                triggered.extend(deleted);
+
+                // Include the unchanged objects, because a reconcile may have read a state that the watch missed.
+                triggered.extend(self.current.keys().cloned());
             }
         }
-        Vec::new()
+
+        triggered
     }
 }
 
-/// The digest of a StellarNode. Of its status only quorum set and public key count, the release of a suspended one,
-/// and what stops its pod. Any annotation does: users set one to ask for a reconcile.
+/// Returns the node that an object belongs to. A StatefulSet has the same name as its StellarNode.
+fn node_id(object: &impl kube::Resource) -> NodeId {
+    NodeId::new(object.namespace().unwrap_or_default(), object.name_any())
+}
+
+/// Hashes the parts of a StellarNode that affect a reconcile.
+///
+/// All annotations are included, because users change one to force a reconcile. From the status, the digest covers the
+/// generated quorum set, the public key, whether a suspended validator may stop yet, and problems that block the pod.
 pub(super) fn node_digest(node: &GuardedNode) -> u64 {
     let parsed = node.0.as_ref().ok();
-    let made = parsed.map(|node| (node.made_quorum(), public_key(node), awaits_release(node)));
-    let trouble = parsed.and_then(ProblemReason::find_blocking);
+    let quorum_state = parsed.map(|node| (node.made_quorum(), public_key(node), awaits_release(node)));
+    let blocking_problem = parsed.and_then(ProblemReason::find_blocking);
+    let consumer_fault = parsed
+        .and_then(stored_fault)
+        .map(|(fault, since)| (fault.message, since));
+
     digest_of((
         &node.meta().uid,
         node.meta().generation,
         node.annotations(),
-        made,
-        trouble,
-        parsed
-            .and_then(stored_fault)
-            .map(|(fault, since)| (fault.message, since)),
+        quorum_state,
+        blocking_problem,
+        consumer_fault,
     ))
 }
 
-/// The digest of a StatefulSet that a StellarNode owns. The content of discovery's member record does not count: it
-/// changes twice with each new address.
+/// Hashes the parts of a StatefulSet that affect a reconcile. Returns `None` unless a StellarNode owns it.
 pub(super) fn stateful_set_digest(set: &StatefulSet) -> Option<u64> {
-    let owners = set.owner_references().iter();
-    owners.clone().find(|owner| owner.kind == labels::KIND)?;
-    let owners = owners.map(|owner| (&owner.uid, owner.controller, owner.block_owner_deletion));
-    let annotations = set.annotations().iter();
-    let annotations = annotations.map(|(name, value)| (name, (name != labels::MEMBER).then_some(value)));
+    let owners = set.owner_references();
+    if !owners.iter().any(|owner| owner.kind == labels::KIND) {
+        return None;
+    }
+
+    let owners: Vec<_> = owners
+        .iter()
+        .map(|owner| (&owner.uid, owner.controller, owner.block_owner_deletion))
+        .collect();
+
+    // Only the presence of the membership record matters. Its value changes twice with every new pod address.
+    let annotations: Vec<_> = set
+        .annotations()
+        .iter()
+        .map(|(name, value)| {
+            let relevant_value = if name == labels::MEMBER { None } else { Some(value) };
+            (name, relevant_value)
+        })
+        .collect();
+
     Some(digest_of((
         &set.metadata.uid,
         set.metadata.generation,
         set.metadata.deletion_timestamp.is_some(),
         set.labels(),
-        annotations.collect::<Vec<_>>(),
-        owners.collect::<Vec<_>>(),
+        annotations,
+        owners,
         &set.status,
     )))
 }
 
+/// Hashes a value for comparison within this process. The result is not stable across releases.
 pub(super) fn digest_of(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);

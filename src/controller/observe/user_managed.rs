@@ -1,15 +1,31 @@
-//! Guests and their pods → their records. Pure.
+//! Builds the records of user-managed nodes: the pods of a user's StatefulSet with the `stellar.org/join` label.
+//!
+//! Such a node has no StellarNode, but peer lists and rollouts treat it like any other validator. Its [`Record`] is
+//! pieced together from annotations on the StatefulSet and the pod:
+//!
+//! - The [`AdmissionRecord`] describes what the webhook injected into the pod template, such as the sidecar.
+//! - The [`RecordedStatus`] holds the network, public key and state that the sidecar last reported.
+//! - The *hold record* saves the user's update strategy while the StatefulSet is protected. The webhook then sets the
+//!   strategy to `OnDelete`, so that the operator decides when each pod is replaced.
+//!
+//! A StatefulSet normally counts as one node. With `stellar.org/distinct-seeds`, each of its pods is a separate node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use jiff::Timestamp;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{Resource, ResourceExt as _};
 
-use super::assemble::{Objects, add_event_details, select_pod};
+use super::assemble::{Objects, add_event_details, list_id, select_pod};
 use super::blocked::LastEvents;
-use super::convert::{convert_pod, convert_workload, json_annotation, leaves_updates_to_a_person, member_record};
+use super::conversions::ConversionCache;
+use super::convert::{
+    container_status, convert_pod, convert_workload, json_annotation, leaves_updates_to_a_person, member_record,
+    running_since,
+};
 use super::namespaces::pauses_restarts;
 use super::observed::Observed;
 use crate::controller::exclusivity::shared_keys::{MAX_NAMED_PODS, SharedKey};
@@ -34,287 +50,410 @@ use crate::labels;
 use crate::ledger::identity_report::Identity;
 use crate::peers::NodeId;
 
-/// Stands for the hash of a spec. Only a request for a restart changes the identity of a guest's template.
-const TEMPLATE: &str = "guest";
+/// Takes the place of the spec hash in a template's identifier, which therefore changes only when a restart is
+/// requested.
+const PLACEHOLDER_SPEC_HASH: &str = "guest";
 
-/// The record of each guest, and of each pod that outlives one. `claimant` finds the StellarNode that stands for a
-/// StatefulSet, and `is_node` tells the names of StellarNodes.
-pub(super) fn records(
-    objects: &Objects,
-    events: &LastEvents<'_>,
-    claimant: impl Fn(&StatefulSet) -> Option<String>,
-    is_node: impl Fn(&NodeId) -> bool,
-) -> Vec<Record> {
-    let mut pods: BTreeMap<NodeId, Vec<Arc<Pod>>> = BTreeMap::new();
-    for pod in objects
-        .pods
-        .iter()
-        .filter(|pod| pod.labels().contains_key(labels::JOINED) && !pod.has_ended())
-    {
-        if let Some((namespace, (set, _))) = pod.namespace().zip(pod.name_any().rsplit_once('-')) {
-            pods.entry(NodeId::new(namespace, set))
-                .or_default()
-                .push(Arc::clone(pod));
-        }
-    }
-    let sets = objects.stateful_sets.iter().filter_map(|set| {
-        let list = set.joined_peer_list()?;
-        Some((NodeId::new(set.namespace()?, set.name_any()), (&**set, list)))
-    });
-    let sets: BTreeMap<NodeId, (&StatefulSet, &String)> = sets.collect();
-    let of_pod = |set: &NodeId, pod: String| {
-        let mut id = NodeId::new(&set.namespace, pod);
-        if sets.contains_key(&id) || is_node(&id) {
-            id.name = format!("{}.{}", id.name, set.name);
-        }
-        id
-    };
+/// The user-managed StatefulSets, each with the name of the peer list that it has joined.
+type JoinedSets<'a> = BTreeMap<NodeId, (&'a StatefulSet, &'a String)>;
+
+/// The nodes of one StatefulSet, each with its pod if that exists.
+type PodsByOrdinal = BTreeMap<u32, Option<Arc<Pod>>>;
+
+/// Returns a record for each user-managed node and for each pod that has outlived its StatefulSet, sorted by ID.
+///
+/// `cache` must already contain the StellarNodes, which take precedence when names clash.
+pub(super) fn records(objects: &Objects, events: &LastEvents<'_>, cache: &ConversionCache) -> Vec<Record> {
+    let sets = joined_sets(&objects.stateful_sets);
+    let mut pods_by_set = group_joined_pods(&objects.pods);
     let mut records = Vec::new();
-    for (id, (set, list)) in &sets {
-        let own = pods.remove(id).unwrap_or_default();
-        let has_several = set.has_distinct_seeds();
-        let places = places(set, &own, has_several);
-        let shared = Arc::new(guest_set(set, list, &places, claimant(set)));
-        for (ordinal, pod) in places {
-            let id = if has_several {
-                of_pod(id, format!("{}-{ordinal}", id.name))
+
+    for (set_id, &(set, peer_list)) in &sets {
+        let set_pods = pods_by_set.remove(set_id).unwrap_or_default();
+        let has_distinct_seeds = set.has_distinct_seeds();
+        let ordinals = pods_by_ordinal(set, &set_pods, has_distinct_seeds);
+        let set_state = Arc::new(stateful_set_state(set, peer_list, &ordinals, claiming_node(set, cache)));
+
+        for (ordinal, pod) in ordinals {
+            let pod = pod.as_deref();
+            let id = if has_distinct_seeds {
+                id_for_pod(set_id, format!("{}-{ordinal}", set_id.name), &sets, cache)
             } else {
-                id.clone()
+                set_id.clone()
             };
-            let mut guest = guest(set, Arc::clone(&shared), ordinal, pod.as_deref());
-            guest.is_active |= !own.is_empty();
-            let mut record = record(validator(id, list, set, pod.as_deref(), &guest), guest);
+
+            let mut node = node_state(set, Arc::clone(&set_state), ordinal, pod);
+            node.is_active |= !set_pods.is_empty();
+
+            let mut record = new_record(to_validator(id, peer_list, set, pod, &node), node);
             record.details.restart_anyway = set.annotations().get(labels::RESTART_ANYWAY).cloned();
-            record.details.veto = super::details::veto(pod.as_deref());
-            add_event_details(&mut record.validator, Some(set), pod.as_deref(), events);
+            record.details.veto = super::details::veto(pod);
+            add_event_details(&mut record.validator, Some(set), pod, events);
             records.push(record);
         }
     }
-    for (id, pods) in &pods {
-        let name = |pod: &Pod| {
-            if pods.len() > 1 {
-                of_pod(id, pod.name_any())
+
+    // The remaining pods have no user-managed StatefulSet.
+    for (set_id, pods) in &pods_by_set {
+        for pod in pods {
+            let id = if pods.len() > 1 {
+                id_for_pod(set_id, pod.name_any(), &sets, cache)
             } else {
-                id.clone()
-            }
-        };
-        records.extend(pods.iter().filter_map(|pod| left_over(name(pod), pod)));
+                set_id.clone()
+            };
+            records.extend(orphan_record(id, pod));
+        }
     }
-    records.sort_by(|one, other| one.validator.id.cmp(&other.validator.id));
+
+    records.sort_by(|a, b| a.validator.id.cmp(&b.validator.id));
     records
 }
 
-/// The pods of a StatefulSet, by ordinal.
-type Places = BTreeMap<u32, Option<Arc<Pod>>>;
-
-fn replicas(set: &StatefulSet) -> u32 {
-    set.spec
-        .as_ref()
-        .and_then(|spec| spec.replicas)
-        .map_or(1, i32::unsigned_abs)
-}
-
-/// The ordinals that have a pod or are to get one. The first also stands for a StatefulSet without pods.
-fn places(set: &StatefulSet, pods: &[Arc<Pod>], has_several: bool) -> Places {
-    let name = set.name_any();
-    if !has_several {
-        return [(0, select_pod(pods, Some(set), &name))].into();
+fn joined_sets(sets: &[Arc<StatefulSet>]) -> JoinedSets<'_> {
+    let mut joined = JoinedSets::new();
+    for set in sets {
+        if let Some(peer_list) = set.joined_peer_list()
+            && let Some(namespace) = set.namespace()
+        {
+            joined.insert(NodeId::new(namespace, set.name_any()), (&**set, peer_list));
+        }
     }
-    let own = pods.iter().filter_map(|pod| {
-        let pod = select_pod(std::slice::from_ref(pod), Some(set), &name)?;
-        Some((split_pod_name(&pod.name_any())?.1, Some(pod)))
-    });
-    let wanted = 0..replicas(set).clamp(1, MAX_PODS);
-    wanted.map(|ordinal| (ordinal, None)).chain(own).collect()
+    joined
 }
 
-fn record(validator: Validator, guest: UserManagedNode) -> Record {
+/// Groups the user-managed pods that have not ended by the name of their StatefulSet.
+fn group_joined_pods(pods: &[Arc<Pod>]) -> BTreeMap<NodeId, Vec<Arc<Pod>>> {
+    let mut by_set: BTreeMap<NodeId, Vec<Arc<Pod>>> = BTreeMap::new();
+    for pod in pods {
+        if !pod.labels().contains_key(labels::JOINED) || pod.has_ended() {
+            continue;
+        }
+
+        let pod_name = pod.name_any();
+        if let Some(namespace) = pod.namespace()
+            && let Some((set_name, _ordinal)) = pod_name.rsplit_once('-')
+        {
+            let set_id = NodeId::new(namespace, set_name);
+            by_set.entry(set_id).or_default().push(Arc::clone(pod));
+        }
+    }
+    by_set
+}
+
+/// Names a node after its pod, or `{pod}.{StatefulSet}` if another node already has the pod's name.
+fn id_for_pod(set_id: &NodeId, pod_name: String, sets: &JoinedSets<'_>, cache: &ConversionCache) -> NodeId {
+    let mut id = NodeId::new(&set_id.namespace, pod_name);
+    if sets.contains_key(&id) || is_stellar_node(&id, cache) {
+        id.name = format!("{}.{}", id.name, set_id.name);
+    }
+    id
+}
+
+fn is_stellar_node(id: &NodeId, cache: &ConversionCache) -> bool {
+    cache.instances.get(id).is_some_and(|instance| instance.node.is_some())
+}
+
+/// Returns the StellarNode that claims this StatefulSet, by having the same name or by using it as its workload.
+fn claiming_node(set: &StatefulSet, cache: &ConversionCache) -> Option<String> {
+    let namespace = set.metadata.namespace.as_ref()?;
+    if let Some(name) = &set.metadata.name
+        && is_stellar_node(&NodeId::new(namespace, name), cache)
+    {
+        return Some(name.clone());
+    }
+
+    let node_name = set.labels().get(labels::INSTANCE)?;
+    let instance = cache.instances.get(&NodeId::new(namespace, node_name))?;
+    let workload = instance.derived.as_ref()?.sources.workload.as_ref()?;
+    if workload.metadata.uid != set.metadata.uid {
+        return None;
+    }
+
+    Some(node_name.clone())
+}
+
+fn desired_replicas(set: &StatefulSet) -> u32 {
+    let replicas = set.spec.as_ref().and_then(|spec| spec.replicas);
+    replicas.map_or(1, i32::unsigned_abs)
+}
+
+/// Returns the ordinals that have a pod or should have one. Ordinal 0 is included even with no replicas.
+fn pods_by_ordinal(set: &StatefulSet, pods: &[Arc<Pod>], has_distinct_seeds: bool) -> PodsByOrdinal {
+    let set_name = set.name_any();
+    if !has_distinct_seeds {
+        return PodsByOrdinal::from([(0, select_pod(pods, Some(set), &set_name))]);
+    }
+
+    let desired_ordinals = 0..desired_replicas(set).clamp(1, MAX_PODS);
+    let mut ordinals: PodsByOrdinal = desired_ordinals.map(|ordinal| (ordinal, None)).collect();
+    for pod in pods {
+        let belongs_to_set = select_pod(std::slice::from_ref(pod), Some(set), &set_name).is_some();
+        if belongs_to_set && let Some((_, ordinal)) = split_pod_name(&pod.name_any()) {
+            ordinals.insert(ordinal, Some(Arc::clone(pod)));
+        }
+    }
+    ordinals
+}
+
+fn new_record(validator: Validator, node: UserManagedNode) -> Record {
     let details = Details {
-        user_managed: Some(Box::new(guest)),
+        user_managed: Some(Box::new(node)),
         ..Details::default()
     };
     Record::new(validator, details)
 }
 
-/// A user's annotation, on the StatefulSet or on its pod template.
-fn setting<'a>(set: &'a StatefulSet, annotation: &str) -> Option<&'a String> {
+/// Returns an annotation that users may set either on the StatefulSet or on its pod template.
+fn user_setting<'a>(set: &'a StatefulSet, annotation: &str) -> Option<&'a String> {
     set.annotations()
         .get(annotation)
         .or_else(|| set.template_annotation(annotation))
+}
+
+fn pod_annotation<'a>(pod: Option<&'a Pod>, name: &str) -> Option<&'a String> {
+    pod?.annotations().get(name)
 }
 
 fn is_true(value: Option<&String>) -> bool {
     value.is_some_and(|value| value == "true")
 }
 
-fn guest_set(set: &StatefulSet, list: &str, places: &Places, claimed_by: Option<String>) -> UserManagedStatefulSet {
-    let (annotations, status) = (set.annotations(), set.status.clone().unwrap_or_default());
-    let added = set
+/// Collects the state that all nodes of a StatefulSet share.
+fn stateful_set_state(
+    set: &StatefulSet,
+    peer_list: &str,
+    ordinals: &PodsByOrdinal,
+    claimed_by: Option<String>,
+) -> UserManagedStatefulSet {
+    let injected = set
         .admission_record()
-        .filter(|added| added.list == list && is_subdomain(list) && added.peer_port != 0);
-    let has_label = set.join_label().is_some();
-    let is_asked = has_label && is_true(setting(set, labels::PROTECT));
-    let held = set.hold_record().filter(|_| leaves_updates_to_a_person(set));
-    let request = annotations.get(labels::RESTART).map(|text| restart_digest(text));
-    let served = [
-        set.template_annotation(labels::RESTART),
-        annotations.get(labels::RESTART_SEEN),
-    ];
-    let is_stale = |name: &&String| ordinal_of_record(name).is_some_and(|ordinal| !places.contains_key(&ordinal));
-    let present = status.replicas.unwrap_or_default();
+        .filter(|record| record.list == peer_list && is_subdomain(peer_list) && record.peer_port != 0);
+
+    let has_join_label = set.join_label().is_some();
+    let requests_protection = has_join_label && is_true(user_setting(set, labels::PROTECT));
+    // The hold record is void if Kubernetes is free to replace the pods after all.
+    let hold = if leaves_updates_to_a_person(set) {
+        set.hold_record()
+    } else {
+        None
+    };
+
+    // The StatefulSet may have been stored while the webhook was down, and then lacks the webhook's changes.
+    let template_matches_label = has_join_label == set.template_annotation(labels::ADDED).is_some();
+    let is_missing_hold = requests_protection && hold.is_none();
+    let is_admitted = injected.is_some() && template_matches_label && !is_missing_hold;
+
+    // Without the admission record, it is unknown which pods the StatefulSet has, so keep all records (rule R5).
+    let stale_records = if injected.is_some() {
+        stale_records(set, ordinals)
+    } else {
+        Vec::new()
+    };
+
+    let status = set.status.clone().unwrap_or_default();
+    let existing_pods = status.replicas.unwrap_or_default();
+    let observed_pods = ordinals.values().flatten().count();
+
     UserManagedStatefulSet {
         uid: set.uid().unwrap_or_default(),
-        replicas: replicas(set),
-        is_admitted: added.is_some()
-            && has_label == set.template_annotation(labels::ADDED).is_some()
-            && (held.is_some() || !is_asked),
+        replicas: desired_replicas(set),
+        is_admitted,
         claimed_by,
-        partition: held.as_ref().map_or(0, |held| partition(&held.strategy)),
-        only_label_changed: held.as_ref().is_some_and(|held| held.is_only_labelled),
+        partition: hold.as_ref().map_or(0, |hold| partition(&hold.strategy)),
+        only_label_changed: hold.as_ref().is_some_and(|hold| hold.is_only_labelled),
         min_ready: extra_fields::min_ready(set),
-        protection: held.map(|held| {
-            if is_asked {
-                Protection::Active
-            } else {
-                Protection::Ending(held.strategy)
-            }
-        }),
-        requested_restart: request.filter(|request| !served.contains(&Some(request))),
-        has_unseen_pods: usize::try_from(present).is_ok_and(|present| present > places.values().flatten().count()),
+        protection: match hold {
+            Some(_) if requests_protection => Some(Protection::Active),
+            Some(hold) => Some(Protection::Ending(hold.strategy)),
+            None => None,
+        },
+        requested_restart: pending_restart_request(set),
+        has_unseen_pods: usize::try_from(existing_pods).is_ok_and(|existing| existing > observed_pods),
         is_up_to_date: status.observed_generation == set.metadata.generation
-            && status.updated_replicas.unwrap_or_default() == present,
-        // Without admission it is not known which pods it has (rule R5).
-        stale_records: annotations
-            .keys()
-            .filter(|_| added.is_some())
-            .filter(is_stale)
-            .cloned()
-            .collect(),
-        injected: added,
+            && status.updated_replicas.unwrap_or_default() == existing_pods,
+        stale_records,
+        injected,
     }
 }
 
-fn guest(set: &StatefulSet, shared: Arc<UserManagedStatefulSet>, ordinal: u32, pod: Option<&Pod>) -> UserManagedNode {
-    let (annotations, name) = (set.annotations(), |record| record_name(record, ordinal));
-    let standing: Option<RecordedStatus> = json_annotation(annotations, &name(labels::STANDING));
-    let of_pod = |name| pod?.annotations().get(name);
-    let running = of_pod(labels::ADDED).and_then(|text| AdmissionRecord::parse(text));
-    let is_bare = pod.is_some() && running.is_none();
-    // A rollback also takes back the acceptance that came with the withdrawn template.
-    let accepted = setting(set, labels::ACCEPT_DATA_LOSS).or_else(|| of_pod(labels::ACCEPT_DATA_LOSS));
+/// Returns the digest of the user's `stellar.org/restart` annotation, unless the operator has already acted on it.
+fn pending_restart_request(set: &StatefulSet) -> Option<String> {
+    let digest = restart_digest(set.annotations().get(labels::RESTART)?);
+
+    let is_handled = set.template_annotation(labels::RESTART) == Some(&digest)
+        || set.annotations().get(labels::RESTART_SEEN) == Some(&digest);
+    if is_handled { None } else { Some(digest) }
+}
+
+/// Returns the names of the annotations that describe ordinals which the StatefulSet no longer has.
+fn stale_records(set: &StatefulSet, ordinals: &PodsByOrdinal) -> Vec<String> {
+    set.annotations()
+        .keys()
+        .filter(|name| ordinal_of_record(name).is_some_and(|ordinal| !ordinals.contains_key(&ordinal)))
+        .cloned()
+        .collect()
+}
+
+/// Collects the state of the node at one ordinal.
+fn node_state(
+    set: &StatefulSet,
+    set_state: Arc<UserManagedStatefulSet>,
+    ordinal: u32,
+    pod: Option<&Pod>,
+) -> UserManagedNode {
+    let annotations = set.annotations();
+    let recorded_status = json_annotation::<RecordedStatus>(annotations, &record_name(labels::STANDING, ordinal))
+        .filter(|status| status.core.as_ref().is_none_or(Identity::is_valid));
+
+    let pod_admission = pod_annotation(pod, labels::ADDED).and_then(|text| AdmissionRecord::parse(text));
+    let pod_lacks_sidecar = pod.is_some() && pod_admission.is_none();
+    let is_sidecar_running =
+        !pod_lacks_sidecar && pod.is_some_and(|pod| container_started_at(pod, labels::HEALTH_CONTAINER).is_some());
+
+    let ledger_retention = match &set_state.injected {
+        Some(template_admission) => ledger_retention(set, template_admission, pod, pod_admission.as_ref()),
+        None => LedgerRetention::Lost,
+    };
+
+    // Fall back to the pod, because rolling the StatefulSet back removes an annotation that came with the newer
+    // template.
+    let accept_data_loss =
+        user_setting(set, labels::ACCEPT_DATA_LOSS).or_else(|| pod_annotation(pod, labels::ACCEPT_DATA_LOSS));
+
     UserManagedNode {
         ordinal,
-        recorded_status: standing.filter(|standing| standing.core.as_ref().is_none_or(Identity::is_valid)),
-        proven: json_annotation(annotations, &name(labels::PROVEN)),
-        pod_to_replace: annotations.get(&name(labels::REPLACE)).cloned(),
-        is_active: shared.replicas > 0 || shared.has_unseen_pods,
-        is_sidecar_running: !is_bare && pod.is_some_and(|pod| started(pod, labels::HEALTH_CONTAINER).is_some()),
-        lacks_sidecar: is_bare && shared.protection.is_some(),
+        recorded_status,
+        proven: json_annotation(annotations, &record_name(labels::PROVEN, ordinal)),
+        pod_to_replace: annotations.get(&record_name(labels::REPLACE, ordinal)).cloned(),
+        is_active: set_state.replicas > 0 || set_state.has_unseen_pods,
+        is_sidecar_running,
+        lacks_sidecar: pod_lacks_sidecar && set_state.protection.is_some(),
         ready_since: pod.and_then(|pod| convert_pod(pod, default_peer_port()).voting_since),
-        ledger_retention: shared.injected.as_ref().map_or(LedgerRetention::Lost, |added| {
-            ledger_fate(set, added, pod, running.as_ref())
-        }),
-        accepts_data_loss: is_true(accepted),
-        peer_list_version: of_pod(labels::LIST_VERSION).cloned(),
+        ledger_retention,
+        accepts_data_loss: is_true(accept_data_loss),
+        peer_list_version: pod_annotation(pod, labels::LIST_VERSION).cloned(),
         budget_label: pod.and_then(|pod| pod.labels().get(labels::PEERS).cloned()),
-        operator_labels: pod.map(labelled).unwrap_or_default(),
-        stateful_set: shared,
+        operator_labels: pod.map(operator_labels).unwrap_or_default(),
+        stateful_set: set_state,
     }
 }
 
-/// A pod is judged by its own volumes: it can be older than its template, and even than its StatefulSet. `running` is what
-/// admission added to that pod.
-fn ledger_fate(
+/// Determines whether a replacement pod would find the current pod's ledger.
+///
+/// The pod's own volumes are compared with the template's, because the pod can be older than the template, and even
+/// older than the StatefulSet.
+fn ledger_retention(
     set: &StatefulSet,
-    added: &AdmissionRecord,
+    template_admission: &AdmissionRecord,
     pod: Option<&Pod>,
-    running: Option<&AdmissionRecord>,
+    pod_admission: Option<&AdmissionRecord>,
 ) -> LedgerRetention {
-    // A rollback, or the removal of the label, can take the annotation along.
-    let named = setting(set, labels::LEDGER_VOLUME)
-        .or_else(|| pod?.annotations().get(labels::LEDGER_VOLUME))
+    // Users can name the volume that holds the ledger. A rollback or the removal of the join label can delete that
+    // annotation, so the copies on the pod and in the hold record count too.
+    let ledger_volume = user_setting(set, labels::LEDGER_VOLUME)
+        .or_else(|| pod_annotation(pod, labels::LEDGER_VOLUME))
         .cloned()
         .or_else(|| set.hold_record()?.ledger_volume);
+    let ledger_volume = ledger_volume.as_deref();
+
     let template = set.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
-    let (named, next) = (named.as_deref(), core_claims(set, template, added));
-    if !next.persists_ledger(named) {
+    let next_pvcs = core_pvcs(set, template, template_admission);
+    if !next_pvcs.persists_ledger(ledger_volume) {
         return LedgerRetention::Lost;
     }
+
     let Some(pod) = pod else { return LedgerRetention::Kept };
-    let (name, present) = (
-        pod.name_any(),
-        core_claims(pod, pod.spec.as_ref(), running.unwrap_or(added)),
-    );
-    if !present.persists_ledger(named) {
-        LedgerRetention::Lost
-    } else if present.ledger_locations(named, &name) == next.ledger_locations(named, &name) {
+    let current_pvcs = core_pvcs(pod, pod.spec.as_ref(), pod_admission.unwrap_or(template_admission));
+    if !current_pvcs.persists_ledger(ledger_volume) {
+        return LedgerRetention::Lost;
+    }
+
+    let pod_name = pod.name_any();
+    if current_pvcs.ledger_locations(ledger_volume, &pod_name) == next_pvcs.ledger_locations(ledger_volume, &pod_name) {
         LedgerRetention::Kept
     } else {
         LedgerRetention::LeftBehind
     }
 }
 
-fn core_claims(object: &impl Resource, spec: Option<&PodSpec>, added: &AdmissionRecord) -> MountedPvcs {
+/// Returns the PVCs that stellar-core's container mounts in a pod or pod template.
+fn core_pvcs(object: &impl Resource, spec: Option<&PodSpec>, admission: &AdmissionRecord) -> MountedPvcs {
     let containers = spec.map(|spec| spec.containers.iter()).unwrap_or_default();
-    // The upgrade that adds or removes the label may also rename the container.
-    let core = containers.clone().find(|one| one.name == added.container);
-    let core = core.or_else(|| core_container::find(&containers, || added.peer_port));
-    core.and_then(|core| extra_fields::mounted_pvcs(object, &core.name))
+
+    // The recorded name may not match, because the update that adds or removes the join label can rename the container.
+    containers
+        .clone()
+        .find(|container| container.name == admission.container)
+        .or_else(|| core_container::find(&containers, || admission.peer_port))
+        .and_then(|core| extra_fields::mounted_pvcs(object, &core.name))
         .unwrap_or_default()
 }
 
-fn labelled(pod: &Pod) -> Vec<&'static str> {
-    let named = pod.annotations().get(labels::LABELLED).map_or("", String::as_str);
+/// Returns the labels that the operator has added to the pod, according to the annotation in which it lists them.
+fn operator_labels(pod: &Pod) -> Vec<&'static str> {
+    let listed = pod.annotations().get(labels::LABELLED).map_or("", String::as_str);
     [labels::JOINED, labels::PEERS]
         .into_iter()
-        .filter(|label| named.contains(label))
+        .filter(|label| listed.contains(label))
         .collect()
 }
 
-fn validator(id: NodeId, list: &str, set: &StatefulSet, pod: Option<&Pod>, guest: &UserManagedNode) -> Validator {
-    let (stored, whole) = (
-        set.template_annotation(labels::RESTART).map(String::as_str),
-        convert_workload(set, &id),
-    );
-    let given_back = pod.and_then(|pod| pod.annotations().get(labels::SLOT_GIVEN_BACK)?.parse().ok());
+/// Presents a user-managed node as a [`Validator`], the type that peer lists and rollouts work with.
+fn to_validator(
+    id: NodeId,
+    peer_list: &str,
+    set: &StatefulSet,
+    pod: Option<&Pod>,
+    node: &UserManagedNode,
+) -> Validator {
+    let set_state = &node.stateful_set;
+    let applied_restart = set.template_annotation(labels::RESTART).map(String::as_str);
+
+    let set_workload = convert_workload(set, &id);
+    let slot_returned_at = pod_annotation(pod, labels::SLOT_GIVEN_BACK).and_then(|time| time.parse().ok());
     let workload = Workload {
-        ours: guest.stateful_set.injected.is_some(),
-        replicas: (guest.ordinal < guest.stateful_set.replicas).into(),
-        member: member_record(set.annotations(), &record_name(labels::MEMBER, guest.ordinal), &id),
-        given_back: whole.given_back.max(given_back),
-        spec_hash: Some(template::identity(TEMPLATE, stored)),
-        // Whatever its containers are called, and whatever annotations a StellarNode left on it.
+        ours: set_state.injected.is_some(),
+        replicas: i32::from(node.ordinal < set_state.replicas),
+        member: member_record(set.annotations(), &record_name(labels::MEMBER, node.ordinal), &id),
+        given_back: set_workload.given_back.max(slot_returned_at),
+        spec_hash: Some(template::identity(PLACEHOLDER_SPEC_HASH, applied_restart)),
+        // These apply only to StatefulSets that the operator builds. They are cleared in case the user's containers
+        // have the same names, or a former StellarNode has left annotations behind.
         reports: false,
         history: None,
         drift: None,
         assumed: None,
-        ..whole
+        ..set_workload
     };
+
+    let desired_template = if node.restarts_by_pod_deletion() {
+        DELETE_POD_SPEC_HASH.to_owned()
+    } else {
+        let restart = set_state.requested_restart.as_deref().or(applied_restart);
+        template::identity(PLACEHOLDER_SPEC_HASH, restart)
+    };
+
     Validator {
-        network: Network::parse(guest.identity().map_or("", |core| &core.network)),
-        uid: record_name(&guest.stateful_set.uid, guest.ordinal),
-        spec_port: guest
-            .stateful_set
+        network: Network::parse(node.identity().map_or("", |identity| &identity.network)),
+        uid: record_name(&set_state.uid, node.ordinal),
+        spec_port: set_state
             .injected
             .as_ref()
-            .map_or_else(default_peer_port, |added| added.peer_port),
+            .map_or_else(default_peer_port, |admission| admission.peer_port),
         suspended: workload.replicas == 0,
         deleting: set.metadata.deletion_timestamp.is_some(),
-        paused: pauses_restarts(setting(set, labels::PAUSE_RESTARTS)),
+        paused: pauses_restarts(user_setting(set, labels::PAUSE_RESTARTS)),
         approved: set.annotations().get(labels::APPROVE_RESTART).cloned(),
-        spec_hash: Some(match guest.restarts_by_pod_deletion() {
-            true => DELETE_POD_SPEC_HASH.to_owned(),
-            false => template::identity(TEMPLATE, guest.stateful_set.requested_restart.as_deref().or(stored)),
-        }),
-        public_key: guest.identity().map(|core| core.public_key.clone()),
+        spec_hash: Some(desired_template),
+        public_key: node.identity().map(|identity| identity.public_key.clone()),
         workload: Some(workload),
-        pod: pod.map(|pod| convert(pod, guest)),
-        ..leaver(id, list, &set.metadata)
+        pod: pod.map(|pod| to_snapshot_pod(pod, node)),
+        ..blank_validator(id, peer_list, &set.metadata)
     }
 }
 
-/// A validator of which only name and list are known, and that is not to run.
-fn leaver(id: NodeId, list: &str, metadata: &ObjectMeta) -> Validator {
+/// Returns a validator that has only a name and a peer list, and is marked as being deleted.
+fn blank_validator(id: NodeId, peer_list: &str, metadata: &ObjectMeta) -> Validator {
     Validator {
         uid: metadata.uid.clone().unwrap_or_default(),
         created: metadata
@@ -325,7 +464,7 @@ fn leaver(id: NodeId, list: &str, metadata: &ObjectMeta) -> Validator {
         network: Network::parse(""),
         list: ListId {
             namespace: id.namespace.clone(),
-            name: list.to_owned(),
+            name: peer_list.to_owned(),
         },
         id,
         peer_group: None,
@@ -347,134 +486,168 @@ fn leaver(id: NodeId, list: &str, metadata: &ObjectMeta) -> Validator {
     }
 }
 
-/// A pod whose StatefulSet is gone, or no guest any more. Its stellar-core may still hand ledgers to others.
-fn left_over(id: NodeId, pod: &Pod) -> Option<Record> {
-    let guest = UserManagedNode {
+/// Returns the record of a pod whose StatefulSet has been deleted or has left its peer list.
+///
+/// The pod is still tracked because its stellar-core can pass ledgers on to other nodes.
+fn orphan_record(id: NodeId, pod: &Pod) -> Option<Record> {
+    let peer_list = pod.labels().get(labels::JOINED)?;
+
+    let node = UserManagedNode {
         is_active: true,
-        operator_labels: labelled(pod),
+        operator_labels: operator_labels(pod),
         ..UserManagedNode::default()
     };
     let validator = Validator {
-        pod: Some(convert(pod, &guest)),
-        ..leaver(id, pod.labels().get(labels::JOINED)?, &pod.metadata)
+        pod: Some(to_snapshot_pod(pod, &node)),
+        ..blank_validator(id, peer_list, &pod.metadata)
     };
-    Some(record(validator, guest))
+    Some(new_record(validator, node))
 }
 
-fn started(pod: &Pod, container: &str) -> Option<jiff::Timestamp> {
-    let mut statuses = pod.status.as_ref()?.container_statuses.iter().flatten();
-    let state = statuses.find(|status| status.name == container)?.state.as_ref()?;
-    Some(state.running.as_ref()?.started_at.as_ref()?.0)
+fn container_started_at(pod: &Pod, container: &str) -> Option<Timestamp> {
+    container_status(pod, container).and_then(running_since)
 }
 
-/// The condition Ready counts only without a sidecar: the probe of SDF's chart passes at ledger 1, without a peer.
-fn convert(object: &Pod, guest: &UserManagedNode) -> snapshot::Pod {
-    let own: Option<AdmissionRecord> = json_annotation(object.annotations(), labels::ADDED);
-    let added = own.or_else(|| guest.stateful_set.injected.clone()).unwrap_or_default();
-    let any = convert_pod(object, added.peer_port);
+/// Converts a user-managed pod, taking its voting state from what the sidecar has reported.
+///
+/// The pod's Ready condition is used only if there is no sidecar, because the user's probe may prove little. The probe
+/// in SDF's chart passes at ledger 1, without any peers.
+fn to_snapshot_pod(object: &Pod, node: &UserManagedNode) -> snapshot::Pod {
+    let admission = json_annotation::<AdmissionRecord>(object.annotations(), labels::ADDED)
+        .or_else(|| node.stateful_set.injected.clone())
+        .unwrap_or_default();
+    let base = convert_pod(object, admission.peer_port);
+
+    let mut started = container_started_at(object, &admission.container);
+    if started.is_none() && node.lacks_sidecar {
+        started = base.started;
+    }
+
     let mut pod = snapshot::Pod {
-        port: Some(added.peer_port).filter(|port| *port != 0),
-        started: started(object, &added.container).or(any.started.filter(|_| guest.lacks_sidecar)),
+        port: Some(admission.peer_port).filter(|port| *port != 0),
+        started,
+        // If the sidecar's image cannot be pulled, the pod stays Pending even though stellar-core is running.
+        running: base.running || started.is_some(),
         dials_peers: true,
         list: None,
         rendered: None,
         report: None,
-        ..any
+        ..base
     };
-    // A sidecar without its image keeps the pod Pending.
-    pod.running |= pod.started.is_some();
-    let (standing, presence) = (guest.recorded_status_for(Some(&pod)), guest.availability(Some(&pod)));
-    pod.ready = presence.is_up() || standing.is_some_and(|standing| standing.state.is_serving());
-    pod.voting_since = presence.up_since().filter(|_| !guest.is_watcher());
-    pod.silent_since = standing
-        .filter(|_| pod.voting_since.is_none())
-        .map(|standing| standing.since);
+
+    let recorded_status = node.recorded_status_for(Some(&pod));
+    let availability = node.availability(Some(&pod));
+    pod.ready = availability.is_up() || recorded_status.is_some_and(|status| status.state.is_serving());
+    pod.voting_since = if node.is_watcher() {
+        None
+    } else {
+        availability.up_since()
+    };
+    pod.silent_since = match pod.voting_since {
+        Some(_) => None,
+        None => recorded_status.map(|status| status.since),
+    };
+
     pod
 }
 
-/// The programs of the guests of private networks: no vote for a protocol may leave one of them behind.
-pub(super) fn programs(observed: &Observed) -> Vec<NodeVersion> {
-    let known = observed.user_managed_nodes().filter_map(|(validator, _, guest)| {
-        Some(NodeVersion {
-            version: format!(
-                "{}.0.0",
-                guest
-                    .identity()
-                    .filter(|_| guest.stateful_set.claimed_by.is_none())?
-                    .protocol?
-            ),
-            node: validator.id.clone(),
-            network: Some(validator.network.clone()).filter(Network::is_private)?,
-            has_outdated_pod: false,
-        })
-    });
-    known.collect()
+/// Returns the versions of the user-managed nodes on private networks, so that no protocol upgrade leaves them behind.
+pub(super) fn node_versions(observed: &Observed) -> Vec<NodeVersion> {
+    let mut versions = Vec::new();
+    for (validator, _, node) in observed.user_managed_nodes() {
+        if node.stateful_set.claimed_by.is_none()
+            && let Some(protocol) = node.identity().and_then(|identity| identity.protocol)
+            && validator.network.is_private()
+        {
+            versions.push(NodeVersion {
+                // Only the supported protocol is known, which corresponds to the major version.
+                version: format!("{protocol}.0.0"),
+                node: validator.id.clone(),
+                network: validator.network.clone(),
+                has_outdated_pod: false,
+            });
+        }
+    }
+    versions
 }
 
-/// The guests whose key runs in another pod of their network, and the validators of those pods.
+/// Finds the user-managed nodes whose public key is in use by another pod on the same network.
+///
+/// The result has an entry for each node that is involved, including StellarNodes.
 pub(super) fn shared_keys(observed: &Observed) -> BTreeMap<NodeId, SharedKey> {
-    let guests = observed.user_managed_nodes().map(|(validator, ..)| validator);
-    // Until it answers, its key may be that of the pod before.
-    let guests: Vec<&Validator> = guests
-        .filter(|one| one.pod.as_ref().is_some_and(|pod| pod.ready))
+    // Until a pod is ready, the recorded key may be that of its predecessor.
+    let user_managed: Vec<&Validator> = observed
+        .user_managed_nodes()
+        .map(|(validator, ..)| validator)
+        .filter(|validator| validator.pod.as_ref().is_some_and(|pod| pod.ready))
         .collect();
-    let keys: BTreeSet<&String> = guests.iter().filter_map(|one| one.public_key.as_ref()).collect();
-    let nodes = observed.snapshot.validators.iter().take_while(|_| !keys.is_empty());
-    let nodes = nodes
-        .map(|one| &**one)
-        .filter(|one| !observed.roster.is_user_managed(one));
-    let mut owners: BTreeMap<_, BTreeMap<String, &NodeId>> = BTreeMap::new();
-    for one in nodes.chain(guests) {
-        if let (Some(key), Some(pod)) = (&one.public_key, &one.pod)
+    let keys: BTreeSet<&String> = user_managed
+        .iter()
+        .filter_map(|validator| validator.public_key.as_ref())
+        .collect();
+    if keys.is_empty() {
+        return BTreeMap::new();
+    }
+
+    let validators = observed.snapshot.validators.iter().map(|validator| &**validator);
+    let stellar_nodes = validators.filter(|validator| !observed.roster.is_user_managed(validator));
+
+    let mut pods_by_key: BTreeMap<_, BTreeMap<String, &NodeId>> = BTreeMap::new();
+    for validator in stellar_nodes.chain(user_managed) {
+        if let Some(key) = &validator.public_key
+            && let Some(pod) = &validator.pod
             && pod.running
             && keys.contains(key)
         {
-            let pod = format!("{}/{}", one.id.namespace, pod.name);
-            owners.entry((&one.network, key)).or_default().insert(pod, &one.id);
+            let pods = pods_by_key.entry((&validator.network, key)).or_default();
+            pods.insert(format!("{}/{}", validator.id.namespace, pod.name), &validator.id);
         }
     }
-    let shared = owners.iter().filter(|(_, pods)| pods.len() > 1);
-    let found = shared.flat_map(|((_, key), pods)| {
-        pods.iter().map(move |(own, id)| {
-            let pods = pods
-                .keys()
-                .filter(|other| *other != own)
-                .take(MAX_NAMED_PODS)
-                .cloned()
-                .collect();
-            (
-                (*id).clone(),
-                SharedKey {
-                    key: (*key).clone(),
-                    pods,
-                },
-            )
-        })
-    });
-    found.collect()
+    pods_by_key.retain(|_, pods| pods.len() > 1);
+
+    let mut conflicts = BTreeMap::new();
+    for ((_network, key), pods) in pods_by_key {
+        for (pod_name, &id) in &pods {
+            let other_pods = pods.keys().filter(|other| *other != pod_name);
+            let conflict = SharedKey {
+                key: key.clone(),
+                pods: other_pods.take(MAX_NAMED_PODS).cloned().collect(),
+            };
+            conflicts.insert(id.clone(), conflict);
+        }
+    }
+    conflicts
 }
 
-/// The budgets that are as the operator writes one for protected guests, each with the pods that it keeps.
+/// Returns the `minAvailable` of each PodDisruptionBudget that covers protected user-managed pods.
 pub(super) fn budgets(objects: &Objects) -> BTreeMap<ListId, u32> {
-    let found = objects.budgets.iter().filter_map(|budget| {
-        let spec = budget.spec.as_ref()?;
-        spec.selector
-            .as_ref()?
-            .match_labels
-            .as_ref()
-            .filter(|all| all.len() == 1)?;
-        let Some(IntOrString::Int(least)) = spec.min_available else {
-            return None;
-        };
-        let (name, least) = (budget.name_any(), u32::try_from(least).ok()?);
-        let is_ours = serde_json::json!(spec) == user_managed_disruption_budget(&name, least)["spec"];
-        is_ours.then_some((
-            ListId {
-                namespace: budget.namespace()?,
-                name,
-            },
-            least,
-        ))
-    });
-    found.collect()
+    let mut budgets = BTreeMap::new();
+    for budget in &objects.budgets {
+        if let Some(min_available) = user_managed_min_available(budget)
+            && let Some(id) = list_id(&**budget)
+        {
+            budgets.insert(id, min_available);
+        }
+    }
+    budgets
+}
+
+/// Returns a budget's `minAvailable`, if its spec is exactly what the operator writes for user-managed pods.
+fn user_managed_min_available(budget: &PodDisruptionBudget) -> Option<u32> {
+    let spec = budget.spec.as_ref()?;
+
+    // Ordinary budgets select by two labels, and can be ruled out without building any JSON.
+    let match_labels = spec.selector.as_ref()?.match_labels.as_ref()?;
+    if match_labels.len() != 1 {
+        return None;
+    }
+
+    let Some(IntOrString::Int(min_available)) = spec.min_available else {
+        return None;
+    };
+    let min_available = u32::try_from(min_available).ok()?;
+
+    let expected = user_managed_disruption_budget(&budget.name_any(), min_available);
+    let is_unmodified = serde_json::json!(spec) == expected["spec"];
+    is_unmodified.then_some(min_available)
 }

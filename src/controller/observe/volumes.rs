@@ -1,8 +1,8 @@
-//! Reads the volume claims of the namespaces in which a generated quorum set is awaited or changes, or a pod waits for
-//! its order.
+//! Polls the PVCs of the namespaces in which a decision currently needs them.
 //!
-//! That is rare, so no watch keeps them. The reading runs beside the discovery loop: a namespace with many claims, or
-//! without the right to list them, delays no other.
+//! PVCs matter only while a quorum set is being generated or changed, or while a pod waits for its start permit. That
+//! is too rare to justify a watch. Each namespace is polled by its own background task, so that one with many PVCs, or
+//! without permission to list them, does not delay the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,68 +19,96 @@ use crate::controller::model::volumes::{Volume, Volumes};
 use crate::kubernetes::api::ApiError;
 use crate::kubernetes::list::list_in_parts;
 
-/// Time between two readings of a namespace.
-const INTERVAL: Duration = Duration::from_secs(2);
-/// Most volumes of one namespace that are kept. With more, the namespace counts as not read.
-const MOST: usize = 1_000;
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The result of the last reading of a namespace; `None` before the first, and after a failure.
-type Reading = Arc<Mutex<Option<Vec<Volume>>>>;
+/// The maximum number of volumes to keep for a namespace. If there are more, its volumes count as unknown.
+const MAX_VOLUMES: usize = 1_000;
 
-/// The namespaces that are being read. Dropping an entry ends its task.
+type PvcMetadata = PartialObjectMeta<PersistentVolumeClaim>;
+
+/// The result of a namespace's latest poll. It is `None` before the first poll and after a failure.
+type LatestVolumes = Arc<Mutex<Option<Vec<Volume>>>>;
+
+/// The running pollers, keyed by namespace.
 #[derive(Debug, Default)]
-pub(crate) struct VolumeReader(BTreeMap<String, (Reading, JoinSet<()>)>);
+pub(crate) struct VolumeReader(BTreeMap<String, Poller>);
 
 impl VolumeReader {
-    /// Reads these namespaces from now on, and no others. Returns what is known of them so far; a new result starts
-    /// another decision.
+    /// Polls exactly these namespaces from now on, and returns the volumes that are known so far.
+    ///
+    /// Whenever a poll has a different result, it triggers another decision through `caches`.
     pub(crate) fn follow(&mut self, namespaces: &BTreeSet<&str>, client: &Client, caches: &Arc<Caches>) -> Volumes {
         self.0.retain(|namespace, _| namespaces.contains(namespace.as_str()));
-        for namespace in namespaces {
-            self.0.entry((*namespace).to_owned()).or_insert_with(|| {
-                let (reading, mut task) = (Reading::default(), JoinSet::new());
-                let api = Api::namespaced(client.clone(), namespace);
-                task.spawn(keep_reading(api, Arc::clone(&reading), Arc::clone(caches)));
-                (reading, task)
-            });
+        for &namespace in namespaces {
+            self.0
+                .entry(namespace.to_owned())
+                .or_insert_with(|| Poller::start(namespace, client, caches));
         }
-        let readings = self.0.iter();
-        let read = readings.filter_map(|(namespace, (reading, _))| Some((namespace.clone(), lock(reading).clone()?)));
-        Volumes::Read(read.collect())
+
+        let known = self.0.iter().filter_map(|(namespace, poller)| {
+            let volumes = lock(&poller.latest).clone()?;
+            Some((namespace.clone(), volumes))
+        });
+        Volumes::Read(known.collect())
     }
 }
 
-fn lock(reading: &Reading) -> MutexGuard<'_, Option<Vec<Volume>>> {
-    reading.lock().unwrap_or_else(PoisonError::into_inner)
+#[derive(Debug)]
+struct Poller {
+    latest: LatestVolumes,
+    /// Aborts the polling task when dropped.
+    _task: JoinSet<()>,
 }
 
-async fn keep_reading(api: Api<PartialObjectMeta<PersistentVolumeClaim>>, reading: Reading, caches: Arc<Caches>) {
+impl Poller {
+    fn start(namespace: &str, client: &Client, caches: &Arc<Caches>) -> Self {
+        let latest = LatestVolumes::default();
+        let api = Api::namespaced(client.clone(), namespace);
+
+        let mut task = JoinSet::new();
+        task.spawn(poll_forever(api, Arc::clone(&latest), Arc::clone(caches)));
+        Self { latest, _task: task }
+    }
+}
+
+fn lock(latest: &LatestVolumes) -> MutexGuard<'_, Option<Vec<Volume>>> {
+    latest.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+async fn poll_forever(api: Api<PvcMetadata>, latest: LatestVolumes, caches: Arc<Caches>) {
     loop {
         let volumes = read(&api).await.unwrap_or_else(|error| {
-            let (namespace, error) = (api.namespace(), &error as &dyn std::error::Error);
-            tracing::warn!(namespace, error, "volume claims not read; tried again");
+            let error = &error as &dyn std::error::Error;
+            tracing::warn!(
+                namespace = api.namespace(),
+                error,
+                "volume claims not read; tried again"
+            );
             None
         });
-        if *lock(&reading) != volumes {
-            *lock(&reading) = volumes;
+
+        if *lock(&latest) != volumes {
+            *lock(&latest) = volumes;
             caches.decide_again();
         }
-        tokio::time::sleep(INTERVAL).await;
+
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The volumes of one namespace; `None` if there are too many.
-pub(crate) async fn read(api: &Api<PartialObjectMeta<PersistentVolumeClaim>>) -> Result<Option<Vec<Volume>>, ApiError> {
+/// Lists the validator volumes in a namespace. Returns `None` if there are more than [`MAX_VOLUMES`].
+pub(crate) async fn read(api: &Api<PvcMetadata>) -> Result<Option<Vec<Volume>>, ApiError> {
     let mut volumes = Vec::new();
-    let take = |claims: Vec<PartialObjectMeta<PersistentVolumeClaim>>| {
-        let room = (MOST + 1).saturating_sub(volumes.len());
-        volumes.extend(
-            claims
-                .iter()
-                .filter_map(|claim| Volume::from_pvc(&claim.metadata))
-                .take(room),
-        );
-    };
-    list_in_parts(api, ListParams::default(), take).await?;
-    Ok((volumes.len() <= MOST).then_some(volumes))
+    list_in_parts(api, ListParams::default(), |page: Vec<PvcMetadata>| {
+        // Collect one volume more than the limit, to detect that it was exceeded.
+        let remaining = (MAX_VOLUMES + 1).saturating_sub(volumes.len());
+        let page_volumes = page.iter().filter_map(|pvc| Volume::from_pvc(&pvc.metadata));
+        volumes.extend(page_volumes.take(remaining));
+    })
+    .await?;
+
+    if volumes.len() > MAX_VOLUMES {
+        return Ok(None);
+    }
+    Ok(Some(volumes))
 }

@@ -1,8 +1,8 @@
-//! How long this process has seen each pod vote, by a monotonic clock.
+//! Measures how long this process has seen each pod voting, using a monotonic clock.
 //!
-//! A pod's Ready condition has a timestamp from its node's clock, and the operator compares it with its own clock.
-//! Where one of the two is wrong by hours, a pod that became Ready a moment ago seems to have been Ready for long. No
-//! clock error can lengthen what this process observed itself. This module decides nothing.
+//! The timestamp on a pod's Ready condition comes from another machine's clock. If that clock or the operator's is
+//! wrong, a pod that has only just become Ready can appear to have been voting for hours. Clock errors cannot inflate
+//! a duration that this process has measured itself.
 
 use std::collections::HashSet;
 use std::sync::{Mutex, PoisonError};
@@ -12,31 +12,36 @@ use ahash::AHashMap;
 
 use crate::controller::model::snapshot::Snapshot;
 
-/// The time since which each pod has voted without a break, by uid.
+/// The time since which each pod has been voting without interruption, keyed by pod UID.
 #[derive(Debug, Default)]
 pub(crate) struct VotingTimer(Mutex<AHashMap<String, Instant>>);
 
 impl VotingTimer {
-    /// Records which pods vote now, and sets `voted_for` of those whose validator has a slot. Pods that do not vote, or
-    /// no longer exist, are dropped.
+    /// Records which pods are voting, and sets `voted_for` on those whose validator holds a restart slot.
+    ///
+    /// A pod that has stopped voting or no longer exists is forgotten.
     pub(crate) fn update(&self, snapshot: &mut Snapshot, now: Instant) {
         let slots = snapshot.slots.values().flat_map(|lease| &lease.slots);
-        let holders: HashSet<&str> = slots.map(|slot| slot.uid.as_str()).collect();
-        let mut since = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut seen = AHashMap::with_capacity(since.len());
+        let slot_holders: HashSet<&str> = slots.map(|slot| slot.uid.as_str()).collect();
+
+        let mut timers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut still_voting = AHashMap::with_capacity(timers.len());
         for validator in snapshot.validators.iter_mut().filter(|validator| validator.is_voting()) {
             let Some(uid) = validator.pod.as_ref().map(|pod| &pod.uid) else {
                 continue;
             };
-            let (uid, first) = since.remove_entry(uid).unwrap_or_else(|| (uid.clone(), now));
-            seen.insert(uid, first);
-            if holders.contains(validator.uid.as_str())
+
+            let (uid, voting_since) = timers.remove_entry(uid).unwrap_or_else(|| (uid.clone(), now));
+            still_voting.insert(uid, voting_since);
+
+            if slot_holders.contains(validator.uid.as_str())
                 && let Some(pod) = &mut validator.pod
             {
-                pod.voted_for = Some(now.saturating_duration_since(first));
+                pod.voted_for = Some(now.saturating_duration_since(voting_since));
             }
         }
-        *since = seen;
+
+        *timers = still_voting;
     }
 }
 

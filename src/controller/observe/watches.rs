@@ -1,4 +1,8 @@
-//! The watches that fill the caches. Each triggers a decision when an event can change it, and logs an outage once.
+//! Runs the watches that fill the caches.
+//!
+//! Each watch is a task that trims incoming objects, stores them, and wakes peer discovery or the StellarNode
+//! controller if the change is relevant to them. [`Cached`] defines these steps for each kind. Relevance often depends
+//! on the [`Readers`], which are the StellarNodes and user-managed StatefulSets that currently exist.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Debug;
@@ -29,27 +33,33 @@ use crate::util::survive::survive;
 /// The running watches, and the signals that they send.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
+    /// Tells the StellarNode controller which nodes to reconcile.
     pub(super) triggers: Triggers,
+    /// Notified when peer discovery should make a new decision.
     pub(crate) changed: Arc<Notify>,
+    /// Notified when a watch has stopped permanently.
     pub(crate) broken: Arc<Notify>,
     pub(crate) tasks: JoinSet<()>,
 }
 
 impl Watches {
-    /// Starts to follow these namespaces, for the annotation that pauses restarts.
+    /// Starts checking these namespaces for the annotation that pauses restarts.
     pub(crate) fn follow_namespaces(
         &mut self,
         client: &Client,
         names: &BTreeSet<String>,
     ) -> watch::Receiver<PauseStates> {
-        let (sender, paused) = watch::channel(names.iter().map(|name| (name.clone(), None)).collect());
+        let unknown_states = names.iter().map(|name| (name.clone(), None)).collect();
+        let (sender, receiver) = watch::channel(unknown_states);
+
         let names = names.iter().cloned().collect();
         let polling = follow_namespaces(Api::all(client.clone()), names, sender, Arc::clone(&self.changed));
         self.spawn("Namespace", polling);
-        paused
+        receiver
     }
 
-    /// Starts a watch of one kind in each of these parts. Its events count if they concern one of these readers.
+    /// Starts a watch of kind `K` in each part of the scope (a namespace or the whole cluster), and returns their
+    /// caches.
     pub(crate) fn start_in<K>(
         &mut self,
         client: &Client,
@@ -60,21 +70,23 @@ impl Watches {
     where
         K: Cached + Resource<Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
-        let start = |(place, part): (usize, &ScopePart)| {
-            let first = readers.clone();
+        let mut caches = Vec::new();
+        for (index, part) in parts.iter().enumerate() {
             let events = watcher(api_of(part, client), config.clone());
-            let later = async move {
-                if K::AFTER_NODES {
-                    first.wait_for(place).await;
+            let prerequisites = readers.clone();
+            let delayed_events = async move {
+                if K::DEPENDS_ON_NODES {
+                    prerequisites.wait_for(index).await;
                 }
                 events
             };
-            self.start(readers, later.flatten_stream())
-        };
-        parts.iter().enumerate().map(start).collect()
+
+            caches.push(self.start(readers, delayed_events.flatten_stream()));
+        }
+        caches
     }
 
-    /// Starts a watch. Its events count if they concern one of these readers.
+    /// Spawns a task that applies `events` to a new cache, and returns that cache.
     pub(crate) fn start<K>(
         &mut self,
         readers: &Readers,
@@ -84,49 +96,67 @@ impl Watches {
         K: Cached + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
         let (reader, mut writer) = store::<K>();
-        let reader = SplitStore::new(reader);
-        let (changed, triggers) = (Arc::clone(&self.changed), self.triggers.clone());
-        let (readers, cached) = (readers.clone(), reader.clone());
-        let (mut seen, mut digests, mut outage) = (ChangeFilter::default(), Digests::default(), Outage::default());
-        let follow = async move {
+        let cache = SplitStore::new(reader);
+
+        let task_cache = cache.clone();
+        let readers = readers.clone();
+        let changed = Arc::clone(&self.changed);
+        let triggers = self.triggers.clone();
+        let task = async move {
+            let mut change_filter = ChangeFilter::default();
+            let mut digests = Digests::default();
+            let mut outage = Outage::default();
+
             let mut events = pin!(events.default_backoff());
-            while let Some(event) = events.next().await {
-                let Ok(event) = event.inspect_err(|error| outage.log(&K::kind(&()), error)) else {
-                    continue;
+            while let Some(result) = events.next().await {
+                let event = match result {
+                    Ok(event) => event,
+                    Err(error) => {
+                        outage.log(&K::kind(&()), &error);
+                        continue;
+                    }
                 };
-                let due = digests.update(&event, K::trigger);
+
+                let nodes_to_reconcile = digests.update(&event, K::reconcile_digest);
                 let event = trimmed(event, &readers);
-                // A StatefulSet or a pod that has just left its list no longer shows that it was on one.
-                let before = match &event {
-                    Event::Apply(object) if K::CAN_LEAVE => cached.store.get(&ObjectRef::from_obj(object)),
+
+                // If an object has just left its peer list, only its previous version shows that the change matters.
+                let previous = match &event {
+                    Event::Apply(object) if K::CAN_BECOME_IRRELEVANT => {
+                        task_cache.store.get(&ObjectRef::from_obj(object))
+                    }
                     _ => None,
                 };
-                let mut shelf = cached.lock();
-                let (Some(event), is_wanted) = shelf.route_event(event, K::place) else {
+
+                // Update both halves of the cache under one lock, because the object may be moving between them.
+                let mut packed_store = task_cache.lock();
+                let (Some(event), is_relevant_packed_object) = packed_store.route_event(event, K::placement) else {
                     continue;
                 };
                 writer.apply_watcher_event(&event);
-                drop(shelf);
-                triggers.send(due);
-                if seen.is_relevant(&event, &readers)
-                    || is_wanted
-                    || before.is_some_and(|before| before.concerns(&readers))
+                drop(packed_store);
+
+                triggers.send(nodes_to_reconcile);
+                if change_filter.is_relevant(&event, &readers)
+                    || is_relevant_packed_object
+                    || previous.is_some_and(|previous| previous.concerns(&readers))
                 {
                     changed.notify_one();
                 }
             }
         };
-        self.spawn(&K::kind(&()), Box::pin(follow));
-        reader
+
+        self.spawn(&K::kind(&()), Box::pin(task));
+        cache
     }
 
-    /// Spawns a task and reports its end: a cache without its watch would stay outdated silently.
+    /// Spawns a task and notifies `broken` if it ends or panics. Its cache would otherwise go stale unnoticed.
     fn spawn(&mut self, kind: &str, task: impl Future<Output = ()> + Send + 'static) {
         let broken = Arc::clone(&self.broken);
         let kind = kind.to_owned();
         self.tasks.spawn(async move {
-            let ended = survive(task).await;
-            tracing::error!(kind, panicked = ended.is_none(), "a watch ended for good");
+            let panicked = survive(task).await.is_none();
+            tracing::error!(kind, panicked, "a watch ended for good");
             broken.notify_one();
         });
     }
@@ -139,12 +169,14 @@ fn trimmed<K: Cached>(mut event: Event<K>, readers: &Readers) -> Event<K> {
     event
 }
 
-/// A digest of what discovery reads of each StellarNode, by uid.
+/// Filters out the events that cannot affect peer discovery.
+///
+/// Most updates to a StellarNode's status are irrelevant, so the filter keeps a digest of the relevant fields, by UID.
 #[derive(Debug, Default)]
 struct ChangeFilter(HashMap<String, u64>);
 
 impl ChangeFilter {
-    /// Whether an event can change a decision. Most of a StellarNode's status cannot.
+    /// Records the event, and returns `true` if it can change a decision.
     fn is_relevant<K: Cached>(&mut self, event: &Event<K>, readers: &Readers) -> bool {
         let object = match event {
             Event::Apply(object) => object,
@@ -155,9 +187,12 @@ impl ChangeFilter {
             Event::Init | Event::InitApply(_) => return false,
             Event::InitDone => return true,
         };
-        if K::kind(&()) != labels::KIND {
+
+        let is_stellar_node = K::kind(&()) == labels::KIND;
+        if !is_stellar_node {
             return object.concerns(readers);
         }
+
         let metadata = object.meta();
         let digest = digest_of((
             metadata.generation,
@@ -166,20 +201,22 @@ impl ChangeFilter {
             metadata.deletion_timestamp.is_some(),
             object.status_digest(),
         ));
-        self.0.insert(metadata.uid.clone().unwrap_or_default(), digest) != Some(digest)
+        let previous_digest = self.0.insert(metadata.uid.clone().unwrap_or_default(), digest);
+        previous_digest != Some(digest)
     }
 }
 
-/// When a watch last failed.
+/// Remembers when a watch last failed, so that a series of failures is logged as an error only once.
 #[derive(Debug, Default)]
 struct Outage(Option<Instant>);
 
 impl Outage {
-    /// Longest pause between two attempts of one outage.
-    const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+    /// Failures that are further apart than this belong to separate outages.
+    const MAX_GAP: Duration = Duration::from_secs(60);
 
-    /// Logs the first failure of an outage as an error. An expired version (410) is normal and only logged for
-    /// debugging.
+    /// Logs the first failure of an outage as an error, and the rest at debug level.
+    ///
+    /// An expired resource version (410 Gone) is routine, and is never logged as an error.
     fn log(&mut self, kind: &str, error: &watcher::Error) {
         let expired = matches!(error, watcher::Error::WatchError(status) if status.code == 410);
         if self.record_failure(Instant::now()) && !expired {
@@ -189,9 +226,10 @@ impl Outage {
         }
     }
 
+    /// Returns `true` if this failure begins a new outage.
     fn record_failure(&mut self, now: Instant) -> bool {
-        let before = self.0.replace(now);
-        before.is_none_or(|before| now.duration_since(before) > Self::LONGEST_PAUSE)
+        let previous = self.0.replace(now);
+        previous.is_none_or(|previous| now.duration_since(previous) > Self::MAX_GAP)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Builds a validator's ConfigMap, `{name}-config`.
 //!
-//! The ConfigMap holds the parts of `stellar-core.cfg` that come from the spec. When the pod starts, its `render-config`
-//! init container adds the seed and the discovered peers.
+//! The ConfigMap holds the parts of `stellar-core.cfg` that come from the spec. When the pod starts, its
+//! `render-config` init container adds the seed and the discovered peers.
 
 use serde_json::{Value, json};
 

@@ -92,7 +92,8 @@ pub struct ValidatorObjects {
     pub config_map: Value,
     pub service: Value,
     pub stateful_set: Value,
-    /// The desired state of the PVC that Kubernetes creates for the StatefulSet. `None` if the data is in an `emptyDir`.
+    /// The desired state of the PVC that Kubernetes creates for the StatefulSet. `None` if the data is in an
+    /// `emptyDir`.
     pub claim: Option<Value>,
     /// Desired number of pods.
     pub replicas: i32,

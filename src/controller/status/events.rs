@@ -45,7 +45,8 @@ impl EventReason {
     }
 }
 
-/// The capacity of the queue. It fills up if the API server stops accepting Events, and further Events are then dropped.
+/// The capacity of the queue. It fills up if the API server stops accepting Events, and further Events are then
+/// dropped.
 const QUEUE_LENGTH: usize = 1024;
 
 /// The maximum number of Events that are sent concurrently.
@@ -129,7 +130,8 @@ impl Events {
 
         let is_one_of_several_pods = set.name_any() != id.name;
         if is_one_of_several_pods && let Some((name, ordinal)) = split_pod_name(&id.name) {
-            // Each pod needs its own action, because Events with the same action are merged and show only the first note.
+            // Each pod needs its own action, because Events with the same action are merged and show only the first
+            // note.
             let action = format!("{action}{ordinal}");
             let note = format!("pod {name}-{ordinal}: {note}");
             self.queue(set.object_ref(&()), kind, reason, &action, &note);

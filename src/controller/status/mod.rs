@@ -5,7 +5,7 @@
 //!
 //! - The StellarNode controller reports on the workload. [`validator`], [`horizon_rpc`] and [`node`] produce a
 //!   [`NodeReport`], which [`node_part`] turns into a patch.
-//! - Peer discovery reports on membership, voting and restarts. [`peers`] produces its report, and [`writer`] applies it.
+//! - Peer discovery reports on membership, voting and restarts. [`peers`] builds the report and [`writer`] applies it.
 //!
 //! A [`Finding`] is a status condition that does not have its timestamp yet.
 

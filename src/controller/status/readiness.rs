@@ -21,7 +21,8 @@ pub(super) fn consumer_condition(findings: &[Finding]) -> Option<Finding> {
     progress_condition(Progress::found(findings))
 }
 
-/// Returns the fault that peer discovery has found in a Horizon or RPC node, and the time from which it stalls the node.
+/// Returns the fault that peer discovery has found in a Horizon or RPC node, and the time from which it stalls the
+/// node.
 pub(crate) fn consumer_stall(node: &StellarNode) -> Option<(Condition<'_>, Timestamp)> {
     let (fault, mut since) = stored_fault(node)?;
 

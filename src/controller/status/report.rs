@@ -22,7 +22,8 @@ use crate::crd::{AddedStatus, NodeType, PeersStatus, RecoveryStatus, StellarNode
 /// The types of the progress condition. Its reason names the condition that has the details.
 const PROGRESS_TYPES: [ConditionType; 2] = [ConditionType::Reconciling, ConditionType::Stalled];
 
-/// Conditions that do not always stall a validator. [`readiness`](super::readiness) has already decided whether they do.
+/// Conditions that do not always stall a validator. [`readiness`](super::readiness) has already decided whether they
+/// do.
 const JUDGED_BY_READINESS: [ConditionType; 2] = [ConditionType::PodBlocked, ConditionType::RolloutStalled];
 
 /// Peer discovery's whole part of a node's status. Applying it removes any field or condition that it omits.
@@ -98,7 +99,8 @@ impl Report {
         conditions
     }
 
-    /// Returns the most severe progress condition. Ties go to the ledger, then to the rollout, and then to other faults.
+    /// Returns the most severe progress condition. Ties go to the ledger, then to the rollout, and then to other
+    /// faults.
     fn overall_progress<'a>(
         &'a self,
         conditions: &[Condition<'a>],

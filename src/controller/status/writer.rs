@@ -173,7 +173,8 @@ impl StatusWriter {
                     return (node, Outcome::Superseded);
                 }
 
-                // Boxing keeps the enclosing future small, which matters because one is created up front for every node.
+                // Boxing keeps the enclosing future small, which matters because one is created up front for every
+                // node.
                 let write = Box::pin(self.write(id, report, count_quota));
                 // A panic in one write must not prevent the others.
                 let outcome = survive(write).await.unwrap_or_else(|| {
@@ -257,8 +258,8 @@ impl StatusWriter {
 
     /// Releases the fields that an earlier release's field managers own, and then passes `write_result` on.
     ///
-    /// This comes after the status write, so that a condition is never missing in between. It also runs if the write was
-    /// rejected as invalid, which can happen when it removes a condition whose key a former manager still owns.
+    /// This comes after the status write, so that a condition is never missing in between. It also runs if the write
+    /// was rejected as invalid, which can happen when it removes a condition whose key a former manager still owns.
     async fn release_former_managers(
         &self,
         node: &StellarNode,

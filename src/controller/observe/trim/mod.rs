@@ -1,11 +1,13 @@
-//! The fields that the caches keep of an object, and the events that trigger discovery.
+//! Trims objects before they are cached, and decides which changes are relevant to the operator.
 //!
-//! Every Helm chart sets the label `app.kubernetes.io/instance`, so the caches hold the StatefulSets and pods of the
-//! whole cluster, and the metadata of every ConfigMap. A user with rights in one namespace can also create any number
-//! of large objects with our labels. So the caches drop every field that no code reads, and limit the others to the
-//! size that we would write. The operator never writes a cached object back. Code that reads a new field must keep it
-//! here, and of a pod or StatefulSet also in `kubernetes/watched/`. The tests compare the decisions on whole and on
-//! trimmed objects.
+//! Most Helm charts set the label `app.kubernetes.io/instance`, so the watches receive pods from all over the cluster,
+//! along with every StatefulSet and the metadata of every ConfigMap. A tenant can also create any number of large
+//! objects with the operator's labels. To bound memory use, the caches drop every field that no code reads, and limit
+//! the rest to the size that the operator itself would write. This is safe because a cached object is never written
+//! back.
+//!
+//! **Code that starts to read a new field must also keep it here** and, for a pod or StatefulSet, in
+//! `kubernetes/watched/`. The tests check that complete and trimmed objects lead to the same decisions.
 
 pub(crate) mod template;
 
@@ -26,7 +28,7 @@ use super::cached_node::CachedNode;
 use super::namespaces::is_paused;
 use super::packed_store::Placement;
 use super::readers::Readers;
-use super::starts::awaits_checkpoint;
+use super::starts::{awaits_checkpoint, init_container_statuses};
 use super::triggers;
 use crate::controller::exclusivity::seeds::seeds_of;
 use crate::controller::model::verdict::Verdict;
@@ -34,7 +36,9 @@ use crate::controller::model::{ledger_condition, upgrade_votes};
 use crate::crd::GuardedNode;
 use crate::kubernetes::join::ordinal_of_record;
 use crate::kubernetes::stored::is_ours;
-use crate::kubernetes::watched::{ClaimTemplate, Pod, PodSpec, PodStatus, StatefulSet, StatefulSetSpec, extra_fields};
+use crate::kubernetes::watched::{
+    ClaimTemplate, ContainerStatus, Pod, PodSpec, PodStatus, StatefulSet, StatefulSetSpec, extra_fields,
+};
 use crate::labels;
 use crate::util::text::plain;
 use template::{
@@ -42,82 +46,100 @@ use template::{
     truncate_message,
 };
 
-/// Longest annotation to keep: the longest that we write on a StatefulSet is a third of it.
+/// The length at which annotations are cut off. The longest that the operator writes to a StatefulSet is a third of
+/// this.
 pub(crate) const MAX_ANNOTATION_LEN: usize = 1024;
-/// Most containers to keep of a pod, apart from those of well-known names; also most ports and seeds of a container.
+
+/// The maximum number of containers to keep per pod, not counting well-known ones, and of ports and seeds per
+/// container.
 pub(crate) const MAX_ENTRIES: usize = 64;
 
-/// The labels to keep.
-#[rustfmt::skip]
 const KEPT_LABELS: [&str; 9] = [
-    labels::INSTANCE, labels::NAME, labels::COMPONENT, labels::MANAGED_BY, labels::NETWORK, labels::PEERS, labels::REVISION,
-    labels::JOIN, labels::JOINED,
+    labels::INSTANCE,
+    labels::NAME,
+    labels::COMPONENT,
+    labels::MANAGED_BY,
+    labels::NETWORK,
+    labels::PEERS,
+    labels::REVISION,
+    labels::JOIN,
+    labels::JOINED,
 ];
-/// Most bytes of a list without members, and most bytes per member in all its forms: names of 63 and 52 characters,
-/// three times an address of 260.
-const LIST_BYTES: (usize, usize) = (64 << 10, 2 << 10);
-/// Longest parse error of a StellarNode to keep: it quotes the node.
+
+/// The maximum size of a peer list that has no members.
+const MAX_EMPTY_LIST_BYTES: usize = 64 << 10;
+
+/// The most that a member can add to a peer list. This allows for a namespace of 63 characters, a name of 52, and an
+/// address of 260 that appears three times.
+const MAX_BYTES_PER_MEMBER: usize = 2 << 10;
+
+/// The length at which a StellarNode's parse error is cut off. The error quotes the node, so it can be of any length.
 const MAX_PARSE_ERROR_CHARS: usize = 1024;
 
-/// A kind that has a cache.
+/// Describes how the objects of one kind are cached.
+///
+/// [`Readers`] gives access to the nodes that the operator looks after: StellarNodes and user-managed StatefulSets.
 pub(crate) trait Cached: Resource<DynamicType = ()> {
-    /// Whether trimming depends on the StellarNodes, whose cache must then be complete first.
-    const AFTER_NODES: bool = false;
-    /// Whether a change can end what [`concerns`](Self::concerns) finds.
-    const CAN_LEAVE: bool = false;
+    /// Whether trimming depends on which nodes exist. If so, the watch starts only once their caches are complete.
+    const DEPENDS_ON_NODES: bool = false;
+
+    /// Whether an update can make [`concerns`](Self::concerns) false. If so, the previous version is checked as well.
+    const CAN_BECOME_IRRELEVANT: bool = false;
 
     /// Drops the fields that no code reads.
     fn trim(&mut self);
 
-    /// Drops the fields that no code reads, given these StellarNodes.
+    /// Like [`trim`](Self::trim), but may drop more if the object is irrelevant to all nodes.
     fn trim_for_nodes(&mut self, _readers: &Readers) {
         self.trim();
     }
 
-    /// Where the cache keeps the trimmed object.
-    fn place(&self) -> Placement {
+    /// Decides where the cache keeps the trimmed object.
+    fn placement(&self) -> Placement {
         Placement::Store
     }
 
-    /// A digest of what discovery reads of the status of a node.
+    /// Hashes the parts of a StellarNode's status that peer discovery reads. Other kinds return `None`.
     fn status_digest(&self) -> Option<u64> {
         None
     }
 
-    /// A digest of what a reconcile reads of the untrimmed object; `None` if the object triggers no reconcile.
-    fn trigger(&self) -> Option<u64> {
+    /// Hashes the parts of the untrimmed object that a reconcile reads, or returns `None` if it triggers no reconcile.
+    fn reconcile_digest(&self) -> Option<u64> {
         None
     }
 
-    /// Whether a change of this object can affect a decision about these nodes.
+    /// Returns `true` if a change to this object can affect peer discovery's decisions about the nodes.
     fn concerns(&self, _readers: &Readers) -> bool {
         true
     }
 }
 
-/// `managedFields` and the annotation of `kubectl apply` are most of an object, and no code reads them.
+/// Keeps only the annotations and labels that the operator reads, and the controlling owner.
 fn trim_metadata(metadata: &mut ObjectMeta) {
-    trim_annotations(metadata);
-    shorten_annotations(metadata);
-    if let Some(all) = &mut metadata.labels {
-        all.retain(|name, _| KEPT_LABELS.contains(&name.as_str()));
+    drop_unused_metadata(metadata);
+    truncate_annotations(metadata);
+
+    if let Some(labels) = &mut metadata.labels {
+        labels.retain(|name, _| KEPT_LABELS.contains(&name.as_str()));
     }
     if let Some(owners) = &mut metadata.owner_references {
         owners.retain(|owner| owner.controller == Some(true));
     }
 }
 
-fn trim_annotations(metadata: &mut ObjectMeta) {
+/// Drops finalizers, `managedFields` and other programs' annotations. The last two often make up most of an object.
+fn drop_unused_metadata(metadata: &mut ObjectMeta) {
     metadata.managed_fields = None;
     metadata.finalizers = None;
-    if let Some(all) = &mut metadata.annotations {
-        all.retain(|name, _| labels::is_annotation(name) || extra_fields::is_synthetic_annotation(name));
+    if let Some(annotations) = &mut metadata.annotations {
+        annotations.retain(|name, _| labels::is_annotation(name) || extra_fields::is_synthetic_annotation(name));
     }
 }
 
-/// Shortens long annotations, which cannot be records of ours. The annotation itself stays: some count whatever their
+/// Truncates annotations that are too long to be the operator's. They are not removed, as some take effect with any
 /// value.
-fn shorten_annotations(metadata: &mut ObjectMeta) {
+fn truncate_annotations(metadata: &mut ObjectMeta) {
     for value in metadata.annotations.iter_mut().flat_map(BTreeMap::values_mut) {
         if value.len() > MAX_ANNOTATION_LEN {
             *value = value.chars().take(MAX_ANNOTATION_LEN).collect();
@@ -125,49 +147,50 @@ fn shorten_annotations(metadata: &mut ObjectMeta) {
     }
 }
 
-/// Whether this object's instance label names an existing StellarNode. A StellarNode that is created later is an event
-/// of its own.
-fn is_of_a_node(object: &impl Resource, readers: &Readers) -> bool {
-    let instance = object.labels().get(labels::INSTANCE);
-    let Some((instance, namespace)) = instance.zip(object.namespace()) else {
-        return false;
-    };
-    readers.contains(&namespace, instance)
+/// Returns `true` if the object's instance label names an existing node.
+///
+/// Nothing is missed if the node is created later, because its creation triggers a decision too.
+fn belongs_to_node(object: &impl Resource, readers: &Readers) -> bool {
+    match (&object.meta().namespace, object.labels().get(labels::INSTANCE)) {
+        (Some(namespace), Some(instance)) => readers.contains(namespace, instance),
+        _ => false,
+    }
 }
 
-/// Whether a pod or a StatefulSet counts under any name: it is labelled as a node's, or it has a seed (rule R11).
-fn is_stellar(object: &impl Resource, pod: Option<&PodSpec>) -> bool {
+/// Returns `true` if a pod or StatefulSet matters whatever its name, because it is labelled as a node's or uses a seed.
+///
+/// The operator has to know every user of a seed, so that it never runs the same seed twice (rule R11).
+fn is_stellar_workload(object: &impl Resource, pod_spec: Option<&PodSpec>) -> bool {
+    let app_name = object.labels().get(labels::NAME);
     is_ours(object.labels())
-        || object
-            .labels()
-            .get(labels::NAME)
-            .is_some_and(|name| name == labels::STELLAR_NODE)
-        || pod.is_some_and(|pod| !seeds_of(pod).is_empty())
+        || app_name.is_some_and(|name| name == labels::STELLAR_NODE)
+        || pod_spec.is_some_and(|spec| !seeds_of(spec).is_empty())
 }
 
 impl Cached for GuardedNode {
     /// Keeps the whole spec, and the time of the last write to anything but the status.
     fn trim(&mut self) {
         match &mut self.0 {
+            // Copy the generated quorum set from the status into the spec, where the builders expect it.
             Ok(node) => node.fill_made_quorum(),
             Err(invalid) => invalid.error = plain(&invalid.error).chars().take(MAX_PARSE_ERROR_CHARS).collect(),
         }
+
         let metadata = self.meta_mut();
-        let managers = metadata.managed_fields.take();
-        trim_annotations(metadata);
-        shorten_annotations(metadata);
-        let of_object = |manager: &ManagedFieldsEntry| manager.subresource.as_deref().unwrap_or_default().is_empty();
-        let latest = managers
+        let managed_fields = metadata.managed_fields.take().unwrap_or_default();
+        drop_unused_metadata(metadata);
+        truncate_annotations(metadata);
+
+        let last_write = managed_fields
             .into_iter()
-            .flatten()
-            .filter(of_object)
-            .max_by_key(|manager| manager.time.clone().map(|time| time.0));
-        metadata.managed_fields = latest.map(|manager| {
-            vec![ManagedFieldsEntry {
-                time: manager.time,
+            .filter(|entry| entry.subresource.as_deref().unwrap_or_default().is_empty())
+            .max_by_key(|entry| entry.time.as_ref().map(|time| time.0));
+        if let Some(entry) = last_write {
+            metadata.managed_fields = Some(vec![ManagedFieldsEntry {
+                time: entry.time,
                 ..ManagedFieldsEntry::default()
-            }]
-        });
+            }]);
+        }
     }
 }
 
@@ -176,17 +199,27 @@ impl Cached for CachedNode {
         Arc::make_mut(&mut self.base).trim();
     }
 
-    /// The verdict of the controller, and what a decision reads back of an earlier one.
+    /// Covers the StellarNode controller's findings, and the state that peer discovery saves for its later decisions.
     fn status_digest(&self) -> Option<u64> {
-        let node = self.base.0.as_ref().ok()?;
-        let conditions = node.status.iter().flat_map(|status| &status.conditions);
-        let read_back = conditions
-            .filter(|stored| [ledger_condition::CONDITION, upgrade_votes::CONDITION].contains(&&*stored.r#type));
-        let read_back = serde_json::to_vec(&(read_back.collect::<Vec<_>>(), &self.added.status)).ok();
-        Some(triggers::digest_of((Verdict::of(node), node.made_quorum(), read_back)))
+        let node = self.parsed()?;
+
+        let saved_types = [ledger_condition::CONDITION, upgrade_votes::CONDITION];
+        let saved_conditions: Vec<_> = node
+            .status
+            .iter()
+            .flat_map(|status| &status.conditions)
+            .filter(|condition| saved_types.contains(&condition.r#type.as_str()))
+            .collect();
+        let saved_state = serde_json::to_vec(&(saved_conditions, &self.added.status)).ok();
+
+        Some(triggers::digest_of((
+            Verdict::of(node),
+            node.made_quorum(),
+            saved_state,
+        )))
     }
 
-    fn trigger(&self) -> Option<u64> {
+    fn reconcile_digest(&self) -> Option<u64> {
         Some(triggers::digest_of((
             triggers::node_digest(&self.base),
             self.is_stopped_by_recovery(),
@@ -195,20 +228,15 @@ impl Cached for CachedNode {
 }
 
 impl Cached for StatefulSet {
-    const CAN_LEAVE: bool = true;
+    const CAN_BECOME_IRRELEVANT: bool = true;
 
     fn trim(&mut self) {
-        let all = self
-            .joined_peer_list()
-            .map(|_| self.annotations())
-            .into_iter()
-            .flatten();
-        let records = all.filter(|(name, text)| ordinal_of_record(name) > Some(0) && text.len() <= MAX_ANNOTATION_LEN);
-        let records: Vec<_> = records.map(|(name, text)| (name.clone(), text.clone())).collect();
+        let pod_records = numbered_pod_records(self);
         trim_metadata(&mut self.metadata);
-        if let Some(all) = &mut self.metadata.annotations {
-            all.extend(records);
+        if let Some(annotations) = &mut self.metadata.annotations {
+            annotations.extend(pod_records);
         }
+
         self.spec = self.spec.take().map(|spec| StatefulSetSpec {
             replicas: spec.replicas,
             selector: trimmed_selector(spec.selector),
@@ -216,64 +244,88 @@ impl Cached for StatefulSet {
             update_strategy: spec.update_strategy,
             volume_claim_templates: spec
                 .volume_claim_templates
-                .map(|claims| claims.into_iter().filter(is_data).take(1).collect()),
+                .map(|pvcs| pvcs.into_iter().filter(is_data_volume).take(1).collect()),
         });
     }
 
-    /// No selector finds a label of a pod template, so all StatefulSets are watched. Of most, only the name stays.
+    /// Keeps little more than the name of an unrelated StatefulSet.
+    ///
+    /// All StatefulSets have to be watched, because `stellar.org/join` may be on the pod template, where a label
+    /// selector cannot see it.
     fn trim_for_nodes(&mut self, _readers: &Readers) {
         if self.joined_peer_list().is_none() && !self.labels().contains_key(labels::INSTANCE) {
-            (self.spec, self.status, self.metadata.annotations, self.metadata.labels) = (None, None, None, None);
+            self.spec = None;
+            self.status = None;
+            self.metadata.annotations = None;
+            self.metadata.labels = None;
         }
         self.trim();
     }
 
-    fn place(&self) -> Placement {
-        let pod = self.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
-        let is_owned = self.owner_references().iter().any(|owner| owner.kind == labels::KIND);
-        if is_owned || self.joined_peer_list().is_some() || is_stellar(self, pod) {
+    fn placement(&self) -> Placement {
+        let pod_spec = self.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+        let is_owned_by_node = self.owner_references().iter().any(|owner| owner.kind == labels::KIND);
+        if is_owned_by_node || self.joined_peer_list().is_some() || is_stellar_workload(self, pod_spec) {
             return Placement::Store;
         }
+
         Placement::packed_under(self.labels().get(labels::INSTANCE), self)
     }
 
-    fn trigger(&self) -> Option<u64> {
+    fn reconcile_digest(&self) -> Option<u64> {
         triggers::stateful_set_digest(self)
     }
 
     fn concerns(&self, readers: &Readers) -> bool {
-        self.joined_peer_list().is_some() || is_of_a_node(self, readers)
+        self.joined_peer_list().is_some() || belongs_to_node(self, readers)
     }
 }
 
-/// Keeps the part of a selector that we compare: a selector with other labels than ours differs, whatever they are.
+/// Returns the annotations in which a user-managed StatefulSet records the state of its second and later pods.
+///
+/// Their names end in the pod's ordinal, as in `stellar.org/standing.1`, so [`trim_metadata`] does not recognise them.
+fn numbered_pod_records(set: &StatefulSet) -> Vec<(String, String)> {
+    if set.joined_peer_list().is_none() {
+        return Vec::new();
+    }
+
+    set.annotations()
+        .iter()
+        .filter(|(name, _)| ordinal_of_record(name).is_some_and(|ordinal| ordinal > 0))
+        .filter(|(_, value)| value.len() <= MAX_ANNOTATION_LEN)
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
+}
+
+/// Keeps just enough of a selector to compare it with the operator's own.
+///
+/// Any expression or unknown label makes a selector different, so one of each is enough.
 fn trimmed_selector(mut selector: LabelSelector) -> LabelSelector {
     if let Some(expressions) = &mut selector.match_expressions {
         expressions.truncate(1);
-        if let Some(one) = expressions.first_mut() {
-            *one = LabelSelectorRequirement::default();
-        }
+        expressions.fill(LabelSelectorRequirement::default());
     }
-    if let Some(all) = &mut selector.match_labels {
-        let others: Vec<String> = all
-            .keys()
-            .filter(|name| !KEPT_LABELS.contains(&name.as_str()))
-            .skip(1)
-            .cloned()
-            .collect();
-        for name in &others {
-            all.remove(name);
-        }
+
+    if let Some(match_labels) = &mut selector.match_labels {
+        let mut unknown_labels = 0;
+        match_labels.retain(|name, _| {
+            if KEPT_LABELS.contains(&name.as_str()) {
+                return true;
+            }
+            unknown_labels += 1;
+            unknown_labels == 1
+        });
     }
+
     selector
 }
 
-fn is_data(claim: &ClaimTemplate) -> bool {
-    claim.metadata.name.as_deref() == Some(labels::DATA_VOLUME)
+fn is_data_volume(pvc: &ClaimTemplate) -> bool {
+    pvc.metadata.name.as_deref() == Some(labels::DATA_VOLUME)
 }
 
 impl Cached for Pod {
-    const CAN_LEAVE: bool = true;
+    const CAN_BECOME_IRRELEVANT: bool = true;
 
     fn trim(&mut self) {
         trim_metadata(&mut self.metadata);
@@ -283,43 +335,46 @@ impl Cached for Pod {
             pod_ip: status.pod_ip,
             pod_ips: status.pod_ips,
             conditions: status.conditions.map(trimmed_conditions),
-            container_statuses: status
-                .container_statuses
-                .map(|all| keep_bounded(all, |one| labels::CORE_CONTAINERS.contains(&one.name.as_str())))
-                .map(|all| all.into_iter().map(trimmed_status).collect()),
-            init_container_statuses: status.init_container_statuses.map(|all| {
-                let all = keep_bounded(all, is_reporting_container).into_iter();
-                let kept = all
-                    .filter(|one| is_reporting_container(one) || is_container_blocked(one) || awaits_checkpoint(one));
-                kept.map(trimmed_status).collect()
-            }),
+            container_statuses: status.container_statuses.map(trimmed_container_statuses),
+            init_container_statuses: status.init_container_statuses.map(trimmed_init_statuses),
         });
     }
 
-    fn place(&self) -> Placement {
-        let mut statuses = self
-            .status
-            .iter()
-            .flat_map(|status| &status.init_container_statuses)
-            .flatten();
+    fn placement(&self) -> Placement {
         if self.labels().contains_key(labels::JOINED)
-            || statuses.any(is_reporting_container)
-            || is_stellar(self, self.spec.as_ref())
+            || init_container_statuses(self).any(is_reporting_container)
+            || is_stellar_workload(self, self.spec.as_ref())
         {
             return Placement::Store;
         }
+
         Placement::packed_under(self.labels().get(labels::INSTANCE), self)
     }
 
     fn concerns(&self, readers: &Readers) -> bool {
-        self.labels().contains_key(labels::JOINED) || is_of_a_node(self, readers)
+        self.labels().contains_key(labels::JOINED) || belongs_to_node(self, readers)
     }
 }
 
-/// The peer lists. Drops the data of a list that no node refers to, or that is larger than the operator would write for
-/// the existing nodes. Such a list counts as unreadable, and the operator repairs it like a manual edit.
+fn trimmed_container_statuses(statuses: Vec<ContainerStatus>) -> Vec<ContainerStatus> {
+    let statuses = keep_bounded(statuses, |status| {
+        labels::CORE_CONTAINERS.contains(&status.name.as_str())
+    });
+    statuses.into_iter().map(trimmed_status).collect()
+}
+
+/// Keeps only the init containers that report to the operator or that explain why the pod has not started.
+fn trimmed_init_statuses(statuses: Vec<ContainerStatus>) -> Vec<ContainerStatus> {
+    keep_bounded(statuses, is_reporting_container)
+        .into_iter()
+        .filter(|status| is_reporting_container(status) || is_container_blocked(status) || awaits_checkpoint(status))
+        .map(trimmed_status)
+        .collect()
+}
+
+/// The only ConfigMaps that are watched with their data are the peer lists.
 impl Cached for ConfigMap {
-    const AFTER_NODES: bool = true;
+    const DEPENDS_ON_NODES: bool = true;
 
     fn trim(&mut self) {
         trim_metadata(&mut self.metadata);
@@ -327,46 +382,50 @@ impl Cached for ConfigMap {
         self.binary_data = None;
     }
 
+    /// Drops the data of a peer list that no node uses, or that is larger than the operator could have written it.
+    ///
+    /// The list then counts as unreadable, and the operator repairs it as it would after a manual edit.
     fn trim_for_nodes(&mut self, readers: &Readers) {
         self.trim();
-        let size =
-            |data: &BTreeMap<String, String>| data.iter().map(|(key, text)| key.len() + text.len()).sum::<usize>();
-        let largest = LIST_BYTES.0 + readers.max_members() * LIST_BYTES.1;
-        let fits = self.data.as_ref().is_some_and(|data| size(data) <= largest);
-        if !fits || !readers.uses_peer_list(self) {
+        let Some(data) = &self.data else { return };
+
+        let size: usize = data.iter().map(|(key, value)| key.len() + value.len()).sum();
+        let max_size = MAX_EMPTY_LIST_BYTES + readers.max_members() * MAX_BYTES_PER_MEMBER;
+        if size > max_size || !readers.uses_peer_list(self) {
             self.data = None;
         }
     }
 }
 
-/// All ConfigMaps.
+/// The metadata of every ConfigMap is watched, to tell whether the name of a peer list is already taken.
 impl Cached for PartialObjectMeta<ConfigMap> {
     fn trim(&mut self) {
         trim_metadata(&mut self.metadata);
-        let labels = self.metadata.labels.iter_mut();
-        labels.for_each(|all| all.retain(|name, _| [labels::MANAGED_BY, labels::NETWORK].contains(&name.as_str())));
+        if let Some(object_labels) = &mut self.metadata.labels {
+            object_labels.retain(|name, _| name == labels::MANAGED_BY || name == labels::NETWORK);
+        }
         self.metadata.owner_references = None;
     }
 
-    fn place(&self) -> Placement {
+    fn placement(&self) -> Placement {
         Placement::packed_under(self.metadata.name.as_ref(), self)
     }
 
-    /// The shelf knows the names of the lists.
+    /// Always returns `false`, because the packed store already detects changes under the name of a peer list.
     fn concerns(&self, _readers: &Readers) -> bool {
         false
     }
 }
 
 impl Cached for PartialObjectMeta<Namespace> {
-    const CAN_LEAVE: bool = true;
+    const CAN_BECOME_IRRELEVANT: bool = true;
 
     fn trim(&mut self) {
         trim_metadata(&mut self.metadata);
         self.metadata.labels = None;
     }
 
-    fn place(&self) -> Placement {
+    fn placement(&self) -> Placement {
         if is_paused(&self.metadata) {
             Placement::Store
         } else {
@@ -390,34 +449,34 @@ impl Cached for PodDisruptionBudget {
     }
 }
 
-/// The Events about pods that do not run. Anyone in a namespace can write any number of them.
+/// Events explain why pods are not running. Anyone in a namespace can write any number of them.
 impl Cached for Event {
-    const AFTER_NODES: bool = true;
+    const DEPENDS_ON_NODES: bool = true;
 
     fn trim(&mut self) {
-        let all = std::mem::take(self);
+        let event = std::mem::take(self);
         *self = Self {
             metadata: ObjectMeta {
-                name: all.metadata.name,
-                namespace: all.metadata.namespace,
+                name: event.metadata.name,
+                namespace: event.metadata.namespace,
                 ..ObjectMeta::default()
             },
             involved_object: ObjectReference {
-                kind: all.involved_object.kind.as_deref().map(truncate_message),
-                name: all.involved_object.name.as_deref().map(truncate_message),
-                uid: all.involved_object.uid.as_deref().map(truncate_message),
+                kind: event.involved_object.kind.as_deref().map(truncate_message),
+                name: event.involved_object.name.as_deref().map(truncate_message),
+                uid: event.involved_object.uid.as_deref().map(truncate_message),
                 ..ObjectReference::default()
             },
-            message: all.message.as_deref().map(truncate_message),
-            count: all.count,
-            last_timestamp: all.last_timestamp,
-            event_time: all.event_time,
-            series: all.series,
+            message: event.message.as_deref().map(truncate_message),
+            count: event.count,
+            last_timestamp: event.last_timestamp,
+            event_time: event.event_time,
+            series: event.series,
             ..Self::default()
         };
     }
 
-    /// Of an Event about another object only the name stays.
+    /// Drops the subject and the message of an Event about an unrelated object.
     fn trim_for_nodes(&mut self, readers: &Readers) {
         self.trim();
         if !self.concerns(readers) {
@@ -426,27 +485,26 @@ impl Cached for Event {
         }
     }
 
-    /// Only those about a StatefulSet with the name of a node, or a pod that has a name after it.
+    /// Returns `true` if the Event is about a StatefulSet or a pod that is named after a node.
     fn concerns(&self, readers: &Readers) -> bool {
-        let about = self.involved_object.name.as_deref();
-        let Some((name, namespace)) = about.zip(self.metadata.namespace.as_deref()) else {
+        let (Some(namespace), Some(name)) = (&self.metadata.namespace, &self.involved_object.name) else {
             return false;
         };
         if self.involved_object.kind.as_deref() != Some("Pod") {
             return readers.contains(namespace, name);
         }
-        // A StatefulSet adds one part to its name, a Deployment and its ReplicaSet two.
-        let parts = name.rmatch_indices('-').take(2);
-        parts
-            .map(|(end, _)| &name[..end])
-            .any(|name| readers.contains(namespace, name))
+
+        // A StatefulSet's pod is called `{node}-{ordinal}`, and a Deployment's pod `{node}-{hash}-{suffix}`.
+        name.rmatch_indices('-')
+            .take(2)
+            .any(|(dash, _)| readers.contains(namespace, &name[..dash]))
     }
 }
 
-/// Only the Leases of the operator's own namespace are watched.
+/// Leases are watched only in the operator's own namespace, so their annotations need no size limit.
 impl Cached for Lease {
     fn trim(&mut self) {
-        trim_annotations(&mut self.metadata);
+        drop_unused_metadata(&mut self.metadata);
     }
 }
 

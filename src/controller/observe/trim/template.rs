@@ -1,5 +1,8 @@
-//! The fields that the caches keep of a pod or a pod template: its containers, the source of its seed, and what keeps
-//! the pod from running.
+//! Trims pods and pod templates before they are cached.
+//!
+//! The operator needs to know which containers a pod has, where its seed comes from, what its init containers have
+//! reported and why it is not running. Everything else is dropped. Tenants control these objects, so long lists and
+//! messages are also cut off.
 
 use std::collections::BTreeMap;
 
@@ -13,86 +16,104 @@ use crate::controller::observe::starts::legacy_volume_report;
 use crate::kubernetes::watched::{Container, ContainerStatus, PodSpec, PodTemplateSpec};
 use crate::labels;
 
-/// Longest message of the API server, the scheduler, a kubelet or a container to keep.
+/// The length at which a message from Kubernetes or from a container is cut off.
 const MAX_MESSAGE_CHARS: usize = 1024;
+
+const KEPT_TEMPLATE_LABELS: &[&str] = &[labels::NETWORK, labels::JOIN];
+
+const KEPT_TEMPLATE_ANNOTATIONS: &[&str] = &[
+    labels::SPEC_HASH,
+    labels::SPEC_HASH_WITHOUT_QUORUM,
+    labels::RESTART,
+    labels::ARMS_UPGRADES,
+    labels::ADDED,
+    labels::ACCEPT_DATA_LOSS,
+    labels::LEDGER_VOLUME,
+    labels::PAUSE_RESTARTS,
+    labels::PROTECT,
+];
 
 pub(crate) fn trimmed_template(template: PodTemplateSpec) -> PodTemplateSpec {
     let metadata = template.metadata.unwrap_or_default();
-    let only = |all: Option<BTreeMap<String, String>>, names: &[&str]| {
-        let mut all = all.unwrap_or_default();
-        all.retain(|name, text| names.contains(&name.as_str()) && text.len() <= MAX_ANNOTATION_LEN);
-        Some(all)
-    };
+
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
-            annotations: only(
-                metadata.annotations,
-                &[
-                    labels::SPEC_HASH,
-                    labels::SPEC_HASH_WITHOUT_QUORUM,
-                    labels::RESTART,
-                    labels::ARMS_UPGRADES,
-                    labels::ADDED,
-                    labels::ACCEPT_DATA_LOSS,
-                    labels::LEDGER_VOLUME,
-                    labels::PAUSE_RESTARTS,
-                    labels::PROTECT,
-                ],
-            ),
-            labels: only(metadata.labels, &[labels::NETWORK, labels::JOIN]),
+            annotations: Some(keep_keys(metadata.annotations, KEPT_TEMPLATE_ANNOTATIONS)),
+            labels: Some(keep_keys(metadata.labels, KEPT_TEMPLATE_LABELS)),
             ..ObjectMeta::default()
         }),
         spec: template.spec.map(trimmed_pod_spec),
     }
 }
 
-/// Keeps the container names, which show whether a pod reports its peers and which container is stellar-core. Also
-/// keeps the ports, and the environment, arguments and CSI volumes that name the seed.
+/// Keeps the entries with the given keys, unless their value is too long.
+fn keep_keys(map: Option<BTreeMap<String, String>>, keys: &[&str]) -> BTreeMap<String, String> {
+    let mut map = map.unwrap_or_default();
+    map.retain(|key, value| keys.contains(&key.as_str()) && value.len() <= MAX_ANNOTATION_LEN);
+    map
+}
+
+/// Keeps the containers' names and ports, and the variables, arguments and CSI volumes that can refer to a seed.
 ///
-/// Of the init containers, only those stay that are read: a validator has up to five.
+/// The names show which container runs stellar-core, and whether the pod reports the peers that it loaded.
 pub(crate) fn trimmed_pod_spec(spec: PodSpec) -> PodSpec {
-    let trimmed = |all: Vec<Container>| all.into_iter().map(trimmed_container).collect();
+    let init_containers = spec.init_containers.map(|mut containers| {
+        containers.retain(is_relevant_init_container);
+        containers.truncate(MAX_ENTRIES);
+        containers.into_iter().map(trimmed_container).collect()
+    });
+
+    let containers = keep_bounded(spec.containers, may_be_stellar_core)
+        .into_iter()
+        .map(trimmed_container)
+        .collect();
+
+    let volumes = spec.volumes.map(|mut volumes| {
+        volumes.retain(|volume| volume.csi.is_some());
+        volumes.shrink_to_fit();
+        volumes
+    });
+
     PodSpec {
-        init_containers: spec.init_containers.map(|mut all| {
-            all.retain(is_read_of_init);
-            all.truncate(MAX_ENTRIES);
-            trimmed(all)
-        }),
-        containers: trimmed(keep_bounded(spec.containers, is_well_known)),
-        volumes: spec.volumes.map(|mut volumes| {
-            volumes.retain(|volume| volume.csi.is_some());
-            volumes.shrink_to_fit();
-            volumes
-        }),
+        init_containers,
+        containers,
+        volumes,
     }
 }
 
-/// Whether a container has a usual name of stellar-core, or a seed.
-fn is_well_known(container: &Container) -> bool {
-    labels::CORE_CONTAINERS.contains(&container.name.as_str()) || has_secret(container)
+fn may_be_stellar_core(container: &Container) -> bool {
+    labels::CORE_CONTAINERS.contains(&container.name.as_str()) || has_seed_variable(container)
 }
 
-/// Whether an init container reports what a pod loaded, serves an archive, or has a seed.
-fn is_read_of_init(container: &Container) -> bool {
-    [labels::RENDER_CONTAINER, labels::HISTORY_CONTAINER].contains(&container.name.as_str()) || has_secret(container)
+fn is_relevant_init_container(container: &Container) -> bool {
+    [labels::RENDER_CONTAINER, labels::HISTORY_CONTAINER].contains(&container.name.as_str())
+        || has_seed_variable(container)
 }
 
-fn has_secret(container: &Container) -> bool {
+/// Returns `true` if one of the container's environment variables reads a seed from a Secret.
+fn has_seed_variable(container: &Container) -> bool {
     let mut variables = container.env.iter().flatten();
     variables.any(|variable| exclusivity::secret_of(variable).is_some())
 }
 
-/// Keeps up to [`MAX_ENTRIES`] matching items and as many others, in their order.
-pub(crate) fn keep_bounded<T>(all: Vec<T>, matches: fn(&T) -> bool) -> Vec<T> {
-    let (mut matching, mut others) = (0, 0);
-    let mut kept = all;
-    kept.retain(|one| {
-        let count = if matches(one) { &mut matching } else { &mut others };
+/// Keeps up to [`MAX_ENTRIES`] important items and as many others, in their original order.
+///
+/// The limits are separate, so that a long list of other items cannot displace an important one.
+pub(crate) fn keep_bounded<T>(mut items: Vec<T>, is_important: fn(&T) -> bool) -> Vec<T> {
+    let mut important = 0;
+    let mut others = 0;
+    items.retain(|item| {
+        let count = if is_important(item) {
+            &mut important
+        } else {
+            &mut others
+        };
         *count += 1;
         *count <= MAX_ENTRIES
     });
-    kept.shrink_to_fit();
-    kept
+
+    items.shrink_to_fit();
+    items
 }
 
 fn trimmed_container(container: Container) -> Container {
@@ -102,11 +123,13 @@ fn trimmed_container(container: Container) -> Container {
         env.shrink_to_fit();
         env
     });
+
     let ports = container.ports.map(|mut ports| {
         ports.truncate(MAX_ENTRIES);
         ports.shrink_to_fit();
         ports
     });
+
     Container {
         name: container.name,
         ports,
@@ -115,50 +138,57 @@ fn trimmed_container(container: Container) -> Container {
     }
 }
 
-/// Keeps whether the pod is Ready, and why no node takes it.
-pub(crate) fn trimmed_conditions(all: Vec<PodCondition>) -> Vec<PodCondition> {
-    let is_read = |one: &PodCondition| one.type_ == "Ready" || one.type_ == "PodScheduled" && one.status == "False";
-    let kept = all.into_iter().filter(is_read);
-    kept.map(|mut one| {
-        one.message = one
-            .message
-            .filter(|_| one.type_ != "Ready")
-            .as_deref()
-            .map(truncate_message);
-        one
-    })
-    .collect()
+/// Keeps the conditions that show whether the pod is Ready and why it cannot be scheduled.
+pub(crate) fn trimmed_conditions(conditions: Vec<PodCondition>) -> Vec<PodCondition> {
+    conditions.into_iter().filter_map(trimmed_condition).collect()
 }
 
-/// Whether a container tells the operator something by its termination message.
+fn trimmed_condition(mut condition: PodCondition) -> Option<PodCondition> {
+    condition.message = match condition.type_.as_str() {
+        "Ready" => None,
+        "PodScheduled" if condition.status == "False" => condition.message.as_deref().map(truncate_message),
+        _ => return None,
+    };
+    Some(condition)
+}
+
+/// Returns `true` if the container reports to the operator through its termination message.
 pub(crate) fn is_reporting_container(status: &ContainerStatus) -> bool {
-    [
-        labels::RENDER_CONTAINER,
-        labels::REPORT_CONTAINER,
-        labels::AWAIT_CONTAINER,
-    ]
-    .contains(&status.name.as_str())
+    matches!(
+        status.name.as_str(),
+        labels::RENDER_CONTAINER | labels::REPORT_CONTAINER | labels::AWAIT_CONTAINER
+    )
 }
 
-/// Keeps the start time, the reports of a container, and why it does not run.
+/// Keeps a container's start time, its report to the operator and the reason why it is not running.
 pub(crate) fn trimmed_status(status: ContainerStatus) -> ContainerStatus {
-    let blocks = is_container_blocked(&status);
-    let is_report = is_reporting_container(&status) && !blocks;
-    let is_waiting = legacy_volume_report(&status).is_some();
+    let is_blocked = is_container_blocked(&status);
+    let is_reporting = is_reporting_container(&status);
+    // Pods from an earlier release deliver their volume report by failing once, which leaves it in `last_state`.
+    let needs_last_state = is_blocked || legacy_volume_report(&status).is_some();
+
     let mut state = status.state.unwrap_or_default();
-    if !blocks {
+    if is_blocked {
+        state = with_short_messages(state);
+    } else {
         state.waiting = None;
-        state.terminated = state.terminated.filter(|_| is_report);
+        if !is_reporting {
+            state.terminated = None;
+        }
     }
+
+    let last_state = if needs_last_state {
+        status.last_state.map(with_short_messages)
+    } else {
+        None
+    };
+
     ContainerStatus {
         name: status.name,
         ready: status.ready,
         restart_count: status.restart_count,
-        state: Some(if is_report { state } else { with_short_messages(state) }),
-        last_state: status
-            .last_state
-            .filter(|_| blocks || is_waiting)
-            .map(with_short_messages),
+        state: Some(state),
+        last_state,
     }
 }
 
@@ -166,9 +196,9 @@ fn with_short_messages(mut state: ContainerState) -> ContainerState {
     if let Some(waiting) = &mut state.waiting {
         waiting.message = waiting.message.as_deref().map(truncate_message);
     }
-    if let Some(ended) = &mut state.terminated {
-        ended.message = relevant_message(ended).map(truncate_message);
-        ended.container_id = None;
+    if let Some(termination) = &mut state.terminated {
+        termination.message = relevant_message(termination).map(truncate_message);
+        termination.container_id = None;
     }
     state
 }

@@ -145,7 +145,8 @@ fn tcp_port(name: &str, number: u16) -> Value {
     json!({ "name": name, "containerPort": number, "protocol": "TCP" })
 }
 
-/// Returns a probe that only checks that the API port is open. A restart cannot fix a halted network or a lost database.
+/// Returns a probe that only checks that the API port is open. A restart cannot fix a halted network or a lost
+/// database.
 fn listening_probe(period_seconds: i64, failure_threshold: i64) -> Value {
     json!({
         "tcpSocket": { "port": labels::API_PORT_NAME },
