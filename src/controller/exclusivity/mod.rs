@@ -1,9 +1,14 @@
-//! What only one validator at a time may use: its seed, because two validators with one seed harm consensus, and its
-//! database, because a second validator would wipe it when it starts.
+//! Ensures that no two validators use the same seed (rule R11) or the same database.
 //!
-//! The webhook refuses the second validator. This module keeps two apart that were created at once or while the webhook
-//! was down: the younger is not started. A validator is not started either while a pod or a stored template still uses
-//! the same, as `seeds` finds. A validator that runs is never stopped. Pure but for [`Claims`], which has no I/O.
+//! Two validators with one seed harm consensus, and a second validator would wipe a shared database when it starts.
+//! Validators that are configured with the same seed or database are called *rivals*.
+//!
+//! The webhook normally rejects a rival. This module handles rivals that were created simultaneously, or while the
+//! webhook was down, by not starting the younger one. It also delays a start while an existing pod or pod template still
+//! uses the resource (see [`seeds`]). A running validator is never stopped.
+//!
+//! The reconciler locks the resources with [`Claims::start`], reads the cluster into a [`Contest`], and calls
+//! [`Contest::in_use`]. This module itself performs no I/O.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt;
@@ -19,33 +24,33 @@ use crate::kubernetes::stored::runs;
 use crate::labels;
 use seeds::Present;
 
-/// What another validator has that this one was given, too.
+/// A conflict that prevents a validator from starting: something else is using its seed or database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InUse {
     pub what: Exclusive,
     pub holder: Holder,
 }
 
-/// What only one may use.
+/// A kind of resource that only one validator may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exclusive {
     Seed,
     Database,
 }
 
-/// Who has what another validator was given, too.
+/// The object that is using a contested seed or database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Holder {
-    /// A validator that runs, or is to run first.
+    /// A validator that is running, or has priority to start.
     Validator(String),
-    /// A pod that has not ended, although its validator was deleted or is to have another seed.
+    /// A pod that has not terminated, although its validator was deleted or given another seed.
     Pod { validator: String, pod: String },
-    /// A StatefulSet whose stored template still has it: its next pod would use it.
+    /// A StatefulSet whose pod template still refers to the resource, so that its next pod would use it.
     StatefulSet(String),
 }
 
 impl Holder {
-    /// Name of the object that has it.
+    /// Returns the name of the object.
     pub fn name(&self) -> &str {
         match self {
             Self::Validator(name) | Self::StatefulSet(name) | Self::Pod { pod: name, .. } => name,
@@ -67,7 +72,7 @@ impl fmt::Display for Holder {
     }
 }
 
-/// What a validator was given, as far as it can be told apart without reading a Secret.
+/// Identifies a seed or a database by where it is configured, because the operator never reads the Secret (rule R9).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum ExclusiveResource {
     /// The seed, and the network that it signs for.
@@ -80,9 +85,13 @@ pub(super) enum ExclusiveResource {
     Database { namespace: String, key: SecretKeyRef },
 }
 
+/// Returns the seed or database in the node's spec, or `None` if it is not a validator or has no identifiable one.
 pub(super) fn configured_resource(node: &StellarNode, what: Exclusive) -> Option<ExclusiveResource> {
-    let config = node.spec.validator_config.as_ref();
-    let config = config.filter(|_| node.spec.node_type == NodeType::Validator)?;
+    if node.spec.node_type != NodeType::Validator {
+        return None;
+    }
+
+    let config = node.spec.validator_config.as_ref()?;
     let namespace = node.namespace().unwrap_or_default();
     Some(match what {
         Exclusive::Seed => ExclusiveResource::Seed {
@@ -97,21 +106,26 @@ pub(super) fn configured_resource(node: &StellarNode, what: Exclusive) -> Option
     })
 }
 
-/// What a validator takes into use with the next write of its StatefulSet, which is `stored` as it is: its seed when it
-/// starts; its database when it is made. One that was a member has made it; one that is created suspended would when it
-/// is resumed.
+/// Returns the resources that a validator acquires with the next write of its StatefulSet, which is currently `stored`.
+///
+/// The seed is acquired on every start. The database is acquired when the StatefulSet is created, even if it is
+/// suspended, and on each start until the validator has been a member of its group and so has initialised the database.
 pub fn taken_into_use(is_to_run: bool, stored: Option<&StatefulSet>) -> Vec<Exclusive> {
-    let starts = is_to_run && stored.is_none_or(|stored| !runs(stored));
-    let makes_database = stored.is_none_or(|stored| starts && !was_member(stored));
-    let both = [(Exclusive::Seed, starts), (Exclusive::Database, makes_database)];
-    both.into_iter()
-        .filter(|(_, is_taken)| *is_taken)
-        .map(|(what, _)| what)
-        .collect()
+    let is_starting = is_to_run && stored.is_none_or(|stored| !runs(stored));
+
+    let mut acquired = Vec::new();
+    if is_starting {
+        acquired.push(Exclusive::Seed);
+    }
+    if stored.is_none_or(|stored| is_starting && !was_member(stored)) {
+        acquired.push(Exclusive::Database);
+    }
+    acquired
 }
 
-/// Whether a rival with this StatefulSet has what a validator, whose own is `stored`, was given, too. Of two whose
-/// StatefulSets are there the one that was a member has made their database.
+/// Returns `true` if the `rival` StatefulSet holds the resource against a validator whose own StatefulSet is `stored`.
+///
+/// If both StatefulSets exist, the database belongs to the one that has been a member of its group.
 pub fn has_it(rival: &StatefulSet, what: Exclusive, stored: Option<&StatefulSet>) -> bool {
     match what {
         Exclusive::Seed => runs(rival),
@@ -119,32 +133,33 @@ pub fn has_it(rival: &StatefulSet, what: Exclusive, stored: Option<&StatefulSet>
     }
 }
 
-/// Whether a StatefulSet remembers that its validator was a member of its group.
+/// Returns `true` if the StatefulSet records that its validator has joined its group.
 fn was_member(stored: &StatefulSet) -> bool {
     stored.annotations().contains_key(labels::MEMBER)
 }
 
-/// The other validators that were given the same, suspended ones too.
+/// Returns the other validators, including suspended ones, that are configured with the same resource as `node`.
 pub fn rivals<'a>(node: &StellarNode, what: Exclusive, all: &'a [Arc<GuardedNode>]) -> Vec<&'a StellarNode> {
-    let Some(mine) = configured_resource(node, what) else {
+    let Some(resource) = configured_resource(node, what) else {
         return Vec::new();
     };
-    let others = all.iter().filter_map(|guarded| guarded.0.as_ref().ok());
-    others
-        .filter(|other| other.uid() != node.uid() && configured_resource(other, what).as_ref() == Some(&mine))
+
+    all.iter()
+        .filter_map(|guarded| guarded.0.as_ref().ok())
+        .filter(|other| other.uid() != node.uid() && configured_resource(other, what).as_ref() == Some(&resource))
         .collect()
 }
 
-/// The names of all validators that were given the same seed or the same database.
+/// Returns the names of the other validators that are configured with the same seed or the same database as `node`.
 pub fn all_rivals(node: &StellarNode, all: &[Arc<GuardedNode>]) -> BTreeSet<String> {
     let kinds = [Exclusive::Seed, Exclusive::Database].into_iter();
     let rivals = kinds.flat_map(|what| rivals(node, what, all));
     rivals.map(ResourceExt::name_any).collect()
 }
 
-/// The one among `rivals` that is to have it before `node`: it is older and not on its way out. A seed is of no use to
-/// one that is suspended; a database it keeps, and once the StatefulSet of `node` is there, age says nothing of it any
-/// more.
+/// Finds a rival that has priority over `node` because it is older, needs the resource, and is not being deleted.
+///
+/// For a database, age decides only until `node` has a StatefulSet (`stored`). After that, see [`has_it`].
 pub fn elder<'a>(
     node: &StellarNode,
     what: Exclusive,
@@ -154,131 +169,168 @@ pub fn elder<'a>(
     if what == Exclusive::Database && stored.is_some() {
         return None;
     }
-    let age = |node: &StellarNode| (node.creation_timestamp().map(|time| time.0), node.uid());
-    let is_wanted = |rival: &&StellarNode| {
-        rival.metadata.deletion_timestamp.is_none() && (what == Exclusive::Database || !rival.spec.suspended)
-    };
+
     rivals
         .iter()
         .copied()
-        .filter(is_wanted)
-        .find(|rival| age(rival) < age(node))
+        .filter(|rival| rival.metadata.deletion_timestamp.is_none() && needs_resource(rival, what))
+        .find(|rival| creation_order(rival) < creation_order(node))
 }
 
-/// The key of a Secret that an environment variable takes a validator's seed from. Pods that another program built are
-/// known by the usual name of the key.
+/// Returns `false` for the seed of a suspended validator. A validator keeps its database while it is suspended.
+fn needs_resource(node: &StellarNode, what: Exclusive) -> bool {
+    what == Exclusive::Database || !node.spec.suspended
+}
+
+/// Returns a key that sorts older nodes first. The UID breaks ties.
+fn creation_order(node: &StellarNode) -> (Option<jiff::Timestamp>, Option<String>) {
+    (node.creation_timestamp().map(|time| time.0), node.uid())
+}
+
+/// Returns the Secret reference of an environment variable that provides a validator's seed.
+///
+/// In pods that the operator did not build, a seed is recognised by the conventional name of its Secret key.
 pub fn secret_of(variable: &EnvVar) -> Option<&SecretKeySelector> {
-    let key = variable.value_from.as_ref()?.secret_key_ref.as_ref()?;
-    (variable.name == pod_paths::SEED_ENV || key.key == labels::SEED_KEY).then_some(key)
+    secret_reference(variable).filter(|secret| variable.name == pod_paths::SEED_ENV || secret.key == labels::SEED_KEY)
 }
 
-/// What is known of the others that have the seed or the database that a validator would take into use.
+fn secret_reference(variable: &EnvVar) -> Option<&SecretKeySelector> {
+    variable.value_from.as_ref()?.secret_key_ref.as_ref()
+}
+
+/// The state needed to decide whether a validator may acquire its seed and database.
 #[derive(Debug, Default)]
 pub struct Contest {
-    /// What its next write takes into use.
+    /// The resources that the validator is about to acquire, from [`taken_into_use`].
     pub kinds: Vec<Exclusive>,
-    /// Whether another validator with the same is being started at this moment.
+    /// Whether another reconciliation is starting a rival right now.
     pub is_under_way: bool,
+    /// The StellarNodes to search for rivals.
     pub nodes: Vec<Arc<GuardedNode>>,
-    /// The StatefulSets of its rivals, by name.
+    /// The rivals' StatefulSets, by name.
     pub stateful_sets: HashMap<String, StatefulSet>,
-    /// The pods and pod templates in its namespace that use a seed or a database.
+    /// The pods and pod templates in the namespace that use a seed or a database.
     pub present: Arc<Present>,
-    /// The uid of the validator that this process started with the same.
+    /// The UID of the validator that this process last started with each resource, from [`Start::claimed`].
     pub claimed: Vec<(Exclusive, String)>,
 }
 
 impl Contest {
-    /// What another validator, pod or StatefulSet has of what `node` would take into use. `own` is its StatefulSet.
-    pub fn in_use(&self, node: &StellarNode, own: Option<&StatefulSet>) -> Option<InUse> {
-        let by_spec = |what| {
-            let rivals = rivals(node, what, &self.nodes);
-            let elder = elder(node, what, own, &rivals);
-            let has_it = |rival: &&&StellarNode| {
-                let theirs = self.stateful_sets.get(&rival.name_any());
-                theirs.is_some_and(|theirs| has_it(theirs, what, own))
-            };
-            let holder = elder.or_else(|| rivals.iter().find(has_it).copied())?;
-            Some(Holder::Validator(holder.name_any()))
-        };
-        let by_pods = |what| {
-            self.present
-                .holder(node, what, own.map(|own| &own.metadata), &self.nodes)
-        };
-        let by_claim = |what| {
-            let rivals = rivals(node, what, &self.nodes);
-            let is_holder = |rival: &&&StellarNode| {
-                let mut claimed = self.claimed.iter();
-                // A suspended validator does not use its seed: its StatefulSet shows whether it still runs.
-                let uses_it = what == Exclusive::Database || !rival.spec.suspended;
-                uses_it && claimed.any(|(kind, uid)| *kind == what && rival.uid().as_ref() == Some(uid))
-            };
-            Some(Holder::Validator(rivals.iter().find(is_holder)?.name_any()))
-        };
-        let first = |holder: &dyn Fn(Exclusive) -> Option<Holder>| {
-            let mut found = self.kinds.iter().map(|what| (*what, holder(*what)));
-            found.find_map(|(what, holder)| Some(InUse { what, holder: holder? }))
-        };
-        first(&by_spec).or_else(|| first(&by_pods)).or_else(|| first(&by_claim))
+    /// Returns the conflict that prevents `node` from starting, if any. `stored` is the node's own StatefulSet.
+    pub fn in_use(&self, node: &StellarNode, stored: Option<&StatefulSet>) -> Option<InUse> {
+        let metadata = stored.map(|stored| &stored.metadata);
+
+        self.find_conflict(|what| self.rival_with_priority(node, what, stored))
+            .or_else(|| self.find_conflict(|what| self.present.holder(node, what, metadata, &self.nodes)))
+            .or_else(|| self.find_conflict(|what| self.rival_started_here(node, what)))
+    }
+
+    fn find_conflict(&self, find_holder: impl Fn(Exclusive) -> Option<Holder>) -> Option<InUse> {
+        self.kinds
+            .iter()
+            .find_map(|&what| find_holder(what).map(|holder| InUse { what, holder }))
+    }
+
+    /// Finds a rival that is older than `node`, or whose StatefulSet already holds the resource.
+    fn rival_with_priority(&self, node: &StellarNode, what: Exclusive, stored: Option<&StatefulSet>) -> Option<Holder> {
+        let rivals = rivals(node, what, &self.nodes);
+        if let Some(older) = elder(node, what, stored, &rivals) {
+            return Some(Holder::Validator(older.name_any()));
+        }
+
+        rivals
+            .into_iter()
+            .map(ResourceExt::name_any)
+            .find(|name| {
+                self.stateful_sets
+                    .get(name)
+                    .is_some_and(|set| has_it(set, what, stored))
+            })
+            .map(Holder::Validator)
+    }
+
+    /// Finds a rival that this process has started with the resource.
+    ///
+    /// The seed of a rival that has since been suspended is ignored here. Its StatefulSet shows whether it still runs.
+    fn rival_started_here(&self, node: &StellarNode, what: Exclusive) -> Option<Holder> {
+        rivals(node, what, &self.nodes)
+            .into_iter()
+            .filter(|rival| needs_resource(rival, what))
+            .find(|rival| {
+                self.claimed
+                    .iter()
+                    .any(|(kind, uid)| *kind == what && rival.uid().as_ref() == Some(uid))
+            })
+            .map(|rival| Holder::Validator(rival.name_any()))
     }
 }
 
-/// What this process started each validator with. Between the decision to start a validator and the write of its
-/// StatefulSet, the API server does not show it.
+/// In-memory reservations of seeds and databases. They are unrelated to PersistentVolumeClaims.
+///
+/// The API server does not show a start until the StatefulSet is written, so concurrent reconciliations could otherwise
+/// start two rivals.
 #[derive(Debug, Default)]
 pub struct Claims {
-    held: Mutex<HashMap<ExclusiveResource, String>>,
+    /// The UID of the validator that was last started with each resource.
+    holders: Mutex<HashMap<ExclusiveResource, String>>,
+    /// The resources that are locked by a [`Start`].
     starting: Mutex<HashSet<ExclusiveResource>>,
 }
 
-/// The start of a validator: from before its rivals are read until its StatefulSet is written.
+/// A lock on a validator's resources. Hold it from before reading the rivals until the StatefulSet is written.
 #[derive(Debug)]
 pub struct Start<'a> {
     claims: &'a Claims,
-    given: Vec<(Exclusive, ExclusiveResource)>,
+    resources: Vec<(Exclusive, ExclusiveResource)>,
 }
 
 impl Drop for Start<'_> {
     fn drop(&mut self) {
         let mut starting = self.claims.starting.lock().unwrap_or_else(PoisonError::into_inner);
-        self.given.iter().for_each(|(_, given)| {
-            starting.remove(given);
-        });
+        for (_, resource) in &self.resources {
+            starting.remove(resource);
+        }
     }
 }
 
 impl Claims {
-    /// Begins the start of `node`. `None` while another with one of these is being started: a look at the API server
-    /// would not show that one yet.
+    /// Locks the node's resources of the given kinds. Returns `None` if any of them is already locked.
     pub fn start(&self, node: &StellarNode, kinds: &[Exclusive]) -> Option<Start<'_>> {
-        let given: Vec<(Exclusive, ExclusiveResource)> = kinds
+        let resources: Vec<(Exclusive, ExclusiveResource)> = kinds
             .iter()
             .filter_map(|what| Some((*what, configured_resource(node, *what)?)))
             .collect();
+
         let mut starting = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
-        if given.iter().any(|(_, given)| starting.contains(given)) {
+        if resources.iter().any(|(_, resource)| starting.contains(resource)) {
             return None;
         }
-        starting.extend(given.iter().map(|(_, given)| given.clone()));
-        Some(Start { claims: self, given })
+
+        starting.extend(resources.iter().map(|(_, resource)| resource.clone()));
+        Some(Start {
+            claims: self,
+            resources,
+        })
     }
 }
 
 impl Start<'_> {
-    /// The uids of the validators that were started with the same before.
+    /// Returns the UID of the validator that was last started with each locked resource.
     pub fn claimed(&self) -> Vec<(Exclusive, String)> {
-        let held = self.claims.held.lock().unwrap_or_else(PoisonError::into_inner);
-        let claimed = self.given.iter();
-        claimed
-            .filter_map(|(what, given)| Some((*what, held.get(given)?.clone())))
+        let holders = self.claims.holders.lock().unwrap_or_else(PoisonError::into_inner);
+        self.resources
+            .iter()
+            .filter_map(|(what, resource)| Some((*what, holders.get(resource)?.clone())))
             .collect()
     }
 
-    /// Remembers that `node` is started with all of it.
+    /// Records that `node` is being started with the locked resources.
     pub fn claim(&self, node: &StellarNode) {
         let uid = node.uid().unwrap_or_default();
-        let mut held = self.claims.held.lock().unwrap_or_else(PoisonError::into_inner);
-        held.extend(self.given.iter().map(|(_, given)| (given.clone(), uid.clone())));
+        let mut holders = self.claims.holders.lock().unwrap_or_else(PoisonError::into_inner);
+        for (_, resource) in &self.resources {
+            holders.insert(resource.clone(), uid.clone());
+        }
     }
 }
 

@@ -1,8 +1,8 @@
-//! Pods and stored pod templates that use a seed or database which only one validator may use. Pure.
+//! Finds existing pods and pod templates that use a validator's seed or database (rule R11).
 //!
-//! The current spec of their owner does not count. A StatefulSet with replicas can create a pod from its stored
-//! template at any time, so its template counts as a running pod. The uid of the controller identifies the owner; a
-//! name may be used again.
+//! Comparing StellarNode specs is not enough, because a pod keeps its seed after its StellarNode is edited or deleted.
+//! A StatefulSet with replicas can create a pod at any time, so its template counts as a running pod. Owners are
+//! identified by UID, because a name can be reused.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -11,144 +11,136 @@ use k8s_openapi::api::core::v1::EnvVar;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
-use super::{Exclusive, ExclusiveResource, Holder, configured_resource, secret_of};
+use super::{Exclusive, ExclusiveResource, Holder, configured_resource, secret_of, secret_reference};
 use crate::controller::resources;
 use crate::core_config::pod_paths;
 use crate::crd::{GuardedNode, Network, SecretKeyRef, SeedSource, StellarNode};
 use crate::kubernetes::watched::{Container, Pod, PodSpec, PodStatus, PodTemplateSpec, StatefulSet, StatefulSetSpec};
 use crate::labels;
 
-/// Longest text of a label or annotation to keep: a hash has 64 characters.
-const LONGEST_TEXT: usize = 256;
+/// Maximum length of a label or annotation value to keep in memory. The longest expected value is a 64-character hash.
+const MAX_VALUE_LENGTH: usize = 256;
 
-/// The StatefulSets and pods of some namespaces.
+/// The existing StatefulSets and pods that may be using a seed or a database.
 #[derive(Clone, Debug, Default)]
 pub struct Present {
     /// StatefulSets that carry the instance label.
     pub stateful_sets: Vec<Arc<StatefulSet>>,
     /// Pods that carry the instance label.
     pub pods: Vec<Arc<Pod>>,
-    /// The owning StellarNode of each StatefulSet, both by uid.
+    /// Maps the UID of each StatefulSet to the UID of the StellarNode that owns it.
     pub owners: Arc<HashMap<String, String>>,
 }
 
 impl Present {
-    /// Adds the StatefulSets whose pods use a Secret or a seed from a CSI driver, with only what
-    /// [`holder`](Self::holder) reads of them. The owners of all are added.
+    /// Records the owners of the StatefulSets, and adds those whose pods use a Secret or a seed from a CSI driver.
+    ///
+    /// To save memory, objects are reduced to the fields that [`holder`](Self::holder) reads.
     pub fn add_stateful_sets(&mut self, found: Vec<StatefulSet>) {
         Arc::make_mut(&mut self.owners).extend(found.iter().filter_map(uid_and_owner));
-        let users = found.into_iter().filter_map(|mut set| {
-            let spec = set.spec.as_mut()?;
-            let template = PodTemplateSpec {
-                metadata: spec.template.metadata.take().map(only_identity),
-                spec: Some(only_sources(spec.template.spec.take()?)?),
-            };
-            set.spec = Some(StatefulSetSpec {
-                replicas: spec.replicas,
-                template,
-                ..StatefulSetSpec::default()
-            });
-            set.metadata = only_identity(set.metadata);
-            Some(Arc::new(set))
-        });
-        self.stateful_sets.extend(users);
+        self.stateful_sets
+            .extend(found.into_iter().filter_map(trim_stateful_set).map(Arc::new));
     }
 
-    /// Adds the pods that use a Secret or a seed from a CSI driver, with only what [`holder`](Self::holder) reads.
+    /// Adds the pods that use a Secret or a seed from a CSI driver, reduced to what [`holder`](Self::holder) reads.
     pub fn add_pods(&mut self, found: Vec<Pod>) {
-        let users = found.into_iter().filter_map(|mut pod| {
-            pod.spec = Some(only_sources(pod.spec.take()?)?);
-            pod.status = pod.status.map(|status| PodStatus {
-                phase: status.phase,
-                ..PodStatus::default()
-            });
-            pod.metadata = only_identity(pod.metadata);
-            Some(Arc::new(pod))
-        });
-        self.pods.extend(users);
+        self.pods.extend(found.into_iter().filter_map(trim_pod).map(Arc::new));
     }
 
-    /// The object that uses, or may use at any time, the seed or database that `node` asks for. `own` is the
-    /// metadata of the StatefulSet of `node`.
+    /// Finds another pod or StatefulSet that uses the seed or database of `node`, or could begin to at any time.
+    ///
+    /// `own_set` is the metadata of the node's own StatefulSet.
     pub fn holder(
         &self,
         node: &StellarNode,
         what: Exclusive,
-        own: Option<&ObjectMeta>,
+        own_set: Option<&ObjectMeta>,
         nodes: &[Arc<GuardedNode>],
     ) -> Option<Holder> {
-        let given = configured_resource(node, what)?;
-        let is_here = |metadata: &ObjectMeta| metadata.namespace == node.metadata.namespace;
-        let is_for_another_network = |metadata: Option<&ObjectMeta>, set: Option<&str>| {
-            let ExclusiveResource::Seed { network, .. } = &given else {
-                return false;
-            };
-            let owner = set.and_then(|set| self.owners.get(set));
-            let theirs = metadata.and_then(|metadata| network_hash(metadata, owner, nodes));
-            theirs.is_some_and(|theirs| theirs != network.short_hash())
-        };
-        let is_rival = |set: &&Arc<StatefulSet>| {
-            let is_own = own.is_some_and(|own| own.uid == set.metadata.uid);
-            let template = set.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref());
-            !is_own
-                && is_here(&set.metadata)
-                && wants_pods(set)
-                && is_used(&given, self::template(set))
-                && !is_for_another_network(template, set.metadata.uid.as_deref())
-        };
-        // The API server stores one object per name, so the next pod of `own` starts after the current one has gone. A
-        // pod with a higher ordinal runs next to it.
-        let own_pod = labels::pod_name(&own.and_then(|own| own.name.clone()).unwrap_or_else(|| node.name_any()));
-        let still_runs = |pod: &&Arc<Pod>| {
-            pod.name_any() != own_pod
-                && is_here(&pod.metadata)
-                && has_not_ended(pod)
-                && is_used(&given, pod.spec.as_ref())
-                && !is_for_another_network(Some(&pod.metadata), controller_uid(&pod.metadata))
-        };
-        let pod = self.pods.iter().find(still_runs).map(|pod| Holder::Pod {
-            validator: pod.labels().get(labels::INSTANCE).cloned().unwrap_or_default(),
-            pod: pod.name_any(),
+        let resource = configured_resource(node, what)?;
+
+        // Names are unique, so the node's next pod cannot start until the current one is gone. A pod of the same
+        // StatefulSet with a higher ordinal would run alongside it, and does count.
+        let own_set_name = own_set
+            .and_then(|set| set.name.clone())
+            .unwrap_or_else(|| node.name_any());
+        let own_pod_name = labels::pod_name(&own_set_name);
+        let conflicting_pod = self.pods.iter().find(|pod| {
+            pod.name_any() != own_pod_name
+                && pod.metadata.namespace == node.metadata.namespace
+                && !has_terminated(pod)
+                && is_used(&resource, pod.spec.as_ref())
+                && !self.signs_for_other_network(&resource, Some(&pod.metadata), controller_uid(&pod.metadata), nodes)
         });
-        let by_template = || self.stateful_sets.iter().find(is_rival);
-        pod.or_else(|| by_template().map(|set| Holder::StatefulSet(set.name_any())))
+        if let Some(pod) = conflicting_pod {
+            return Some(Holder::Pod {
+                validator: pod.labels().get(labels::INSTANCE).cloned().unwrap_or_default(),
+                pod: pod.name_any(),
+            });
+        }
+
+        let conflicting_set = self.stateful_sets.iter().find(|set| {
+            let is_own_set = own_set.is_some_and(|own_set| own_set.uid == set.metadata.uid);
+            let pod_metadata = set.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref());
+            !is_own_set
+                && set.metadata.namespace == node.metadata.namespace
+                && wants_pods(set)
+                && is_used(&resource, template(set))
+                && !self.signs_for_other_network(&resource, pod_metadata, set.metadata.uid.as_deref(), nodes)
+        })?;
+        Some(Holder::StatefulSet(conflicting_set.name_any()))
+    }
+
+    /// Returns `true` if `resource` is a seed and the pod is known to be on another network, where sharing is harmless.
+    fn signs_for_other_network(
+        &self,
+        resource: &ExclusiveResource,
+        pod_metadata: Option<&ObjectMeta>,
+        stateful_set_uid: Option<&str>,
+        nodes: &[Arc<GuardedNode>],
+    ) -> bool {
+        let ExclusiveResource::Seed { network, .. } = resource else {
+            return false;
+        };
+
+        let owner = stateful_set_uid.and_then(|uid| self.owners.get(uid));
+        let pod_network = pod_metadata.and_then(|metadata| network_hash(metadata, owner, nodes));
+        pod_network.is_some_and(|hash| hash != network.short_hash())
     }
 }
 
 /// Groups StatefulSets and pods by their namespace and seed.
 pub fn by_seed(stateful_sets: &[Arc<StatefulSet>], pods: &[Arc<Pod>]) -> HashMap<(String, SeedSource), Present> {
-    let nothing = Present {
+    let empty = Present {
         owners: Arc::new(stateful_sets.iter().filter_map(|set| uid_and_owner(set)).collect()),
         ..Present::default()
     };
-    let mut found: HashMap<(String, SeedSource), Present> = HashMap::new();
+
+    let mut index: HashMap<(String, SeedSource), Present> = HashMap::new();
     for set in stateful_sets {
         for seed in template(set).map(seeds_of).unwrap_or_default() {
-            let present = found.entry((set.namespace().unwrap_or_default(), seed));
-            present
-                .or_insert_with(|| nothing.clone())
-                .stateful_sets
-                .push(Arc::clone(set));
+            let key = (set.namespace().unwrap_or_default(), seed);
+            let users = index.entry(key).or_insert_with(|| empty.clone());
+            users.stateful_sets.push(Arc::clone(set));
         }
     }
     for pod in pods {
         for seed in pod.spec.as_ref().map(seeds_of).unwrap_or_default() {
-            let present = found.entry((pod.namespace().unwrap_or_default(), seed));
-            present.or_insert_with(|| nothing.clone()).pods.push(Arc::clone(pod));
+            let key = (pod.namespace().unwrap_or_default(), seed);
+            let users = index.entry(key).or_insert_with(|| empty.clone());
+            users.pods.push(Arc::clone(pod));
         }
     }
-    found
+
+    index
 }
 
-/// The StellarNode that controls a StatefulSet, both by uid.
+/// Returns the UIDs of the StatefulSet and of the StellarNode that controls it.
 pub(crate) fn uid_and_owner(set: &StatefulSet) -> Option<(String, String)> {
     Some((set.uid()?, controller_uid(&set.metadata)?.to_owned()))
 }
 
-/// The network that a pod signs for; `None` if unknown.
-///
-/// The pod's label names it. Earlier versions set no label: then the spec of its StellarNode counts, if the pod was
-/// created from that spec.
+/// Returns the short hash of the network that a pod signs for, if it is known. `owner` is its StellarNode's UID.
 pub(crate) fn network_hash(
     metadata: &ObjectMeta,
     owner: Option<&String>,
@@ -157,15 +149,21 @@ pub(crate) fn network_hash(
     if let Some(network) = metadata.labels.as_ref().and_then(|all| all.get(labels::NETWORK)) {
         return Some(network.clone());
     }
+
+    // Older releases set no label. Use the StellarNode's network instead, provided that the pod was built from the
+    // current spec. Those releases had none of the `AddedFields`, so hashing the base spec is enough.
     let owner = owner?;
     let mut nodes = nodes.iter().filter_map(|guarded| guarded.0.as_ref().ok());
     let node = nodes.find(|node| node.metadata.uid.as_ref() == Some(owner))?;
-    let made_from = metadata.annotations.as_ref()?.get(labels::SPEC_HASH)?;
-    // Those versions had no added field.
-    (*made_from == resources::spec_hash(&node.spec)).then(|| Network::parse(&node.spec.network).short_hash().to_owned())
+    let pod_spec_hash = metadata.annotations.as_ref()?.get(labels::SPEC_HASH)?;
+    if *pod_spec_hash != resources::spec_hash(&node.spec) {
+        return None;
+    }
+
+    Some(Network::parse(&node.spec.network).short_hash().to_owned())
 }
 
-/// The uid of an object's controller.
+/// Returns the UID of the object's controller.
 pub(crate) fn controller_uid(metadata: &ObjectMeta) -> Option<&str> {
     let mut owners = metadata.owner_references.iter().flatten();
     let controller = owners.find(|owner| owner.controller == Some(true))?;
@@ -176,118 +174,154 @@ fn template(set: &StatefulSet) -> Option<&PodSpec> {
     set.spec.as_ref()?.template.spec.as_ref()
 }
 
-/// Whether the StatefulSet asks for pods. Surplus pods count on their own.
+/// Returns `true` if the StatefulSet has desired replicas. Pods left over from scaling down are checked separately.
 fn wants_pods(set: &StatefulSet) -> bool {
     set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1) > 0
 }
 
-fn has_not_ended(pod: &Pod) -> bool {
+fn has_terminated(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    !matches!(phase, Some("Succeeded" | "Failed"))
+    matches!(phase, Some("Succeeded" | "Failed"))
 }
 
-/// Who an object is, who owns it and what it signs for. Anybody can write long annotations.
-fn only_identity(metadata: ObjectMeta) -> ObjectMeta {
-    let only = |all: Option<BTreeMap<String, String>>, names: &[&str]| {
-        let all = all.unwrap_or_default().into_iter();
-        Some(
-            all.filter(|(name, text)| names.contains(&name.as_str()) && text.len() <= LONGEST_TEXT)
-                .collect(),
-        )
+fn trim_stateful_set(mut set: StatefulSet) -> Option<StatefulSet> {
+    let spec = set.spec.as_mut()?;
+    let template = PodTemplateSpec {
+        metadata: spec.template.metadata.take().map(trim_metadata),
+        spec: Some(trim_pod_spec(spec.template.spec.take()?)?),
     };
+
+    set.spec = Some(StatefulSetSpec {
+        replicas: spec.replicas,
+        template,
+        ..StatefulSetSpec::default()
+    });
+    set.metadata = trim_metadata(set.metadata);
+    Some(set)
+}
+
+fn trim_pod(mut pod: Pod) -> Option<Pod> {
+    pod.spec = Some(trim_pod_spec(pod.spec.take()?)?);
+    pod.status = pod.status.map(|status| PodStatus {
+        phase: status.phase,
+        ..PodStatus::default()
+    });
+    pod.metadata = trim_metadata(pod.metadata);
+    Some(pod)
+}
+
+/// Keeps only the object's identity, owners and network. Tenants can write very large annotations.
+fn trim_metadata(metadata: ObjectMeta) -> ObjectMeta {
     ObjectMeta {
         name: metadata.name,
         namespace: metadata.namespace,
         uid: metadata.uid,
-        labels: only(metadata.labels, &[labels::INSTANCE, labels::NETWORK]),
-        annotations: only(metadata.annotations, &[labels::SPEC_HASH]),
+        labels: Some(select_entries(metadata.labels, &[labels::INSTANCE, labels::NETWORK])),
+        annotations: Some(select_entries(metadata.annotations, &[labels::SPEC_HASH])),
         owner_references: metadata.owner_references,
         ..ObjectMeta::default()
     }
 }
 
-/// The part of a pod that names its seed and its database; `None` if it names neither.
-fn only_sources(pod: PodSpec) -> Option<PodSpec> {
-    let of_secret = |variable: &EnvVar| {
-        let from = variable.value_from.as_ref();
-        from.is_some_and(|from| from.secret_key_ref.is_some())
-    };
-    let only = |all: Vec<Container>| {
-        let all = all.into_iter().map(|container| Container {
-            args: container.args.filter(|_| container.name == labels::RENDER_CONTAINER),
-            name: container.name,
-            env: container.env.map(|env| retained(env, of_secret)),
-            ..Container::default()
-        });
-        let names_any = |container: &Container| {
-            container.env.as_ref().is_some_and(|env| !env.is_empty()) || container.name == labels::RENDER_CONTAINER
-        };
-        retained(all.collect(), names_any)
-    };
+fn select_entries(entries: Option<BTreeMap<String, String>>, names: &[&str]) -> BTreeMap<String, String> {
+    entries
+        .unwrap_or_default()
+        .into_iter()
+        .filter(|(name, value)| names.contains(&name.as_str()) && value.len() <= MAX_VALUE_LENGTH)
+        .collect()
+}
+
+/// Keeps only the parts of a pod spec that can refer to a seed or a database. Returns `None` if there are none.
+fn trim_pod_spec(pod: PodSpec) -> Option<PodSpec> {
     let pod = PodSpec {
-        containers: only(pod.containers),
-        init_containers: pod.init_containers.map(only),
+        containers: trim_containers(pod.containers),
+        init_containers: pod.init_containers.map(trim_containers),
         volumes: pod
             .volumes
-            .map(|all| retained(all, |volume| volume.name == labels::SEED_VOLUME)),
+            .map(|volumes| retain_and_shrink(volumes, |volume| volume.name == labels::SEED_VOLUME)),
     };
-    (env_of(&pod).next().is_some() || file_of_driver(&pod).is_some()).then_some(pod)
+    if env_vars(&pod).next().is_none() && csi_seed(&pod).is_none() {
+        return None;
+    }
+
+    Some(pod)
 }
 
-/// The items to keep, in a list that takes no more memory than they need.
-fn retained<T>(mut all: Vec<T>, keep: impl FnMut(&T) -> bool) -> Vec<T> {
-    all.retain(keep);
-    all.shrink_to_fit();
-    all
+/// Keeps only the variables that come from Secrets, and the arguments of `render-config`, which can name a seed file.
+fn trim_containers(containers: Vec<Container>) -> Vec<Container> {
+    let mut trimmed = Vec::new();
+
+    for container in containers {
+        let is_render_config = container.name == labels::RENDER_CONTAINER;
+        let env = container
+            .env
+            .map(|env| retain_and_shrink(env, |variable| secret_reference(variable).is_some()));
+        let uses_secrets = env.as_ref().is_some_and(|env| !env.is_empty());
+        if uses_secrets || is_render_config {
+            trimmed.push(Container {
+                name: container.name,
+                args: if is_render_config { container.args } else { None },
+                env,
+                ..Container::default()
+            });
+        }
+    }
+
+    trimmed.shrink_to_fit();
+    trimmed
 }
 
-fn is_used(given: &ExclusiveResource, pod: Option<&PodSpec>) -> bool {
+fn retain_and_shrink<T>(mut items: Vec<T>, keep: impl FnMut(&T) -> bool) -> Vec<T> {
+    items.retain(keep);
+    items.shrink_to_fit();
+    items
+}
+
+fn is_used(resource: &ExclusiveResource, pod: Option<&PodSpec>) -> bool {
     let Some(pod) = pod else { return false };
-    match given {
+
+    match resource {
         ExclusiveResource::Seed { source, .. } => match source {
-            SeedSource::Secret(key) => env_of(pod)
+            SeedSource::Secret(key) => env_vars(pod)
                 .filter_map(secret_of)
-                .any(|found| (&found.name, &found.key) == (&key.name, &key.key)),
-            SeedSource::Driver { .. } => file_of_driver(pod).as_ref() == Some(source),
+                .any(|secret| secret.name == key.name && secret.key == key.key),
+            SeedSource::Driver { .. } => csi_seed(pod).as_ref() == Some(source),
         },
-        ExclusiveResource::Database { key, .. } => env_of(pod).any(|variable| {
-            let reference = variable
-                .value_from
-                .as_ref()
-                .and_then(|from| from.secret_key_ref.as_ref());
-            reference.is_some_and(|found| found.name == key.name && found.key == key.key)
-        }),
+        ExclusiveResource::Database { key, .. } => env_vars(pod)
+            .filter_map(secret_reference)
+            .any(|secret| secret.name == key.name && secret.key == key.key),
     }
 }
 
-fn env_of(pod: &PodSpec) -> impl Iterator<Item = &EnvVar> {
+fn env_vars(pod: &PodSpec) -> impl Iterator<Item = &EnvVar> {
     let containers = pod.init_containers.iter().flatten().chain(&pod.containers);
     containers.flat_map(|container| container.env.iter().flatten())
 }
 
-/// The sources of the seeds that a pod runs with.
+/// Returns the sources of all seeds that the pod uses.
 pub fn seeds_of(pod: &PodSpec) -> Vec<SeedSource> {
-    let secrets = env_of(pod).filter_map(secret_of).map(|found| {
+    let secrets = env_vars(pod).filter_map(secret_of).map(|secret| {
         SeedSource::Secret(SecretKeyRef {
-            name: found.name.clone(),
-            key: found.key.clone(),
+            name: secret.name.clone(),
+            key: secret.key.clone(),
         })
     });
-    secrets.chain(file_of_driver(pod)).collect()
+    secrets.chain(csi_seed(pod)).collect()
 }
 
-/// The arguments of a container that name the seed's file.
+/// Returns the two container arguments that name the seed file: the flag and the path.
 pub fn seed_file_of(arguments: Option<&[String]>) -> Option<Vec<String>> {
     let mut pairs = arguments?.windows(2);
     Some(pairs.find(|pair| pair[0] == pod_paths::SEED_FILE_FLAG)?.to_vec())
 }
 
-/// The file on a CSI volume from which `render-config` reads the seed.
-fn file_of_driver(pod: &PodSpec) -> Option<SeedSource> {
+/// Returns the file on a CSI volume from which `render-config` reads the seed, if there is one.
+fn csi_seed(pod: &PodSpec) -> Option<SeedSource> {
     let mut containers = pod.init_containers.iter().flatten();
     let render = containers.find(|container| container.name == labels::RENDER_CONTAINER)?;
     let arguments = seed_file_of(render.args.as_deref())?;
     let path = arguments.last()?;
+
     let mut volumes = pod.volumes.iter().flatten();
     let csi = volumes
         .find(|volume| volume.name == labels::SEED_VOLUME)?

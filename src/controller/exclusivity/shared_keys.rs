@@ -1,7 +1,10 @@
-//! Running pods that report the same public key on one network: one seed runs twice, in Secrets of whatever names.
-//! Pure.
+//! Detects a seed that is in use twice by comparing the public keys that pods report.
 //!
-//! A report proves nothing: anyone who can run a pod can let it report another's key. So a shared key is only reported.
+//! The operator never reads seeds, so it cannot tell in advance that two Secrets contain the same one. However, each
+//! pod's `render-config` init container writes its public key into its termination message.
+//!
+//! Anyone who can run a pod can make it report someone else's key. A shared key therefore only raises a status
+//! condition, and never stops a validator.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -18,10 +21,10 @@ use crate::kubernetes::watched::{ContainerStatus, Pod, StatefulSet};
 use crate::labels;
 use crate::peers::{NodeId, reported_public_key};
 
-/// Most pods that a message names.
+/// Maximum number of pods that a message names.
 pub(crate) const MAX_NAMED_PODS: usize = 3;
 
-/// A key that a validator's pod and other running pods report.
+/// A public key that both a validator's pod and other pods report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedKey {
     pub key: String,
@@ -29,79 +32,118 @@ pub struct SharedKey {
     pub pods: Vec<String>,
 }
 
-/// The validators whose pod reports the key of another pod.
+/// Returns the validators whose pod reports the same public key as another pod that may be on the same network.
 pub fn find(
     nodes: &[Arc<GuardedNode>],
     stateful_sets: &[Arc<StatefulSet>],
     pods: &[Arc<Pod>],
 ) -> BTreeMap<NodeId, SharedKey> {
-    let mut seen = AHashMap::with_capacity(pods.len());
-    let mut by_key: BTreeMap<&str, Vec<&Arc<Pod>>> = BTreeMap::new();
-    for pod in pods {
-        if let Some(key) = text_of_running(pod).or_else(|| text_of_announcing(pod))
-            && let Some(earlier) = seen.insert(key, pod)
-        {
-            by_key.entry(key).or_insert_with(|| vec![earlier]).push(pod);
-        }
+    let mut shared_keys = BTreeMap::new();
+    let duplicates = pods_by_duplicate_key(pods);
+    if duplicates.is_empty() {
+        return shared_keys;
     }
-    by_key.retain(|key, _| is_valid(key));
-    let mut found = BTreeMap::new();
-    if by_key.is_empty() {
-        return found;
-    }
+
     let owners: HashMap<String, String> = stateful_sets
         .iter()
         .filter_map(|set| seeds::uid_and_owner(set))
         .collect();
-    let readable = nodes.iter().filter_map(|guarded| guarded.0.as_ref().ok());
-    let ids: HashMap<String, NodeId> = readable
+    let ids_by_uid: HashMap<String, NodeId> = nodes
+        .iter()
+        .filter_map(|guarded| guarded.0.as_ref().ok())
         .filter_map(|node| Some((node.uid()?, NodeId::new(node.namespace()?, node.name_any()))))
         .collect();
-    for (key, mut pods) in by_key {
-        pods.sort_by_key(|pod| name_of(pod));
-        let owner = |pod: &Pod| seeds::controller_uid(&pod.metadata).and_then(|set| owners.get(set));
+
+    for (key, mut pods) in duplicates {
+        pods.sort_by_key(|pod| qualified_name(pod));
         let networks: Vec<_> = pods
             .iter()
-            .map(|pod| seeds::network_hash(&pod.metadata, owner(pod), nodes))
+            .map(|pod| seeds::network_hash(&pod.metadata, node_uid(pod, &owners), nodes))
             .collect();
-        // The first few pods of each network suffice for the message.
-        let mut first: BTreeMap<&Option<String>, Vec<usize>> = BTreeMap::new();
-        for (index, network) in networks.iter().enumerate() {
-            let first = first.entry(network).or_default();
-            if first.len() <= MAX_NAMED_PODS {
-                first.push(index);
-            }
-        }
+        let examples = ExamplePods::new(&networks);
+
         for (index, pod) in pods.iter().enumerate() {
-            let Some(id) = owner(pod).and_then(|owner| ids.get(owner)) else {
+            let Some(id) = node_uid(pod, &owners).and_then(|uid| ids_by_uid.get(uid)) else {
                 continue;
             };
-            // An unknown network may be the same.
-            let sharing: Vec<usize> = match &networks[index] {
-                None => first.values().flatten().take(MAX_NAMED_PODS + 1).copied().collect(),
-                known => [known, &None]
-                    .iter()
-                    .filter_map(|network| first.get(network))
-                    .flatten()
-                    .copied()
-                    .collect(),
-            };
-            let others = sharing.into_iter().filter(|other| *other != index);
-            let names: Vec<String> = others.take(MAX_NAMED_PODS).map(|other| name_of(pods[other])).collect();
-            if !names.is_empty() {
+
+            let other_pods: Vec<String> = examples
+                .possibly_on(networks[index].as_deref())
+                .into_iter()
+                .filter(|other| *other != index)
+                .take(MAX_NAMED_PODS)
+                .map(|other| qualified_name(pods[other]))
+                .collect();
+            if !other_pods.is_empty() {
                 let shared = SharedKey {
                     key: key.to_owned(),
-                    pods: names,
+                    pods: other_pods,
                 };
-                found.entry(id.clone()).or_insert(shared);
+                shared_keys.entry(id.clone()).or_insert(shared);
             }
         }
     }
-    found
+
+    shared_keys
+}
+
+/// Groups pods by public key, keeping only the valid keys that more than one pod reports.
+fn pods_by_duplicate_key(pods: &[Arc<Pod>]) -> BTreeMap<&str, Vec<&Arc<Pod>>> {
+    let mut seen = AHashMap::with_capacity(pods.len());
+    let mut duplicates: BTreeMap<&str, Vec<&Arc<Pod>>> = BTreeMap::new();
+    for pod in pods {
+        if let Some(key) = unchecked_reported_key(pod).or_else(|| unchecked_announced_key(pod))
+            && let Some(earlier) = seen.insert(key, pod)
+        {
+            duplicates.entry(key).or_insert_with(|| vec![earlier]).push(pod);
+        }
+    }
+
+    // Validating last avoids computing a checksum for every pod.
+    duplicates.retain(|key, _| is_valid(key));
+    duplicates
+}
+
+/// Returns the UID of the pod's StellarNode. `owners` maps the UIDs of StatefulSets to those of their StellarNodes.
+fn node_uid<'a>(pod: &Pod, owners: &'a HashMap<String, String>) -> Option<&'a String> {
+    owners.get(seeds::controller_uid(&pod.metadata)?)
+}
+
+/// The indices of the first few pods on each network, which are enough for a message. `None` is an unknown network.
+struct ExamplePods<'a>(BTreeMap<Option<&'a str>, Vec<usize>>);
+
+impl<'a> ExamplePods<'a> {
+    /// One more than a message names, because a pod does not name itself.
+    const PER_NETWORK: usize = MAX_NAMED_PODS + 1;
+
+    fn new(pod_networks: &'a [Option<String>]) -> Self {
+        let mut by_network: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        for (index, network) in pod_networks.iter().enumerate() {
+            let indices = by_network.entry(network.as_deref()).or_default();
+            if indices.len() < Self::PER_NETWORK {
+                indices.push(index);
+            }
+        }
+        Self(by_network)
+    }
+
+    /// Returns pods that may be on `network`. An unknown network may be the same as any other.
+    fn possibly_on(&self, network: Option<&'a str>) -> Vec<usize> {
+        if network.is_none() {
+            return self.0.values().flatten().take(Self::PER_NETWORK).copied().collect();
+        }
+
+        [network, None]
+            .iter()
+            .filter_map(|network| self.0.get(network))
+            .flatten()
+            .copied()
+            .collect()
+    }
 }
 
 impl SharedKey {
-    /// The condition of both validators.
+    /// Returns the `SeedInUse` condition for the validator.
     pub fn finding(&self) -> Finding {
         let message = format!(
             "its pod reports the public key {}, and so does {}: two nodes with one seed harm consensus; suspend one of the two \
@@ -113,46 +155,51 @@ impl SharedKey {
     }
 }
 
-/// The public key that `render-config` of a running pod reported; `None` if it is no valid key.
+/// Returns the public key that a running pod has reported, if it is valid.
 pub(crate) fn reported_key(pod: &Pod) -> Option<&str> {
-    text_of_running(pod).filter(|key| is_valid(key))
+    unchecked_reported_key(pod).filter(|key| is_valid(key))
 }
 
-/// The public key that `render-config` reported in a pod that does no more than that, or waits for its order;
-/// `None` if it is no valid key.
+/// Like [`reported_key`], but for a pod that is held before it runs: one that exists only to report its key, or that
+/// may be waiting for a start permit.
 pub(crate) fn announced_key(pod: &Pod) -> Option<&str> {
-    text_of_announcing(pod).filter(|key| is_valid(key))
+    unchecked_announced_key(pod).filter(|key| is_valid(key))
 }
 
-/// Whether the checksum in a key is right.
+/// Returns `true` if the key is well formed and has the right checksum.
 fn is_valid(key: &str) -> bool {
     PublicKey::from_string(key).is_ok()
 }
 
-fn text_of_running(pod: &Pod) -> Option<&str> {
-    let ended = render_config(pod)?.state.as_ref()?.terminated.as_ref()?;
-    let key = reported_public_key(ended.message.as_deref()?)?;
-    let is_running = pod.status.as_ref()?.phase.as_deref() == Some("Running");
-    is_running.then_some(key)
+fn unchecked_reported_key(pod: &Pod) -> Option<&str> {
+    if pod.status.as_ref()?.phase.as_deref() != Some("Running") {
+        return None;
+    }
+
+    let render_config = init_container(pod, labels::RENDER_CONTAINER)?;
+    let terminated = render_config.state.as_ref()?.terminated.as_ref()?;
+    reported_public_key(terminated.message.as_deref()?)
 }
 
-fn text_of_announcing(pod: &Pod) -> Option<&str> {
-    let render = render_config(pod)?;
-    let states = [&render.state, &render.last_state].into_iter().flatten();
-    let mut ended = states.filter_map(|state| state.terminated.as_ref());
-    let mut all = pod.status.as_ref()?.init_container_statuses.iter().flatten();
-    let awaits = all.any(|one| one.name == labels::AWAIT_CONTAINER);
-    let reported =
-        ended.find(|ended| ended.exit_code == i32::from(KEY_REPORTED) || (awaits && ended.exit_code == 0))?;
-    reported_public_key(reported.message.as_deref()?)
+fn unchecked_announced_key(pod: &Pod) -> Option<&str> {
+    let render_config = init_container(pod, labels::RENDER_CONTAINER)?;
+    let may_wait_for_permit = init_container(pod, labels::AWAIT_CONTAINER).is_some();
+
+    // The kubelet restarts a container that exits with `KEY_REPORTED`, so the message may be in its previous state.
+    let terminated = [&render_config.state, &render_config.last_state]
+        .into_iter()
+        .flatten()
+        .filter_map(|state| state.terminated.as_ref())
+        .find(|run| run.exit_code == i32::from(KEY_REPORTED) || (may_wait_for_permit && run.exit_code == 0))?;
+    reported_public_key(terminated.message.as_deref()?)
 }
 
-fn render_config(pod: &Pod) -> Option<&ContainerStatus> {
-    let mut all = pod.status.as_ref()?.init_container_statuses.iter().flatten();
-    all.find(|one| one.name == labels::RENDER_CONTAINER)
+fn init_container<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus> {
+    let mut statuses = pod.status.as_ref()?.init_container_statuses.iter().flatten();
+    statuses.find(|status| status.name == name)
 }
 
-fn name_of(pod: &Pod) -> String {
+fn qualified_name(pod: &Pod) -> String {
     format!("{}/{}", pod.namespace().unwrap_or_default(), pod.name_any())
 }
 

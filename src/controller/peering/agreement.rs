@@ -1,42 +1,42 @@
-//! Joins lists across namespaces where both sides ask for it.
+//! Decides whether peer lists in different namespaces form one group, which requires the consent of both sides.
 //!
-//! Pure. The validators of a list state their request in `validatorConfig.peerGroup`. A validator without that block
-//! does not count, so that a new one whose author forgot it splits no group. The agreement ends only when the last
-//! request is gone.
+//! Validators give their consent in `validatorConfig.peerGroup`. A validator without that block is ignored, so that
+//! forgetting it on a new validator does not split the group. Consent ends only when the last request is removed.
 
 use std::collections::BTreeSet;
 
 use crate::controller::model::snapshot::{ListId, Validator};
 
-/// The request of one list's validators to be joined with other namespaces.
+/// One side's consent: the namespaces that the validators of a peer list ask to be joined with.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Agreement<'a> {
-    /// The group's name: that of the oldest validator with a request.
+    /// The group name, taken from the oldest validator that has a `peerGroup`.
     name: &'a str,
-    /// The namespaces that the validators with this group name list.
+    /// All namespaces listed by the validators that use this group name.
     namespaces: BTreeSet<&'a str>,
 }
 
 impl<'a> Agreement<'a> {
-    /// The request of these validators, all of one list and one network; `None` without any.
+    /// Combines the requests of validators that share a peer list and a network. Returns `None` if there are none.
     pub fn requested_by(validators: &[&'a Validator]) -> Option<Self> {
-        let mut requests: Vec<_> = validators
+        let requesters = validators
             .iter()
-            .filter(|validator| !validator.deleting)
-            .filter_map(|validator| Some((validator.created, &validator.uid, validator.peer_group.as_ref()?)))
-            .collect();
-        requests.sort_by_key(|(created, uid, _)| (*created, *uid));
-        let name = requests.first()?.2.name.as_str();
-        let namespaces = requests
-            .iter()
-            .filter(|(_, _, group)| group.name == name)
-            .flat_map(|(_, _, group)| group.namespaces.iter().map(String::as_str))
+            .copied()
+            .filter(|validator| !validator.deleting && validator.peer_group.is_some());
+        let oldest = requesters
+            .clone()
+            .min_by_key(|validator| (validator.created, &validator.uid))?;
+        let name = oldest.peer_group.as_ref()?.name.as_str();
+
+        let namespaces = requesters
+            .filter_map(|validator| validator.peer_group.as_ref())
+            .filter(|group| group.name == name)
+            .flat_map(|group| group.namespaces.iter().map(String::as_str))
             .collect();
         Some(Self { name, namespaces })
     }
 
-    /// Whether two lists agree: they are in different namespaces, use one group name, and each lists the other's
-    /// namespace.
+    /// Returns `true` if two peer lists in different namespaces use the same group name and list each other's namespace.
     pub fn agrees_with(&self, list: &ListId, other: &Self, others_list: &ListId) -> bool {
         list.namespace != others_list.namespace
             && self.name == other.name
@@ -44,7 +44,7 @@ impl<'a> Agreement<'a> {
             && other.asks_for(list)
     }
 
-    /// Whether the request includes the namespace of that list.
+    /// Returns `true` if the request includes the namespace of `list`.
     pub fn asks_for(&self, list: &ListId) -> bool {
         self.namespaces.contains(list.namespace.as_str())
     }

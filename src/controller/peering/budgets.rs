@@ -1,6 +1,7 @@
-//! One PodDisruptionBudget per group: a node drain evicts no more of its validators at once than the operator restarts.
+//! Plans a PodDisruptionBudget for each group, so that a node drain takes down no more validators than a rollout would.
 //!
-//! Pure. The budget has the name of the group's ConfigMap, and selects the pods by the label that names this ConfigMap.
+//! A budget is named after the group's peer list, and selects pods by the label that names this list. An organisation
+//! gets a *strict* budget, which also limits the eviction of pods that are not Ready.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,80 +13,89 @@ use crate::controller::model::snapshot::{ListId, Snapshot};
 
 pub use crate::released::plan;
 
-/// One change of a group's budget.
+/// A change to a group's PodDisruptionBudget.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BudgetStep {
-    /// Create it, or update this version.
+    /// Create or update the budget.
     Write {
-        /// The list that gives the budget its name.
+        /// The peer list after which the budget is named.
         id: ListId,
         max_unavailable: u32,
-        /// The version in the snapshot; `None` if there is no budget.
+        /// The resource version to update, or `None` if the budget does not exist yet.
         seen: Option<String>,
     },
-    /// Delete it: its group no longer exists, or budgets are switched off.
+    /// Delete the budget, because its group no longer exists or budgets are disabled.
     Remove { id: ListId, uid: String },
 }
 
-/// The evictions that some groups allow.
-type Limits = BTreeMap<ListId, u32>;
-
-/// Plans the changes of all budgets, and names those that are to be strict: the lists of `organisations`. Some stored budgets
-/// are `strict`. `evictions` tells how many of a limit a list allows now. While some StellarNode cannot be parsed, budgets of
-/// missing groups stay. It leaves out each budget that `has_guests`.
+/// Returns the changes to all budgets, and the peer lists whose budgets should be strict.
 ///
-/// Kubernetes evicts a pod that is not Ready under a strict budget only while another pod is. So a single validator that
-/// may go gets an ordinary one.
+/// - `organisations` are the peer lists that contain validators of an organisation.
+/// - `stored_strict_limits` is the number of evictions that each existing strict budget allows.
+/// - `has_user_managed` selects the peer lists with user-managed nodes, whose budgets are not planned here.
+/// - `allowed_evictions` takes a peer list and its usual limit, and returns how many evictions are safe right now.
 pub(crate) fn plan_with(
     snapshot: &Snapshot,
     options: &Options,
     groups: &[Group<'_>],
     organisations: &BTreeSet<ListId>,
-    strict: &Limits,
-    has_guests: impl Fn(&ListId) -> bool,
-    mut evictions: impl FnMut(&ListId, u32) -> u32,
+    stored_strict_limits: &BTreeMap<ListId, u32>,
+    has_user_managed: impl Fn(&ListId) -> bool,
+    mut allowed_evictions: impl FnMut(&ListId, u32) -> u32,
 ) -> (Vec<BudgetStep>, BTreeSet<ListId>) {
-    let expected = LazyCell::new(|| ExpectedPods::new(&snapshot.validators));
-    let wanted: BTreeMap<&ListId, u32> = groups
-        .iter()
-        .filter(|group| {
-            !options.no_disruption_budgets
-                && !has_guests(&group.id)
-                && (!group.nodes.is_empty() || group.other_network.iter().any(|one| covers(one)))
-        })
-        .map(|group| {
-            let limit = if organisations.contains(&group.id) {
-                1
-            } else {
-                options.max_unavailable
-            };
-            (&group.id, evictions(&group.id, limit))
-        })
-        .collect();
-    let strictly = wanted
-        .iter()
-        .filter(|(id, most)| organisations.contains(**id) && expected.count(id) > **most);
-    let strictly: BTreeSet<ListId> = strictly.map(|(id, _)| (*id).clone()).collect();
-    let writes = wanted.iter().filter_map(|(id, most)| {
-        let seen = snapshot.budgets.get(*id);
-        let allows = match strictly.contains(*id) {
-            true => strict.get(*id).copied(),
-            false => seen.and_then(|seen| seen.max_unavailable),
+    let mut desired_limits: BTreeMap<&ListId, u32> = BTreeMap::new();
+    for group in groups {
+        if options.no_disruption_budgets || has_user_managed(&group.id) || !has_validators_to_cover(group) {
+            continue;
+        }
+
+        let usual_limit = if organisations.contains(&group.id) {
+            1
+        } else {
+            options.max_unavailable
         };
-        (allows != Some(*most)).then(|| BudgetStep::Write {
-            id: (*id).clone(),
-            max_unavailable: *most,
-            seen: seen.map(|seen| seen.resource_version.clone()),
-        })
-    });
-    let all_read = snapshot.unreadable.is_empty() || options.no_disruption_budgets;
-    let removals = snapshot
-        .budgets
-        .iter()
-        .filter(|(id, _)| all_read && !wanted.contains_key(id) && !has_guests(id))
-        .map(|(id, budget)| BudgetStep::Remove {
-            id: id.clone(),
-            uid: budget.uid.clone(),
-        });
-    (writes.chain(removals).collect(), strictly)
+        desired_limits.insert(&group.id, allowed_evictions(&group.id, usual_limit));
+    }
+
+    let expected_pods = LazyCell::new(|| ExpectedPods::new(&snapshot.validators));
+    let mut steps = Vec::new();
+    let mut strict_lists = BTreeSet::new();
+    for (&id, &max_unavailable) in &desired_limits {
+        let stored = snapshot.budgets.get(id);
+
+        // Under a strict budget, Kubernetes evicts a pod that is not Ready only while another pod is Ready. A lone
+        // validator that may be evicted therefore gets an ordinary budget.
+        let is_strict = organisations.contains(id) && expected_pods.count(id) > max_unavailable;
+        let stored_limit = if is_strict {
+            strict_lists.insert(id.clone());
+            stored_strict_limits.get(id).copied()
+        } else {
+            stored.and_then(|budget| budget.max_unavailable)
+        };
+
+        if stored_limit != Some(max_unavailable) {
+            steps.push(BudgetStep::Write {
+                id: id.clone(),
+                max_unavailable,
+                seen: stored.map(|budget| budget.resource_version.clone()),
+            });
+        }
+    }
+
+    // A budget without a group may belong to a StellarNode that cannot be parsed.
+    let may_remove = snapshot.unreadable.is_empty() || options.no_disruption_budgets;
+    for (id, budget) in &snapshot.budgets {
+        if may_remove && !desired_limits.contains_key(id) && !has_user_managed(id) {
+            steps.push(BudgetStep::Remove {
+                id: id.clone(),
+                uid: budget.uid.clone(),
+            });
+        }
+    }
+
+    (steps, strict_lists)
+}
+
+fn has_validators_to_cover(group: &Group<'_>) -> bool {
+    !group.nodes.is_empty() || group.other_network.iter().any(|validator| covers(validator))
 }

@@ -1,7 +1,8 @@
-//! Suspended validators that a generated quorum set cannot spare. They leave the set first, and stop last. Pure.
+//! Keeps suspended validators running until their group's generated quorum set can do without them.
 //!
-//! The other order halts the network for good. Each stellar-core restores its vote for the open ledger at its start, and
-//! that vote names the old set, so a smaller set does not end a halt.
+//! Such a *departing* validator is first removed from the set, and stopped only once the others vote with the new set.
+//! Stopping it first would halt the network, and shrinking the set afterwards would not help: on startup, stellar-core
+//! restores its vote for the ledger in progress, and that vote refers to the old set.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -10,7 +11,6 @@ use super::tally::{is_built_with, is_in_set, is_quorum, is_staying, newest_set, 
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::core_config::QuorumSet;
-use crate::crd::QuorumStatus;
 use crate::peers::NodeId;
 
 /// The suspended validators that must keep running.
@@ -19,37 +19,51 @@ pub(crate) struct DepartingValidators(BTreeMap<NodeId, Stage>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The present set has it.
+    /// The validator is still in the current set.
     InTheSet,
-    /// Only the set before has it, with which some still run.
+    /// The validator has been removed from the set, but others may still be running with the previous one.
     Removed,
 }
 
 impl DepartingValidators {
     pub(crate) fn new(snapshot: &Snapshot, roster: &Roster) -> Self {
+        // Usually no validator is suspended, so collect only the groups that have a candidate.
         let mut groups: BTreeMap<_, Vec<&Validator>> = BTreeMap::new();
-        for one in snapshot.validators.iter().filter(|one| could_leave(one)) {
-            groups.entry((&one.list, &one.network)).or_default();
+        for validator in snapshot.validators.iter().filter(|validator| is_candidate(validator)) {
+            groups.entry((&validator.list, &validator.network)).or_default();
         }
         if groups.is_empty() {
             return Self::default();
         }
-        for one in snapshot.validators.iter().filter(|one| !roster.is_user_managed(one)) {
-            if let Some(group) = groups.get_mut(&(&one.list, &one.network)) {
-                group.push(one);
+
+        for validator in &snapshot.validators {
+            if !roster.is_user_managed(validator)
+                && let Some(group) = groups.get_mut(&(&validator.list, &validator.network))
+            {
+                group.push(validator);
             }
         }
-        Self(groups.values().flat_map(|group| of_group(snapshot, group)).collect())
+
+        Self(
+            groups
+                .values()
+                .flat_map(|group| find_in_group(snapshot, group))
+                .collect(),
+        )
     }
 
-    /// The snapshot in which the leavers are not suspended yet: they stay on the list, and count for the slots.
+    /// Returns a snapshot in which the departing validators are not suspended, so that they stay in the peer list and
+    /// count when restart slots are given out.
     pub(crate) fn still_running_in<'a>(&self, snapshot: &'a Snapshot) -> Cow<'a, Snapshot> {
         if self.0.is_empty() {
             return Cow::Borrowed(snapshot);
         }
+
         let mut snapshot = snapshot.clone();
-        for leaver in snapshot.validators.iter_mut().filter(|one| self.contains(&one.id)) {
-            leaver.suspended = false;
+        for validator in &mut snapshot.validators {
+            if self.contains(&validator.id) {
+                validator.suspended = false;
+            }
         }
         Cow::Owned(snapshot)
     }
@@ -58,66 +72,89 @@ impl DepartingValidators {
         self.0.contains_key(node)
     }
 
-    /// Whether a leaver only waits to be stopped, so that no restart would help it.
+    /// Returns `true` if the validator is only waiting to be stopped, so that there is no point in restarting it.
     pub(crate) fn has_left_the_set(&self, node: &NodeId) -> bool {
         self.0.get(node) == Some(&Stage::Removed)
     }
 }
 
-/// What the status of a leaver says.
-pub(crate) fn status_message(leaver: &Validator) -> String {
-    let NodeId { namespace, name } = &leaver.id;
+/// Explains to the user why a departing validator is still running.
+pub(crate) fn status_message(validator: &Validator) -> String {
+    let NodeId { namespace, name } = &validator.id;
     format!(
         "it is suspended, and runs until the others vote with a quorum set without it. To stop it now, which can halt the \
          network: kubectl scale statefulset {name} --namespace {namespace} --replicas=0"
     )
 }
 
-/// Whether a suspended validator still runs as a member of its own set. A release clears its member record, and so is
-/// final. A pod that cannot run helps nobody.
-fn could_leave(validator: &Validator) -> bool {
-    let is_member = || {
-        let workload = validator.workload.as_ref();
-        workload.is_some_and(|workload| workload.ours && workload.replicas > 0 && workload.member.is_some())
-    };
-    validator.suspended
-        && !validator.deleting
-        && is_member()
-        && recorded_set(validator).is_some_and(|own| is_in_set(validator, own))
-        && validator.blocked().is_none_or(|blocked| blocked.passes)
+/// Returns `true` if the validator is suspended, but still able to run as part of its own generated set.
+fn is_candidate(validator: &Validator) -> bool {
+    if !validator.suspended || validator.deleting {
+        return false;
+    }
+
+    // Letting a validator stop clears its member record, which makes that decision final.
+    let workload = validator.workload.as_ref();
+    let is_member =
+        workload.is_some_and(|workload| workload.ours && workload.replicas > 0 && workload.member.is_some());
+    let can_run = validator.blocked().is_none_or(|blocked| blocked.passes);
+    is_member && can_run && recorded_set(validator).is_some_and(|set| is_in_set(validator, set))
 }
 
-fn of_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stage)> {
-    let Some(set) = newest_set(group).filter(|_| group.iter().any(|one| is_staying(one))) else {
+/// Returns the group's suspended validators that are still needed.
+fn find_in_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stage)> {
+    let Some(set) = newest_set(group) else {
         return Vec::new();
     };
-    let of_set = || group.iter().filter(|one| is_in_set(one, set));
-    let is_rolled_out = of_set().all(|one| runs_with(one, set));
-    let is_built = of_set().all(|one| is_built_with(one, set));
-    let votes = is_quorum(group, set, Validator::is_voting);
-    let is_needed_now = votes && !is_quorum(group, set, |one| is_staying(one) && one.is_voting());
-    // A restart halts a network without a validator to spare, and then nobody is Ready. That halt ends by itself.
-    let restarts = !is_rolled_out || has_slot(snapshot, group, set);
-    let is_needed_again = restarts && !is_quorum(group, set, is_staying);
-    // The set before may have a higher threshold, and nothing records it.
-    let has_older_set = of_set().any(|one| one.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set));
-    // Of five, four remain and all are needed, until they have restarted with a set that needs three.
-    let remaining = of_set().filter(|one| is_staying(one)).count();
-    let averts_halts = remaining == threshold(set) && QuorumSet::can_spare_one(remaining, set.threshold_percent);
-    let helps = |leaver: &Validator| (has_older_set || averts_halts) && leaver.is_voting();
-    let stage = |leaver: &Validator| match is_in_set(leaver, set) {
-        true => (is_needed_now || is_needed_again || helps(leaver)).then_some(Stage::InTheSet),
-        // A follower also counts as having an older set. It can need only a leaver that votes.
-        false => (!is_built || !votes || (has_older_set && leaver.is_voting())).then_some(Stage::Removed),
-    };
-    let leavers = group.iter().filter(|one| could_leave(one));
-    leavers.filter_map(|one| Some((one.id.clone(), stage(one)?))).collect()
+    if !group.iter().any(|validator| is_staying(validator)) {
+        return Vec::new();
+    }
+    let set_members: Vec<&Validator> = group
+        .iter()
+        .copied()
+        .filter(|validator| is_in_set(validator, set))
+        .collect();
+
+    let has_voting_quorum = is_quorum(group, set, Validator::is_voting);
+    let needed_for_quorum =
+        has_voting_quorum && !is_quorum(group, set, |validator| is_staying(validator) && validator.is_voting());
+
+    // If no validator can be spared, a restart halts the network and no pod is Ready. That halt ends by itself, provided
+    // that the suspended validators are still there.
+    let is_restarting = set_members
+        .iter()
+        .any(|member| !runs_with(member, set) || has_slot(snapshot, member));
+    let needed_after_restart = is_restarting && !is_quorum(group, set, is_staying);
+
+    // For example, if four of five validators remain, all four are needed until they have restarted with a set that
+    // needs three. The fifth keeps those restarts from halting the network.
+    let remaining = set_members.iter().filter(|member| is_staying(member)).count();
+    let needed_as_spare = remaining == threshold(set) && QuorumSet::can_spare_one(remaining, set.threshold_percent);
+
+    // A previous set may have a higher threshold, which is not recorded anywhere. A follower also counts as using one.
+    let older_set_in_use = set_members
+        .iter()
+        .any(|member| member.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set));
+    let set_is_in_effect = has_voting_quorum && set_members.iter().all(|member| is_built_with(member, set));
+
+    let mut departing = Vec::new();
+    for validator in group.iter().filter(|validator| is_candidate(validator)) {
+        let supports_older_set = older_set_in_use && validator.is_voting();
+        let serves_as_spare = needed_as_spare && validator.is_voting();
+
+        if is_in_set(validator, set) {
+            if needed_for_quorum || needed_after_restart || supports_older_set || serves_as_spare {
+                departing.push((validator.id.clone(), Stage::InTheSet));
+            }
+        } else if !set_is_in_effect || supports_older_set {
+            departing.push((validator.id.clone(), Stage::Removed));
+        }
+    }
+
+    departing
 }
 
-/// Whether a validator of the set holds a slot.
-fn has_slot(snapshot: &Snapshot, group: &[&Validator], set: &QuorumStatus) -> bool {
-    group.iter().filter(|one| is_in_set(one, set)).any(|one| {
-        let lease = snapshot.slots.get(one.network.short_hash());
-        lease.is_some_and(|lease| lease.slots.iter().any(|slot| slot.uid == one.uid))
-    })
+fn has_slot(snapshot: &Snapshot, validator: &Validator) -> bool {
+    let lease = snapshot.slots.get(validator.network.short_hash());
+    lease.is_some_and(|lease| lease.slots.iter().any(|slot| slot.uid == validator.uid))
 }

@@ -1,8 +1,9 @@
-//! The quorum set of a group whose StellarNodes have none. Pure.
+//! Chooses the first generated quorum set for a group whose StellarNodes have none in their status.
 //!
-//! The network may be older than its StellarNodes: a restore, or a deletion that kept the volumes, drops the status. A
-//! new set of whoever came first would continue from an older ledger, or begin another one. So the set on the volumes
-//! goes on, and no first set is made while something of an earlier network is not accounted for.
+//! The network may be older than its StellarNodes, because restoring or recreating them loses their status. A set made
+//! of whichever validators appear first could then resume from an old ledger, or begin a second history. The operator
+//! therefore reuses the set that is recorded on the PVCs. If there is none, and a pod or PVC from an earlier network is
+//! unaccounted for, it waits for the user's approval.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use jiff::Timestamp;
 
 use super::approval;
 use super::groups::Group;
-use super::tally::{is_staying, recorded_set};
+use super::tally::{has_voted, is_staying, recorded_set};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
@@ -19,35 +20,43 @@ use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::Network;
 use crate::labels;
 
-/// The public keys of a set, and its percentage.
+/// The public keys of a quorum set, and its threshold as a percentage. The `Debug` output feeds an approval hash.
 pub(super) type InitialSet<'a> = (BTreeSet<&'a str>, u8);
 
-/// The namespaces whose volumes a decision needs.
+/// Returns the namespaces whose PVCs must be read to choose a first set.
 pub(crate) fn pvc_namespaces(snapshot: &Snapshot) -> BTreeSet<&str> {
-    let waiting = snapshot.validators.iter().filter(|one| waits(one) && is_staying(one));
-    // Each validator must have told its key before the claims count.
-    let reported = waiting.filter(|one| one.public_key.is_some());
-    reported.map(|one| one.id.namespace.as_str()).collect()
+    snapshot
+        .validators
+        .iter()
+        .filter(|validator| needs_first_set(validator) && is_staying(validator))
+        // The PVCs do not matter until the validators have reported their keys.
+        .filter(|validator| validator.public_key.is_some())
+        .map(|validator| validator.id.namespace.as_str())
+        .collect()
 }
 
-/// When the first set of a group can be made, if it only waits for a time.
+/// Returns when the quiet period ends for the newest validator that is waiting for a first set.
 pub(crate) fn requeue_at(snapshot: &Snapshot, options: &Options) -> Option<Timestamp> {
-    let waiting = snapshot.validators.iter().filter(|one| waits(one));
-    let new = waiting.filter(|one| is_new(one, snapshot, options));
-    new.map(|one| later(one.created, options.quiet)).max()
+    snapshot
+        .validators
+        .iter()
+        .filter(|validator| needs_first_set(validator) && is_in_quiet_period(validator, snapshot, options))
+        .map(|validator| later(validator.created, options.quiet))
+        .max()
 }
 
-fn waits(validator: &Validator) -> bool {
+fn needs_first_set(validator: &Validator) -> bool {
     validator.made_quorum.is_some() && recorded_set(validator).is_none()
 }
 
-/// Whether a validator was created a short time ago: others may follow.
-fn is_new(validator: &Validator, snapshot: &Snapshot, options: &Options) -> bool {
+/// Returns `true` if the validator was created so recently that more validators may be about to follow.
+fn is_in_quiet_period(validator: &Validator, snapshot: &Snapshot, options: &Options) -> bool {
     is_credible(validator.created, snapshot.now) && later(validator.created, options.quiet) > snapshot.now
 }
 
-/// The set to begin with, or the reason why there is none yet. `staying` are the validators of the group that should
-/// run, and `percent` is what their specs ask for.
+/// Returns the group's first set, or a status message that explains why it cannot be chosen yet.
+///
+/// `staying` are the validators that are neither suspended nor being deleted. `percent` is their desired threshold.
 pub(super) fn for_group<'a>(
     snapshot: &Snapshot,
     options: &Options,
@@ -56,14 +65,17 @@ pub(super) fn for_group<'a>(
     staying: &[&'a Validator],
     percent: u8,
 ) -> Result<InitialSet<'a>, String> {
-    let members = members(staying);
+    let members = initial_members(staying);
     if members.is_empty() {
         return Err("all its validators are suspended".to_owned());
     }
-    if let Some(unknown) = members.iter().find(|one| one.public_key.is_none()) {
+    if let Some(unknown) = members.iter().find(|member| member.public_key.is_none()) {
         return Err(format!("the public key of {} is not known yet", unknown.id));
     }
-    if staying.iter().any(|one| is_new(one, snapshot, options)) {
+    if staying
+        .iter()
+        .any(|validator| is_in_quiet_period(validator, snapshot, options))
+    {
         return Err("more validators may follow within --quiet".to_owned());
     }
     if members.len() > MAX_GENERATED_VALIDATORS {
@@ -72,37 +84,50 @@ pub(super) fn for_group<'a>(
             "it has {count} validators, and the operator makes sets of {MAX_GENERATED_VALIDATORS}"
         ));
     }
-    let volumes = volumes.in_namespace(&group.id.namespace);
-    let volumes = volumes.ok_or("the volume claims of its namespace are not read yet")?;
-    let kept = volumes_with_history(snapshot, &group.id, &group.network, &group.nodes, volumes);
-    // Validators that vote know more than any volume.
-    let votes = members.iter().any(|one| one.is_voting());
-    let recorded = kept.iter().filter_map(|volume| volume.record.as_ref()?.quorum.as_ref());
-    if let Some(set) = recorded.max_by_key(|set| set.since.0).filter(|_| !votes) {
+
+    let Some(volumes) = volumes.in_namespace(&group.id.namespace) else {
+        return Err("the volume claims of its namespace are not read yet".to_owned());
+    };
+    let volumes = volumes_with_history(snapshot, &group.id, &group.network, &group.nodes, volumes);
+
+    // Reuse the newest set on the PVCs, unless validators are already voting and so are more up to date.
+    let has_voter = members.iter().any(|member| member.is_voting());
+    let recorded_sets = volumes
+        .iter()
+        .filter_map(|volume| volume.record.as_ref()?.quorum.as_ref());
+    if !has_voter && let Some(set) = recorded_sets.max_by_key(|set| set.since.0) {
         let keys = set.validators.iter().map(String::as_str);
         return Ok((keys.collect(), set.threshold_percent));
     }
-    let keys = members.iter().filter_map(|one| one.public_key.as_deref());
-    let first = (keys.collect(), percent);
-    if let Some(risk) = unaccounted(snapshot, group, &members, &kept) {
-        approval::require(staying, &(&first, &risk))
+
+    let keys = members.iter().filter_map(|member| member.public_key.as_deref());
+    let set = (keys.collect(), percent);
+    if let Some(risk) = describe_fork_risk(snapshot, group, &members, &volumes) {
+        approval::require(staying, &(&set, &risk))
             .map_err(|command| format!("{risk}. To start all the same: {command}"))?;
     }
-    Ok(first)
+
+    Ok(set)
 }
 
-/// Where a network runs already, the first set has the validators that belong to it. Others join it in steps.
-fn members<'a>(staying: &[&'a Validator]) -> Vec<&'a Validator> {
-    let has_voted = |one: &&Validator| {
-        let record = one.workload.as_ref().and_then(|workload| workload.member.as_ref());
-        one.is_voting() || record.is_some_and(|record| !record.never_voted)
-    };
-    let running: Vec<&Validator> = staying.iter().copied().filter(has_voted).collect();
-    if running.is_empty() { staying.to_vec() } else { running }
+/// Returns the validators for the first set. If some have already voted, the others are added later, step by step.
+fn initial_members<'a>(staying: &[&'a Validator]) -> Vec<&'a Validator> {
+    let established: Vec<&Validator> = staying
+        .iter()
+        .copied()
+        .filter(|validator| validator.is_voting() || has_voted(validator))
+        .collect();
+    if established.is_empty() {
+        staying.to_vec()
+    } else {
+        established
+    }
 }
 
-/// The volumes that may hold the ledger of a group with these validators: those whose record names it, and those without
-/// a record that Kubernetes did not make for a present StellarNode. A volume that cannot tell is not an empty one.
+/// Returns the PVCs that may contain a ledger of the group with these `validators`.
+///
+/// The operator records the network and peer list on a PVC when its validator votes. A PVC without such a record is not
+/// necessarily empty, unless it was created for a StellarNode that still exists.
 pub(crate) fn volumes_with_history<'a>(
     snapshot: &Snapshot,
     list: &ListId,
@@ -110,22 +135,40 @@ pub(crate) fn volumes_with_history<'a>(
     validators: &[&Validator],
     volumes: &'a [Volume],
 ) -> Vec<&'a Volume> {
-    let own: BTreeMap<&str, &Validator> = validators.iter().map(|one| (one.id.name.as_str(), *one)).collect();
-    let all = snapshot.validators.iter().map(|one| &one.id);
-    let all = all.filter(|id| id.namespace == list.namespace);
-    let in_use: BTreeSet<&str> = all.map(|id| id.name.as_str()).collect();
-    let is_kept = |volume: &&Volume| match (&volume.record, own.get(volume.node.as_str())) {
-        (Some(record), owner) => {
-            record.network == network.short_hash() && (owner.is_some() || record.list == list.name)
-        }
-        (None, Some(owner)) => volume.created < owner.created,
-        (None, None) => volume.is_labelled && !in_use.contains(volume.node.as_str()),
-    };
-    volumes.iter().filter(is_kept).collect()
+    let group_validators: BTreeMap<&str, &Validator> = validators
+        .iter()
+        .map(|validator| (validator.id.name.as_str(), *validator))
+        .collect();
+    let names_in_namespace: BTreeSet<&str> = snapshot
+        .validators
+        .iter()
+        .filter(|validator| validator.id.namespace == list.namespace)
+        .map(|validator| validator.id.name.as_str())
+        .collect();
+
+    volumes
+        .iter()
+        .filter(
+            |volume| match (&volume.record, group_validators.get(volume.node.as_str())) {
+                (Some(record), owner) => {
+                    record.network == network.short_hash() && (owner.is_some() || record.list == list.name)
+                }
+                (None, Some(owner)) => volume.created < owner.created,
+                (None, None) => volume.is_labelled && !names_in_namespace.contains(volume.node.as_str()),
+            },
+        )
+        .collect()
 }
 
-/// What is left of an earlier network, and would not be in a set of `members`.
-fn unaccounted(snapshot: &Snapshot, group: &Group<'_>, members: &[&Validator], kept: &[&Volume]) -> Option<String> {
+/// Describes a pod or PVC from an earlier network that a set of `members` would leave out.
+///
+/// The text is part of the approval hash, so rewording it invalidates a hash that the user has been shown.
+fn describe_fork_risk(
+    snapshot: &Snapshot,
+    group: &Group<'_>,
+    members: &[&Validator],
+    volumes: &[&Volume],
+) -> Option<String> {
     let mut without_node = snapshot.keys_without_node.iter();
     if let Some((_, key)) = without_node.find(|(namespace, _)| *namespace == group.id.namespace) {
         return Some(format!(
@@ -133,8 +176,11 @@ fn unaccounted(snapshot: &Snapshot, group: &Group<'_>, members: &[&Validator], k
              StellarNode, or delete its pod"
         ));
     }
-    let is_member = |volume: &&&Volume| members.iter().any(|one| one.id.name == volume.node);
-    let node = &kept.iter().find(|volume| !is_member(volume))?.node;
+
+    let node = volumes
+        .iter()
+        .map(|volume| &volume.node)
+        .find(|node| members.iter().all(|member| member.id.name != **node))?;
     Some(format!(
         "the claim {} may hold a ledger of this network, and a set without its validator could fork it: create or resume \
          the StellarNode {node}",

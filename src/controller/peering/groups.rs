@@ -1,6 +1,10 @@
-//! Validators → peer groups and their members. `lists` builds the content of their peer lists.
+//! Sorts validators into groups, and decides which of them are members and at which addresses.
 //!
-//! Pure. An object that cannot be read never removes a member (rule R5).
+//! Validators that refer to the same peer list (a ConfigMap) and run on the same network form a [`Group`]. Groups in
+//! different namespaces can be joined, in which case each list contains the members of both.
+//!
+//! A change of members restarts validators, so membership is deliberately stable (rule R5). It is kept in a
+//! [`MemberRecord`] that outlives the pod, and an object that cannot be parsed never causes a member to be removed.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,34 +23,35 @@ use crate::controller::model::snapshot::{ListId, MemberRecord, PublishedList, Sn
 use crate::controller::model::times::{is_credible, is_past, later};
 use crate::crd::Network;
 use crate::labels;
-use crate::peers::{NodeId, PeerList, PeerRecord, Views};
+use crate::peers::{NodeId, PeerList, Views};
 
 /// The validators of one ConfigMap and one network.
 #[derive(Debug)]
 pub struct Group<'a> {
-    /// Its ConfigMap.
+    /// The ConfigMap that contains the peer list.
     pub id: ListId,
     pub network: Network,
-    /// The validators that read its ConfigMap, members or not, sorted by name.
+    /// The validators that read this ConfigMap, whether or not they are members, sorted by name.
     pub validators: Vec<&'a Validator>,
-    /// Those of them that are StellarNodes. Budgets and generated quorum sets are theirs alone.
+    /// The `validators` that are StellarNodes, for which this module's budgets and generated quorum sets are planned.
     pub(crate) nodes: Vec<&'a Validator>,
-    /// The lists of other namespaces that it is joined with. Each of these has its own [`Group`] and ConfigMap.
+    /// The joined peer lists in other namespaces. Each has its own [`Group`] and ConfigMap.
     pub joined: BTreeSet<&'a ListId>,
-    /// The validators of the joined lists.
+    /// The validators of the joined peer lists, whether or not they are members.
     pub remote_members: Vec<&'a Validator>,
     /// Validators that name the same ConfigMap and are on another network. They are not part of the group.
     pub other_network: Vec<&'a Validator>,
-    /// Its members, those of joined lists included, sorted by name.
+    /// The members, including those of joined peer lists, sorted by name.
     pub members: Vec<Member<'a>>,
-    /// The index of each member, by the uid of its StellarNode.
+    /// The index into `members` for each validator's UID.
     by_uid: AHashMap<&'a str, usize>,
+    /// The desired peer list.
     pub list: Cow<'a, PeerList>,
     /// The view of the list that each member should have loaded.
     pub views: Arc<Views>,
     /// The write that the ConfigMap needs.
     pub action: ListAction,
-    /// Whether its members can reach each other, and which of them must restart for that.
+    /// Whether the members can reach each other, and which of them must restart if not.
     pub links: Links,
 }
 
@@ -54,24 +59,26 @@ pub struct Group<'a> {
 #[derive(Debug)]
 pub struct Member<'a> {
     pub validator: &'a Validator,
-    /// The record that outlives its pods.
+    /// The membership record, which outlives the validator's pods.
     pub record: MemberRecord,
-    /// Its peer address; `None` after the grace period.
+    /// The address to publish. `None` if the pod has been gone for the grace period, or another member now has its IP.
     pub address: Option<String>,
 }
 
 impl Member<'_> {
-    /// The time until which the others wait for a member that has not voted since it joined; `None` for a member that
-    /// has.
+    /// Returns how long other restarts wait for this member's first vote, or `None` if it has already voted.
     ///
-    /// The others reach consensus without it, and the change that they hold back may be the one that lets it vote. They
-    /// wait at all because their quorum sets may have counted on it before it joined.
+    /// They wait because the others' quorum sets may already rely on this member. The wait is limited because the others
+    /// reach consensus without it, and their delayed change may be the very one that lets it vote.
     pub fn awaited_until(&self, join_wait: Duration) -> Option<Timestamp> {
-        let awaited = self.record.never_voted && !self.validator.is_voting();
-        awaited.then(|| later(self.record.joined, join_wait))
+        if !self.record.never_voted || self.validator.is_voting() {
+            return None;
+        }
+
+        Some(later(self.record.joined, join_wait))
     }
 
-    /// Whether the others no longer wait for it, or its join time is not credible.
+    /// Returns `true` if the wait for this member's first vote has expired, or its join time is implausible.
     pub fn is_given_up(&self, join_wait: Duration, now: Timestamp) -> bool {
         let end = self.awaited_until(join_wait);
         end.is_some_and(|end| end <= now || !is_credible(self.record.joined, now))
@@ -79,22 +86,22 @@ impl Member<'_> {
 }
 
 impl Group<'_> {
-    /// Whether the validators of this list belong to the group.
+    /// Returns `true` if the validators that read `list` belong to this group.
     pub fn includes(&self, list: &ListId) -> bool {
         self.id == *list || self.joined.contains(list)
     }
 
-    /// The members that read this group's own ConfigMap.
+    /// Returns the members that read this group's ConfigMap, leaving out those in joined namespaces.
     pub fn own_members(&self) -> impl Iterator<Item = &Member<'_>> {
         self.members.iter().filter(|member| member.validator.list == self.id)
     }
 
-    /// Whether the published list is the desired one. Only then are validators restarted for it.
+    /// Returns `true` if the published peer list is up to date. Validators are not restarted to load it before then.
     pub fn is_published(&self) -> bool {
         self.action == ListAction::Keep
     }
 
-    /// The membership of a validator, if it has one.
+    /// Returns the validator's membership, if it is a member.
     pub fn member(&self, validator: &Validator) -> Option<&Member<'_>> {
         self.members.get(*self.by_uid.get(validator.uid.as_str())?)
     }
@@ -105,63 +112,75 @@ pub fn form<'a>(snapshot: &'a Snapshot, options: &Options) -> Vec<Group<'a>> {
     form_with(snapshot, &Roster::default(), options)
 }
 
-/// The same, with the records that tell guests from StellarNodes.
+/// Like [`form`], but uses the roster to tell user-managed nodes from StellarNodes.
 pub(crate) fn form_with<'a>(snapshot: &'a Snapshot, roster: &Roster, options: &Options) -> Vec<Group<'a>> {
     let mut by_list: BTreeMap<&ListId, Vec<&Validator>> = BTreeMap::new();
     for validator in &snapshot.validators {
         by_list.entry(&validator.list).or_default().push(validator);
     }
-    let locals: Vec<Local<'_>> = by_list
+    let local_groups: Vec<LocalGroup<'_>> = by_list
         .into_iter()
-        .filter_map(|(id, validators)| Local::new(snapshot, options, id, validators))
+        .filter_map(|(id, validators)| LocalGroup::new(snapshot, options, id, validators))
         .collect();
-    let joined = |local: &Local<'_>| match options.cross_namespace_groups {
-        true => locals
-            .iter()
-            .filter(|other| local.is_joined_with(other, snapshot))
-            .collect(),
-        false => Vec::new(),
-    };
-    locals
-        .iter()
-        .map(|local| form_one(snapshot, roster, options, local, &joined(local)))
-        .collect()
+
+    let mut groups = Vec::with_capacity(local_groups.len());
+    for local in &local_groups {
+        let mut joined = Vec::new();
+        if options.cross_namespace_groups {
+            joined.extend(
+                local_groups
+                    .iter()
+                    .filter(|other| local.is_joined_with(other, snapshot)),
+            );
+        }
+        groups.push(build_group(snapshot, roster, options, local, &joined));
+    }
+
+    groups
 }
 
-/// Our lists that no StellarNode refers to any more.
+/// Returns the operator's peer lists that no validator refers to any more.
 pub fn abandoned(snapshot: &Snapshot) -> Vec<(&ListId, &PublishedList)> {
-    let mut wanted = BTreeSet::new();
-    // `collect` would first sort one entry for each validator.
-    wanted.extend(snapshot.validators.iter().map(|validator| &validator.list));
-    let held_by_unreadable = |published: &PublishedList| {
-        published.list.as_ref().is_none_or(|list| {
-            list.members
-                .iter()
-                .any(|member| snapshot.unreadable.contains(&member.node))
-        }) && !snapshot.unreadable.is_empty()
-    };
+    // `extend` is cheaper than `collect` here, which would first sort one entry per validator.
+    let mut in_use = BTreeSet::new();
+    in_use.extend(snapshot.validators.iter().map(|validator| &validator.list));
+
     snapshot
         .lists
         .iter()
         .filter(|(id, published)| {
-            published.ours && published.network.is_some() && !wanted.contains(id) && !held_by_unreadable(published)
+            published.ours
+                && published.network.is_some()
+                && !in_use.contains(id)
+                && !may_have_unreadable_member(snapshot, published)
         })
         .map(|(id, published)| (id, &**published))
         .collect()
 }
 
-/// The validators of one ConfigMap: a group, or its part in one namespace.
-struct Local<'a> {
+/// Returns `true` if a StellarNode that cannot be parsed may still be using the peer list.
+fn may_have_unreadable_member(snapshot: &Snapshot, published: &PublishedList) -> bool {
+    match &published.list {
+        Some(list) => list
+            .members
+            .iter()
+            .any(|member| snapshot.unreadable.contains(&member.node)),
+        None => !snapshot.unreadable.is_empty(),
+    }
+}
+
+/// The validators of one ConfigMap, before they are joined with those of other namespaces.
+struct LocalGroup<'a> {
     id: &'a ListId,
     network: Network,
     validators: Vec<&'a Validator>,
     other_network: Vec<&'a Validator>,
     agreement: Option<Agreement<'a>>,
-    /// Whether a StellarNode of this namespace cannot be parsed. Its request for other namespaces is unknown then.
+    /// Whether a StellarNode in this namespace cannot be parsed, so that its `peerGroup` is unknown.
     has_unreadable: bool,
 }
 
-impl<'a> Local<'a> {
+impl<'a> LocalGroup<'a> {
     fn new(
         snapshot: &'a Snapshot,
         options: &Options,
@@ -169,20 +188,15 @@ impl<'a> Local<'a> {
         mut validators: Vec<&'a Validator>,
     ) -> Option<Self> {
         validators.sort_by(|a, b| a.id.cmp(&b.id));
+
         let published = snapshot.list(id).filter(|published| published.ours);
-        let cannot_be_read =
-            |record: &PeerRecord| record.node.namespace == id.namespace && snapshot.unreadable.contains(&record.node);
-        let list = published.and_then(|published| published.list.as_ref());
-        // A validator that cannot be parsed keeps its network (rule R5). The list and its validators are in one
-        // namespace, so the list's network is theirs.
-        let recorded = list
-            .filter(|list| list.members.iter().any(cannot_be_read))
-            .and_then(|list| list.network.as_deref())
-            .map(Network::parse);
-        let network = recorded.or_else(|| elect_network(&validators, published, snapshot.now, options))?;
+        let network = published
+            .and_then(|published| network_of_unreadable_member(snapshot, id, published))
+            .or_else(|| elect_network(&validators, published, snapshot.now, options))?;
         let (validators, other_network): (Vec<_>, Vec<_>) = validators
             .into_iter()
             .partition(|validator| validator.network == network);
+
         Some(Self {
             id,
             agreement: Agreement::requested_by(&validators),
@@ -204,21 +218,26 @@ impl<'a> Local<'a> {
         ours.agrees_with(self.id, theirs, other.id)
     }
 
-    /// Whether both sides were joined before, and the request of one of them cannot be read now (rule R5).
+    /// Returns `true` if the two sides were joined before, and neither is known to have withdrawn its consent (rule R5).
     ///
-    /// Only the Lease in the operator's namespace proves that. Users of the two namespaces can forge their lists.
+    /// Only the Lease in the operator's namespace proves an earlier join, because tenants can forge their peer lists.
     fn stays_joined_with(&self, other: &Self, snapshot: &Snapshot) -> bool {
         let pair = (self.id.min(other.id).clone(), self.id.max(other.id).clone());
         let lease = snapshot.slots.get(self.network.short_hash());
         let was_joined = lease.is_some_and(|lease| lease.readable && lease.joined.contains(&pair));
-        let may_ask_for = |one: &Self, another: &Self| {
-            one.has_unreadable
-                || one
-                    .agreement
-                    .as_ref()
-                    .is_some_and(|agreement| agreement.asks_for(another.id))
-        };
-        was_joined && self.id.namespace != other.id.namespace && may_ask_for(self, other) && may_ask_for(other, self)
+
+        was_joined
+            && self.id.namespace != other.id.namespace
+            && self.may_consent_to(other)
+            && other.may_consent_to(self)
+    }
+
+    fn may_consent_to(&self, other: &Self) -> bool {
+        self.has_unreadable
+            || self
+                .agreement
+                .as_ref()
+                .is_some_and(|agreement| agreement.asks_for(other.id))
     }
 
     fn members(&self, roster: &Roster, now: Timestamp, options: &Options) -> impl Iterator<Item = Member<'a>> {
@@ -234,28 +253,30 @@ impl<'a> Local<'a> {
     }
 }
 
-fn form_one<'a>(
+fn build_group<'a>(
     snapshot: &'a Snapshot,
     roster: &Roster,
     options: &Options,
-    local: &Local<'a>,
-    joined: &[&Local<'a>],
+    local: &LocalGroup<'a>,
+    joined: &[&LocalGroup<'a>],
 ) -> Group<'a> {
-    let published = snapshot.list(local.id);
-    let all = std::iter::once(&local).chain(joined);
-    let mut members: Vec<Member<'a>> = all
+    let mut members: Vec<Member<'a>> = std::iter::once(&local)
+        .chain(joined)
         .flat_map(|part| part.members(roster, snapshot.now, options))
         .collect();
     members.sort_by(|a, b| a.validator.id.cmp(&b.validator.id));
     drop_reused_addresses(&mut members);
-    let list = lists::desired_list(snapshot, &local.network, &members, published);
-    let shared = snapshot.lists.get(local.id);
-    let (action, views) = (
-        lists::required_action(&list, &local.network, shared),
-        lists::views(&list, shared),
-    );
-    let uids = members.iter().map(|member| member.validator.uid.as_str());
-    let by_uid = uids.zip(0..).collect();
+    let by_uid = members
+        .iter()
+        .enumerate()
+        .map(|(index, member)| (member.validator.uid.as_str(), index))
+        .collect();
+
+    let list = lists::desired_list(snapshot, &local.network, &members, snapshot.list(local.id));
+    let published = snapshot.lists.get(local.id);
+    let action = lists::required_action(&list, &local.network, published);
+    let views = lists::views(&list, published);
+
     let mut group = Group {
         id: local.id.clone(),
         network: local.network.clone(),
@@ -264,7 +285,7 @@ fn form_one<'a>(
             .validators
             .iter()
             .copied()
-            .filter(|one| !roster.is_user_managed(one))
+            .filter(|validator| !roster.is_user_managed(validator))
             .collect(),
         joined: joined.iter().map(|other| other.id).collect(),
         remote_members: joined
@@ -283,8 +304,24 @@ fn form_one<'a>(
     group
 }
 
-/// A list never mixes networks. The recorded network stays while any validator of it exists. Otherwise the network with
-/// most members wins; of several, that of the oldest validator.
+/// Returns the published list's network if a local member cannot be parsed, so that this member stays (rule R5).
+fn network_of_unreadable_member(snapshot: &Snapshot, id: &ListId, published: &PublishedList) -> Option<Network> {
+    let list = published.list.as_ref()?;
+    let has_unreadable_member = list
+        .members
+        .iter()
+        .any(|record| record.node.namespace == id.namespace && snapshot.unreadable.contains(&record.node));
+    if !has_unreadable_member {
+        return None;
+    }
+
+    list.network.as_deref().map(Network::parse)
+}
+
+/// Chooses the network of a peer list, which never mixes networks.
+///
+/// The published network stays while any validator uses it. Otherwise the network with the most members wins, and the
+/// oldest validator breaks a tie.
 fn elect_network(
     validators: &[&Validator],
     published: Option<&PublishedList>,
@@ -292,36 +329,38 @@ fn elect_network(
     options: &Options,
 ) -> Option<Network> {
     let recorded = published.and_then(|published| published.network.as_deref());
-    if let Some(kept) = validators
+    if let Some(validator) = validators
         .iter()
         .find(|validator| Some(validator.network.short_hash()) == recorded)
     {
-        return Some(kept.network.clone());
+        return Some(validator.network.clone());
     }
-    let mut members: BTreeMap<&str, usize> = BTreeMap::new();
+
+    let mut member_counts: BTreeMap<&str, usize> = BTreeMap::new();
     for validator in validators {
         if membership(validator, now, options).is_some() {
-            *members.entry(validator.network.passphrase()).or_default() += 1;
+            *member_counts.entry(validator.network.passphrase()).or_default() += 1;
         }
     }
-    let joined = |network: &Network| members.get(network.passphrase()).copied().unwrap_or_default();
+
     validators
         .iter()
         .min_by_key(|validator| {
-            (
-                std::cmp::Reverse(joined(&validator.network)),
-                validator.created,
-                &validator.uid,
-            )
+            let count = member_counts
+                .get(validator.network.passphrase())
+                .copied()
+                .unwrap_or_default();
+            (std::cmp::Reverse(count), validator.created, &validator.uid)
         })
         .map(|validator| validator.network.clone())
 }
 
-/// The record of a validator that is a member; `None` if it is not.
+/// Returns the validator's up-to-date membership record, or `None` if it is not a member.
 pub fn membership(validator: &Validator, now: Timestamp, options: &Options) -> Option<MemberRecord> {
     membership_with(validator, &Roster::default(), now, options)
 }
 
+/// Like [`membership`], but uses the roster to tell user-managed nodes from StellarNodes.
 pub(crate) fn membership_with(
     validator: &Validator,
     roster: &Roster,
@@ -331,52 +370,72 @@ pub(crate) fn membership_with(
     if !validator.is_wanted() {
         return None;
     }
-    let before = validator
+
+    // The record is stored on the StatefulSet, and mirrored in the status in case the StatefulSet is deleted.
+    let previous = validator
         .workload
         .as_ref()
         .and_then(|workload| workload.member.as_ref())
         .or(validator.mirror.as_ref());
-    let pod = validator.pod.as_ref();
-    let may_join = !options.probe_before_listing || pod.is_some_and(|pod| pod.ready && pod.answers);
-    if before.is_none() && !may_join {
+    let mode = address_mode(validator, roster, options);
+    if previous.is_none() && !may_join(validator, mode, options) {
         return None;
     }
-    let (address, port) = match address_mode(validator, roster, options) {
+
+    let pod = validator.pod.as_ref();
+    let (address, port) = match mode {
         AddressMode::PodIp => match pod.and_then(|pod| pod.address(validator.spec_port)) {
-            Some(found) if before.is_some() || pod.is_some_and(|pod| pod.ready) => found,
-            Some(_) => return None,
-            None => {
-                return before.map(|before| MemberRecord {
-                    lost: before.lost.filter(|lost| is_credible(*lost, now)).or(Some(now)),
-                    ..before.clone()
-                });
-            }
+            Some(address_and_port) => address_and_port,
+            None => return previous.map(|record| mark_address_lost(record, now)),
         },
         AddressMode::Dns => {
-            if validator.workload.is_none() && before.is_none() {
-                return None;
-            }
-            let port = match (pod, before) {
-                (Some(pod), _) => pod.port.unwrap_or(validator.spec_port),
-                (None, before) => before.map_or(validator.spec_port, |before| before.port),
+            let port = match pod {
+                Some(pod) => pod.port.unwrap_or(validator.spec_port),
+                None => previous.map_or(validator.spec_port, |record| record.port),
             };
             (dns_address(validator, &options.cluster_domain, port), port)
         }
     };
-    let since = before
-        .filter(|before| before.address == address)
-        .map_or(now, |before| before.since);
+
+    let since = match previous {
+        Some(record) if record.address == address => record.since,
+        _ => now,
+    };
     Some(MemberRecord {
-        joined: before.map_or(now, |before| before.joined),
+        joined: previous.map_or(now, |record| record.joined),
         port,
         address,
         since,
         lost: None,
-        never_voted: before.is_none_or(|before| before.never_voted) && !validator.is_voting(),
+        never_voted: previous.is_none_or(|record| record.never_voted) && !validator.is_voting(),
     })
 }
 
-/// A guest has no Service of the operator, and pods believe no other name.
+/// Returns `true` if a validator that is not yet a member is ready to become one.
+fn may_join(validator: &Validator, mode: AddressMode, options: &Options) -> bool {
+    let pod = validator.pod.as_ref();
+    if options.probe_before_listing && !pod.is_some_and(|pod| pod.ready && pod.answers) {
+        return false;
+    }
+
+    match mode {
+        AddressMode::PodIp => pod.is_some_and(|pod| pod.ready),
+        AddressMode::Dns => validator.workload.is_some(),
+    }
+}
+
+/// Returns the record of a member that no longer has a pod IP, noting when that was first seen.
+fn mark_address_lost(record: &MemberRecord, now: Timestamp) -> MemberRecord {
+    let lost_at = record.lost.filter(|lost_at| is_credible(*lost_at, now)).unwrap_or(now);
+    MemberRecord {
+        lost: Some(lost_at),
+        ..record.clone()
+    }
+}
+
+/// Returns how the validator is addressed in peer lists.
+///
+/// A user-managed node is always listed by IP. Pods accept only DNS names of the operator's Services, and it has none.
 pub(crate) fn address_mode(validator: &Validator, roster: &Roster, options: &Options) -> AddressMode {
     if roster.is_user_managed(validator) {
         AddressMode::PodIp
@@ -390,38 +449,49 @@ pub(crate) fn dns_address(validator: &Validator, domain: &str, port: u16) -> Str
     format!("{}.svc.{domain}:{port}", labels::pod_host(name, namespace))
 }
 
+/// Returns the member's address, unless it has been lost for longer than the grace period.
 fn published_address(record: &MemberRecord, now: Timestamp, grace: Duration) -> Option<String> {
-    let over = record.lost.is_some_and(|lost| is_past(lost, grace, now));
-    (!over).then(|| record.address.clone())
+    if record.lost.is_some_and(|lost_at| is_past(lost_at, grace, now)) {
+        return None;
+    }
+
+    Some(record.address.clone())
 }
 
-/// Removes the address of a lost pod if a running pod has it now: Kubernetes may reuse an IP.
+/// Removes the address of a lost pod if Kubernetes has since given its IP to another member.
 fn drop_reused_addresses(members: &mut [Member<'_>]) {
-    let addresses = |lost: bool| {
-        let those = members
-            .iter()
-            .filter(move |member| member.record.lost.is_some() == lost);
-        those.filter_map(|member| member.address.as_ref())
-    };
-    let lost: BTreeSet<&String> = addresses(true).collect();
-    let held: BTreeSet<String> = addresses(false)
+    let lost: BTreeSet<&String> = members
+        .iter()
+        .filter(|member| member.record.lost.is_some())
+        .filter_map(|member| member.address.as_ref())
+        .collect();
+    let reused: BTreeSet<String> = members
+        .iter()
+        .filter(|member| member.record.lost.is_none())
+        .filter_map(|member| member.address.as_ref())
         .filter(|address| lost.contains(address))
         .cloned()
         .collect();
+
     for member in members.iter_mut().filter(|member| member.record.lost.is_some()) {
-        if member.address.as_ref().is_some_and(|address| held.contains(address)) {
+        if member.address.as_ref().is_some_and(|address| reused.contains(address)) {
             member.address = None;
         }
     }
 }
 
-/// The networks that have validators or slots. Each has its own queue.
+/// Returns the short hash of each network that has validators or restart slots. Each has its own restart queue.
 pub fn networks<'a>(snapshot: &'a Snapshot, groups: &'a [Group<'_>]) -> BTreeSet<&'a str> {
-    // The validators of a group share their network.
-    let firsts = groups.iter().filter_map(|group| group.validators.first());
-    let others = groups.iter().flat_map(|group| &group.other_network);
-    let used = firsts.chain(others).map(|validator| validator.network.short_hash());
-    let with_slots = snapshot.slots.iter().filter(|(_, lease)| !lease.slots.is_empty());
-    let with_slots = with_slots.map(|(hash, _)| hash.as_str());
-    used.chain(with_slots).collect()
+    // The validators of a group share a network, so the first represents them all.
+    let with_validators = groups
+        .iter()
+        .flat_map(|group| group.validators.first().into_iter().chain(&group.other_network))
+        .map(|validator| validator.network.short_hash());
+    let with_slots = snapshot
+        .slots
+        .iter()
+        .filter(|(_, lease)| !lease.slots.is_empty())
+        .map(|(hash, _)| hash.as_str());
+
+    with_validators.chain(with_slots).collect()
 }

@@ -1,41 +1,44 @@
-//! The graph of members that loaded each other's current address: can the group connect?
+//! Finds members that cannot reach their group, and need a restart to load its current addresses.
 //!
-//! Pure. Two members are linked when at least one of the two running pods loaded the other's current address. A
-//! stellar-core node dials few peers and floods the rest, so not every pair needs a link. An unknown link counts as
-//! present: doubt restarts no validator.
+//! stellar-core reads its peers only at startup. After a power cut, for example, every pod may have loaded addresses
+//! that no longer exist. Each pod reports what it loaded, and two members are *linked* if either loaded the other's
+//! current address. Not every pair needs a link, because stellar-core floods messages through the network.
 //!
-//! A loaded list shows which members can connect, not which did: a stellar-core also dials the peers in its database,
-//! and others dial it. So a voting member counts as connected to all other voting members, whatever its pod loaded;
-//! consensus proves it. Members that do not vote need links to these or to each other.
+//! To avoid needless restarts, two more cases count as linked:
+//!
+//! - A member without a report is linked to all others.
+//! - Voting members are linked to each other. Consensus proves that they are connected, perhaps through the peers that
+//!   stellar-core remembers in its database.
 
 use std::collections::BTreeSet;
 
 use super::groups::{Group, Member};
 use crate::peers::{Report, peer_hash};
 
-/// Links that each member needs, in a group that is large enough.
+/// The number of links that each member needs, if the group is large enough.
 const MIN_LINKS: usize = 3;
 
-/// The result for one group. A member without an address needs no links.
+/// The connectivity of a group. Members without an address are ignored.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Links {
-    /// Indices of the members that a restart would connect, the one with the fewest links first; empty when the group
-    /// is connected. None of them votes.
+    /// The indices in [`Group::members`] of the members that need a restart to connect, fewest links first. None of
+    /// them is voting.
     pub needy: Vec<usize>,
 }
 
 impl Links {
-    /// Whether all members can reach each other, each with enough links.
+    /// Returns `true` if all members can reach each other, and each has enough links.
     pub fn is_connected(&self) -> bool {
         self.needy.is_empty()
     }
 }
 
-/// Which member of a group loaded which other's current address. Members have their index in [`Group::members`].
+/// Records which members have loaded each other's current address. Members are indices into [`Group::members`].
 #[derive(Debug)]
 pub struct Acquaintance {
     /// The peers that each running pod loaded, by [`peer_hash`]; `None` for a pod that has not reported.
     loaded: Vec<Option<BTreeSet<String>>>,
+    /// The [`peer_hash`] of each member's current address, if it has one.
     hashes: Vec<Option<String>>,
 }
 
@@ -43,7 +46,7 @@ impl Acquaintance {
     /// Reads the reports of this group's members.
     pub fn of(group: &Group<'_>) -> Self {
         let members = group.members.iter();
-        let loaded = members.map(|member| Some(reported(member)?.iter().cloned().collect()));
+        let loaded = members.map(|member| Some(loaded_peers(member)?.iter().cloned().collect()));
         let hashes = group.members.iter().map(|member| {
             let address = member.address.as_ref()?;
             Some(peer_hash(&member.validator.id, address))
@@ -54,15 +57,15 @@ impl Acquaintance {
         }
     }
 
-    /// Whether `a` loaded the current address of `b`; `None` without a report of `a`.
+    /// Returns whether member `a` loaded the current address of member `b`, or `None` if `a` has not reported.
     pub fn knows(&self, a: usize, b: usize) -> Option<bool> {
         let loaded = self.loaded[a].as_ref()?;
         Some(self.hashes[b].as_ref().is_some_and(|hash| loaded.contains(hash)))
     }
 }
 
-/// The peers that the pod of a member reports to have loaded.
-fn reported<'a>(member: &Member<'a>) -> Option<&'a Vec<String>> {
+/// Returns the hashes of the peers that the member's pod has loaded, if it has reported them.
+fn loaded_peers<'a>(member: &Member<'a>) -> Option<&'a Vec<String>> {
     // A terminating pod loses its links, and its successor has not loaded anything yet.
     let pod = member.validator.pod.as_ref().filter(|pod| !pod.deleting);
     match pod?.report.as_ref()? {
@@ -71,76 +74,92 @@ fn reported<'a>(member: &Member<'a>) -> Option<&'a Vec<String>> {
     }
 }
 
-/// Whether a member counts as linked to all others: it does not report what it loaded.
 fn is_linked_to_all(member: &Member<'_>) -> bool {
-    member.address.is_some() && reported(member).is_none()
+    member.address.is_some() && loaded_peers(member).is_none()
 }
 
-/// Assesses the links of a group.
+fn are_linked(members: &[Member<'_>], reports: &Acquaintance, a: usize, b: usize) -> bool {
+    let both_vote = members[a].validator.is_voting() && members[b].validator.is_voting();
+    both_vote || reports.knows(a, b).unwrap_or(true) || reports.knows(b, a).unwrap_or(true)
+}
+
+/// Finds the members of a group that have too few links, or are cut off from the others.
 pub fn assess(group: &Group<'_>) -> Links {
     let members = &group.members;
-    if members
-        .iter()
-        .filter(|member| is_linked_to_all(member))
-        .nth(MIN_LINKS)
-        .is_some()
-    {
-        // Every other member is linked with these. Large groups are always like this, because their reports do not fit.
+
+    // More than `MIN_LINKS` members without a report connect everyone. This always applies to large groups, whose peers
+    // do not fit in a report, so they skip the quadratic search below.
+    let mut linked_to_all = members.iter().filter(|member| is_linked_to_all(member));
+    if linked_to_all.nth(MIN_LINKS).is_some() {
         return Links::default();
     }
-    let votes = |index: usize| members[index].validator.is_voting();
-    let acquaintance = Acquaintance::of(group);
-    let hashes = &acquaintance.hashes;
-    // A member without a report counts as linked to all.
-    let knows = |a: usize, b: usize| acquaintance.knows(a, b).unwrap_or(true);
-    let dialled: Vec<usize> = (0..members.len()).filter(|index| hashes[*index].is_some()).collect();
-    let linked = |a: usize, b: usize| (votes(a) && votes(b)) || knows(a, b) || knows(b, a);
 
-    let mut degrees = vec![0_usize; members.len()];
-    let mut component: Vec<usize> = (0..members.len()).collect();
-    for (position, a) in dialled.iter().copied().enumerate() {
-        for b in dialled[position + 1..].iter().copied().filter(|b| linked(a, *b)) {
-            degrees[a] += 1;
-            degrees[b] += 1;
-            let (from, to) = (component[b], component[a]);
-            if from != to {
-                component
-                    .iter_mut()
-                    .filter(|entry| **entry == from)
-                    .for_each(|entry| *entry = to);
+    let reports = Acquaintance::of(group);
+    let addressable: Vec<usize> = (0..members.len())
+        .filter(|index| reports.hashes[*index].is_some())
+        .collect();
+
+    // Count each member's links, and label it with its connected component.
+    let mut link_counts = vec![0_usize; members.len()];
+    let mut components: Vec<usize> = (0..members.len()).collect();
+    for (position, &a) in addressable.iter().enumerate() {
+        for &b in &addressable[position + 1..] {
+            if are_linked(members, &reports, a, b) {
+                link_counts[a] += 1;
+                link_counts[b] += 1;
+                merge_components(&mut components, a, b);
             }
         }
     }
-    let enough = MIN_LINKS.min(dialled.len().saturating_sub(1));
-    let mut needy: Vec<usize> = dialled
+
+    let required_links = MIN_LINKS.min(addressable.len().saturating_sub(1));
+    let mut needy: Vec<usize> = addressable
         .iter()
         .copied()
-        .filter(|index| degrees[*index] < enough && !votes(*index))
+        .filter(|&index| link_counts[index] < required_links && !members[index].validator.is_voting())
         .collect();
     if needy.is_empty() {
-        // The voting members are in one part, so of several parts at least one has none.
-        needy = smallest_part(&dialled, &component, votes);
+        needy = smallest_isolated_component(members, &addressable, &components);
     }
-    needy.sort_by_key(|index| (degrees[*index], *index));
+
+    needy.sort_by_key(|&index| (link_counts[index], index));
     Links { needy }
 }
 
-/// The smallest part without a voting member, if the graph has several parts; otherwise empty.
-fn smallest_part(dialled: &[usize], component: &[usize], votes: impl Fn(usize) -> bool) -> Vec<usize> {
-    let parts: BTreeSet<usize> = dialled.iter().map(|index| component[*index]).collect();
-    if parts.len() < 2 {
+/// Moves every member in the component of `b` into the component of `a`.
+fn merge_components(components: &mut [usize], a: usize, b: usize) {
+    let old_label = components[b];
+    let new_label = components[a];
+    if old_label == new_label {
+        return;
+    }
+
+    for label in components {
+        if *label == old_label {
+            *label = new_label;
+        }
+    }
+}
+
+/// Returns the members of the smallest component that has no voter, or nothing if the graph is connected.
+///
+/// All voters are in one component, so a disconnected graph always has a component without any.
+fn smallest_isolated_component(members: &[Member<'_>], addressable: &[usize], components: &[usize]) -> Vec<usize> {
+    let labels: BTreeSet<usize> = addressable.iter().map(|&index| components[index]).collect();
+    if labels.len() < 2 {
         return Vec::new();
     }
-    parts
+
+    labels
         .into_iter()
-        .map(|part| {
-            dialled
+        .map(|label| {
+            addressable
                 .iter()
                 .copied()
-                .filter(|index| component[*index] == part)
+                .filter(|&index| components[index] == label)
                 .collect::<Vec<_>>()
         })
-        .filter(|part| !part.iter().any(|index| votes(*index)))
+        .filter(|component| !component.iter().any(|&index| members[index].validator.is_voting()))
         .min_by_key(Vec::len)
         .unwrap_or_default()
 }

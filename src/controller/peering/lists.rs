@@ -1,7 +1,8 @@
-//! The content of a group's peer list, and the write that its ConfigMap needs.
+//! Builds a group's peer list, and decides whether its ConfigMap has to be written.
 //!
-//! Pure. A StellarNode that cannot be parsed keeps its published entry (rule R5). Equal input gives equal bytes (rule
-//! R6).
+//! The same input always produces the same bytes, so an unchanged group causes no write (rule R6). A StellarNode that
+//! cannot be parsed keeps its published entry (rule R5). Tenants can edit the ConfigMap, so this module also detects
+//! when it needs repair.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -19,37 +20,45 @@ use crate::crd::Network;
 use crate::labels;
 use crate::peers::{NodeId, PeerList, PeerRecord, Views};
 
-/// An environment variable is limited to 128 KiB (`MAX_ARG_STRLEN`). Above this limit the list has no environment form.
-const KNOWN_PEERS_LIMIT: usize = 96 * 1024;
+/// Maximum size of the `KNOWN_PEERS` key, which is left out if it is larger. Pods may load it into an environment
+/// variable, which Linux limits to 128 KiB (`MAX_ARG_STRLEN`).
+const MAX_KNOWN_PEERS_BYTES: usize = 96 * 1024;
 
 /// The write that a ConfigMap needs to hold its group's list.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ListAction {
-    /// None: the ConfigMap is up to date, or there is nothing to publish yet.
+    /// The ConfigMap is up to date, or there is nothing to publish yet.
     Keep,
-    /// Replace its data.
+    /// Create the ConfigMap, or replace its data.
     Write {
         data: BTreeMap<String, String>,
-        /// Whether the ConfigMap was changed by others: its data is not what we write for any list.
+        /// Whether the write undoes someone else's edit.
         repair: bool,
     },
-    /// The ConfigMap is not ours and stays untouched.
+    /// The ConfigMap belongs to someone else and must not be changed.
     NotOurs,
 }
 
-/// The list of these members: the published one, or its successor.
+/// Returns the peer list for `members`. If the published list is still correct, it is borrowed instead of rebuilt.
 pub(crate) fn desired_list<'a>(
     snapshot: &Snapshot,
     network: &Network,
     members: &[Member<'_>],
     published: Option<&'a PublishedList>,
 ) -> Cow<'a, PeerList> {
-    let before = published.and_then(|published| published.list.as_ref());
-    let contradicted = published.is_some_and(contradicts_itself);
-    if let Some(before) = before.filter(|before| !contradicted && is_of(before, network, members, snapshot.now)) {
-        return Cow::Borrowed(before);
+    let previous = published.and_then(|published| published.list.as_ref());
+    let previous_with_valid_version = if published.is_some_and(has_edited_version) {
+        None
+    } else {
+        previous
+    };
+    if let Some(list) = previous_with_valid_version
+        && is_up_to_date(list, network, members, snapshot.now)
+    {
+        return Cow::Borrowed(list);
     }
-    let published_records: AHashMap<&NodeId, &PeerRecord> = before
+
+    let previous_records: AHashMap<&NodeId, &PeerRecord> = previous
         .iter()
         .flat_map(|list| &list.members)
         .map(|record| (&record.node, record))
@@ -57,145 +66,187 @@ pub(crate) fn desired_list<'a>(
     let mut records: Vec<PeerRecord> = members
         .iter()
         .map(|member| {
-            let node = &member.validator.id;
-            let published = published_records.get(node).copied();
-            let history = match &member.validator.workload {
-                Some(workload) => workload.history,
-                // Without its StatefulSet, the published port stays.
-                None => published.and_then(|record| record.history),
-            };
-            let unchanged = published
-                .filter(|record| record.port == member.record.port && record.address == member.address)
-                .filter(|record| record.history == history)
-                .filter(|record| is_credible(record.since, snapshot.now));
-            unchanged.cloned().unwrap_or_else(|| PeerRecord {
-                node: node.clone(),
-                port: member.record.port,
-                address: member.address.clone(),
-                since: member.record.since,
-                history,
-            })
+            desired_record(
+                member,
+                previous_records.get(&member.validator.id).copied(),
+                snapshot.now,
+            )
         })
         .collect();
+
     // A StellarNode that cannot be parsed neither joins nor leaves.
-    records.extend(
-        published_records
-            .values()
-            .filter(|record| snapshot.unreadable.contains(&record.node))
-            .map(|record| (*record).clone()),
-    );
-    let version = before
-        .map(|before| before.version)
-        .filter(|version| !contradicted && is_credible(*version, snapshot.now))
-        .and_then(|version| version.checked_add(SignedDuration::from_micros(1)).ok())
-        .map_or(snapshot.now, |next| next.max(snapshot.now));
-    let list = PeerList {
-        network: Some(network.passphrase().to_owned()),
-        ..PeerList::new(version, records)
-    };
-    let list = match before {
-        // The members are the same, so the version stays.
-        Some(before) if before.members == list.members && !contradicted => PeerList {
-            version: before.version,
-            ..list
-        },
-        _ => list,
-    };
+    for &record in previous_records.values() {
+        if snapshot.unreadable.contains(&record.node) {
+            records.push(record.clone());
+        }
+    }
+
+    let mut list = PeerList::new(next_version(previous_with_valid_version, snapshot.now), records);
+    list.network = Some(network.passphrase().to_owned());
+    if let Some(previous) = previous_with_valid_version
+        && previous.members == list.members
+    {
+        list.version = previous.version;
+    }
+
     Cow::Owned(list)
 }
 
-/// Whether a list has exactly these members, as they are now. Both are sorted.
-fn is_of(list: &PeerList, network: &Network, members: &[Member<'_>], now: Timestamp) -> bool {
-    let is_current = |(record, member): (&PeerRecord, &Member<'_>)| {
-        let workload = member.validator.workload.as_ref();
-        record.node == member.validator.id
-            && record.port == member.record.port
-            && record.address == member.address
-            && workload.is_none_or(|workload| workload.history == record.history)
-            && is_credible(record.since, now)
+/// Returns the member's entry in the peer list. An unchanged entry keeps its timestamp.
+fn desired_record(member: &Member<'_>, previous: Option<&PeerRecord>, now: Timestamp) -> PeerRecord {
+    if let Some(record) = previous
+        && record_matches(record, member, now)
+    {
+        return record.clone();
+    }
+
+    // The port of the history archive comes from the StatefulSet. While that is missing, keep the published port.
+    let history = match &member.validator.workload {
+        Some(workload) => workload.history,
+        None => previous.and_then(|record| record.history),
     };
-    list.network.as_deref() == Some(network.passphrase())
-        && list.members.len() == members.len()
-        && list.members.iter().zip(members).all(is_current)
+    PeerRecord {
+        node: member.validator.id.clone(),
+        port: member.record.port,
+        address: member.address.clone(),
+        since: member.record.since,
+        history,
+    }
 }
 
-/// Whether the version, which is written twice, was edited in one place.
-fn contradicts_itself(published: &PublishedList) -> bool {
-    /// Not a `Value`, which would build all that an editor wrote beside it.
+/// Returns the version for a changed list: the current time, or just after the previous version if clocks differ.
+fn next_version(previous: Option<&PeerList>, now: Timestamp) -> Timestamp {
+    previous
+        .filter(|list| is_credible(list.version, now))
+        .and_then(|list| list.version.checked_add(SignedDuration::from_micros(1)).ok())
+        .map_or(now, |successor| successor.max(now))
+}
+
+/// Returns `true` if `list` describes exactly these members in their current state. Both must be sorted by name.
+fn is_up_to_date(list: &PeerList, network: &Network, members: &[Member<'_>], now: Timestamp) -> bool {
+    list.network.as_deref() == Some(network.passphrase())
+        && list.members.len() == members.len()
+        && list
+            .members
+            .iter()
+            .zip(members)
+            .all(|(record, member)| record_matches(record, member, now))
+}
+
+fn record_matches(record: &PeerRecord, member: &Member<'_>, now: Timestamp) -> bool {
+    let workload = member.validator.workload.as_ref();
+    record.node == member.validator.id
+        && record.port == member.record.port
+        && record.address == member.address
+        && workload.is_none_or(|workload| workload.history == record.history)
+        && is_credible(record.since, now)
+}
+
+/// Returns `true` if the two copies of the version in the ConfigMap differ, which means that one was edited.
+fn has_edited_version(published: &PublishedList) -> bool {
+    /// Unlike a `Value`, this allocates nothing for any other fields that a tenant may have added.
     #[derive(serde::Deserialize)]
     struct Metadata {
         discovered_at: String,
     }
-    let metadata = published.data.get(labels::DISCOVERY_METADATA);
-    let metadata: Option<Metadata> = metadata.and_then(|json| serde_json::from_str(json).ok());
-    let written = metadata.map(|metadata| metadata.discovered_at);
-    let version = published.list.as_ref().map(|list| list.version.to_string());
-    written.is_some() && version != written
-}
 
-/// The view of each member. A new address changes no view, so those of the published list mostly serve.
-pub(crate) fn views(list: &PeerList, published: Option<&SharedList>) -> Arc<Views> {
-    let has_them = |before: &PeerList| std::ptr::eq(before, list) || before.has_views_of(list);
-    match published.filter(|published| published.list.as_ref().is_some_and(has_them)) {
-        Some(published) => Arc::clone(&published.derived(derive).views),
-        None => Arc::new(list.views()),
-    }
-}
-
-/// What follows from a published list.
-fn derive(published: &PublishedList) -> FromList {
-    let list = published.list.as_ref();
-    let network = list.and_then(|list| list.network.as_deref()).map(Network::parse);
-    let is_intact = |(list, network): (&PeerList, &Network)| {
-        published.network.as_deref() == Some(network.short_hash()) && data_of(list, network) == published.data
+    let Some(json) = published.data.get(labels::DISCOVERY_METADATA) else {
+        return false;
     };
+    let Ok(metadata) = serde_json::from_str::<Metadata>(json) else {
+        return false;
+    };
+
+    published
+        .list
+        .as_ref()
+        .is_none_or(|list| list.version.to_string() != metadata.discovered_at)
+}
+
+/// Returns each member's view of `list`. Views do not depend on addresses, so the cached ones can usually be reused.
+pub(crate) fn views(list: &PeerList, published: Option<&SharedList>) -> Arc<Views> {
+    if let Some(published) = published
+        && let Some(previous) = &published.list
+        && (std::ptr::eq(previous, list) || previous.has_views_of(list))
+    {
+        return Arc::clone(&published.derived(analyse).views);
+    }
+
+    Arc::new(list.views())
+}
+
+/// Computes the facts about a ConfigMap that [`SharedList::derived`] caches until the ConfigMap changes.
+fn analyse(published: &PublishedList) -> FromList {
     FromList {
-        views: Arc::new(list.map(PeerList::views).unwrap_or_default()),
-        intact: list.zip(network.as_ref()).is_some_and(is_intact),
+        views: Arc::new(published.list.as_ref().map(PeerList::views).unwrap_or_default()),
+        intact: is_intact(published),
     }
 }
 
-/// The write that the ConfigMap needs to hold this list.
+/// Returns `true` if the ConfigMap is exactly what the operator would write for the peer list that it contains.
+fn is_intact(published: &PublishedList) -> bool {
+    let Some(list) = &published.list else {
+        return false;
+    };
+    let Some(network) = list.network.as_deref().map(Network::parse) else {
+        return false;
+    };
+
+    published.network.as_deref() == Some(network.short_hash()) && data_of(list, &network) == published.data
+}
+
+/// Returns the write, if any, that makes the ConfigMap contain `list`.
 pub(crate) fn required_action(list: &PeerList, network: &Network, published: Option<&SharedList>) -> ListAction {
     let Some(published) = published else {
-        return match list.members.is_empty() {
-            true => ListAction::Keep,
-            false => ListAction::Write {
-                data: data_of(list, network),
-                repair: false,
-            },
+        if list.members.is_empty() {
+            return ListAction::Keep;
+        }
+        return ListAction::Write {
+            data: data_of(list, network),
+            repair: false,
         };
     };
     if !published.ours {
         return ListAction::NotOurs;
     }
-    let intact = published.derived(derive).intact;
-    if intact && published.list.as_ref().is_some_and(|before| std::ptr::eq(before, list)) {
+
+    // If `desired_list` borrowed the published list, nothing has changed and there is no need to serialise it.
+    let intact = published.derived(analyse).intact;
+    if intact
+        && published
+            .list
+            .as_ref()
+            .is_some_and(|previous| std::ptr::eq(previous, list))
+    {
         return ListAction::Keep;
     }
+
     let data = data_of(list, network);
-    let of_network = published.network.as_deref() == Some(network.short_hash());
-    if of_network && data == published.data {
+    let is_same_network = published.network.as_deref() == Some(network.short_hash());
+    if is_same_network && data == published.data {
         return ListAction::Keep;
     }
-    // Earlier versions wrote no network: that is no damage.
-    let damaged = |before: &PeerList| {
-        before.other_network(network.passphrase()).is_some() || (!intact && data_of(before, network) != published.data)
+
+    let repair = match &published.list {
+        None => true,
+        Some(previous) if previous == list => true,
+        Some(_) if !is_same_network => false,
+        // A list from an older release names no network. It is not intact, but that alone is not damage.
+        Some(previous) => {
+            previous.other_network(network.passphrase()).is_some()
+                || (!intact && data_of(previous, network) != published.data)
+        }
     };
-    let repair = published
-        .list
-        .as_ref()
-        .is_none_or(|before| before == list || (of_network && damaged(before)));
     ListAction::Write { data, repair }
 }
 
-/// `KNOWN_PEERS` for stellar-core's config: a TOML array is the only form that it accepts (`Config.cpp`).
+/// Formats the `KNOWN_PEERS` setting as a TOML array, the only form that stellar-core accepts (`Config.cpp`).
 pub fn known_peers(addresses: &[impl AsRef<str>]) -> String {
     let quoted: Vec<String> = addresses.iter().map(|address| quoted(address.as_ref())).collect();
     format!("KNOWN_PEERS=[{}]", quoted.join(","))
 }
 
-/// The data of the ConfigMap: a pure function of the list and its network (rule R6).
+/// Returns the ConfigMap's data, which depends only on the list and its network (rule R6).
 pub fn data_of(list: &PeerList, network: &Network) -> BTreeMap<String, String> {
     let addresses = list.addresses();
     let metadata = json!({
@@ -212,8 +263,9 @@ pub fn data_of(list: &PeerList, network: &Network) -> BTreeMap<String, String> {
         (labels::PEERS_JSON.to_owned(), list.to_json()),
         (labels::DISCOVERY_METADATA.to_owned(), metadata.to_string()),
     ]);
+
     let lines = addresses.join("\n");
-    if lines.len() <= KNOWN_PEERS_LIMIT {
+    if lines.len() <= MAX_KNOWN_PEERS_BYTES {
         data.insert(labels::KNOWN_PEERS.to_owned(), lines);
     }
     data

@@ -1,11 +1,19 @@
-//! Peer groups and their peer lists. Pure.
+//! Sorts validators into groups, and plans each group's peer list, disruption budget and generated quorum set.
 //!
-//! [`groups`] and [`agreement`] form the groups and find their members, also across namespaces. [`links`] checks
-//! whether the members can connect. [`lists`] and [`budgets`] plan the ConfigMap and the PodDisruptionBudget of a
-//! group.
+//! Everything here is a pure function of a snapshot of the cluster. Peer discovery performs the writes.
 //!
-//! [`quorum`] generates the quorum set of a group, step by step from `first_quorum`. `tally` counts who votes with a
-//! set, `leavers` keeps suspended validators running while it needs them, and `approval` asks a person.
+//! | module | purpose |
+//! |---|---|
+//! | [`groups`] | forms the groups and decides which validators are members |
+//! | [`agreement`] | joins groups across namespaces |
+//! | [`links`] | checks whether the members can connect to each other |
+//! | [`lists`] | plans the ConfigMap that contains the peer list |
+//! | [`budgets`] | plans the PodDisruptionBudget |
+//! | [`quorum`] | changes a generated quorum set in safe steps |
+//! | `first_quorum` | chooses the first generated set |
+//! | `departing` | keeps suspended validators running until the set can do without them |
+//! | `tally` | counts the validators that are in a set, run with it, or vote |
+//! | `approval` | checks the user's approval of a risky change |
 
 pub mod agreement;
 #[cfg(test)]

@@ -1,9 +1,13 @@
-//! The quorum set that the operator makes for a group whose specs leave it to the operator. Pure.
+//! Generates the quorum set of a group, and keeps it in line with the group's validators without risking a fork.
 //!
-//! It changes in steps. Any two quorums have a common validator while some run with the set before a step and some with
-//! the set after it, so the network cannot split. That carries the newest ledger from set to set only if each set closes
-//! one. So the next step follows once all run with the present set and a quorum of it votes. On doubt the set stays as it
-//! is: a public key is missing or is used twice, or a StellarNode cannot be parsed.
+//! Validators restart one at a time, so during a change some run with the old set and some with the new one. The set
+//! therefore changes in steps that are small enough for every old quorum to intersect every new quorum.
+//!
+//! The intersection passes on the newest ledger only if each set closes a ledger of its own. The next step is therefore
+//! taken only when all validators run with the current set and a quorum of it is voting. The set also stays unchanged
+//! while the membership is uncertain: a public key is missing or duplicated, or a StellarNode cannot be parsed.
+//!
+//! Below, `staying` means the validators that are neither suspended nor being deleted.
 
 #[cfg(test)]
 #[path = "quorum_tests.rs"]
@@ -17,7 +21,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::departing::DepartingValidators;
 use super::first_quorum;
 use super::groups::Group;
-use super::tally::{is_in_set, is_quorum, is_staying, newest_set, runs_with, threshold};
+use super::tally::{has_voted, is_in_set, is_quorum, is_staying, newest_set, runs_with, threshold};
 use crate::controller::model::ledger_condition;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
@@ -29,166 +33,216 @@ use crate::crd::QuorumStatus;
 use crate::labels;
 use crate::peers::NodeId;
 
-/// The set that the validators of a group are to have.
+/// The quorum set that the validators of a group should have now.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct GeneratedSet {
     pub(crate) set: QuorumStatus,
-    /// Why it does not follow the validators of the group yet; `None` if it does.
+    /// Why a pending change to the set cannot be made yet.
     pub(crate) blocker: Option<Blocker>,
 }
 
-/// Why a set stays as it is.
+/// The reason why a set cannot change, with a status message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Blocker {
-    /// It waits for something that usually happens by itself.
+    /// The change is waiting for something that usually happens by itself.
     Temporary(String),
-    /// The network is halted until a person acts; the reason says how.
+    /// The network is halted until the user does what the message says.
     NeedsUser(String),
 }
 
 impl Blocker {
     pub(crate) fn message(&self) -> &str {
         match self {
-            Self::Temporary(reason) | Self::NeedsUser(reason) => reason,
+            Self::Temporary(message) | Self::NeedsUser(message) => message,
         }
     }
 }
 
-/// Generates the sets of one decision.
+/// Generates the quorum sets for one planning cycle.
 #[derive(Debug)]
 pub(crate) struct Generator<'a> {
     snapshot: &'a Snapshot,
     volumes: &'a Volumes,
-    leavers: &'a DepartingValidators,
+    departing: &'a DepartingValidators,
     options: &'a Options,
-    /// The groups whose volumes were compared, and that go on with those that remain.
+    /// The groups whose volumes have been compared, and that may continue with their remaining validators.
     compared: &'a BTreeSet<ListId>,
-    owners: Owners<'a>,
+    key_index: KeyIndex<'a>,
 }
 
 impl<'a> Generator<'a> {
     pub(crate) fn new(
         snapshot: &'a Snapshot,
         volumes: &'a Volumes,
-        leavers: &'a DepartingValidators,
+        departing: &'a DepartingValidators,
         compared: &'a BTreeSet<ListId>,
         options: &'a Options,
     ) -> Self {
         Self {
             snapshot,
             volumes,
-            leavers,
+            departing,
             options,
             compared,
-            owners: Owners::of(snapshot),
+            key_index: KeyIndex::new(snapshot),
         }
     }
 
-    /// The set that the validators of a group are to have, or the reason why there is none yet; `None` if none of them
-    /// asks for one.
+    /// Returns the group's quorum set, or `None` if none of its validators asks for a generated set.
+    ///
+    /// The error is a status message that explains why the first set cannot be generated yet.
     pub(crate) fn generate(&self, group: &Group<'a>) -> Option<Result<GeneratedSet, String>> {
-        let wishes = group.nodes.iter().filter_map(|one| one.made_quorum.as_ref());
-        let percent = wishes.map(|wish| wish.percent).max()?;
-        let all = group.nodes.iter().copied();
-        let staying: Vec<&Validator> = all
-            .filter(|one| is_staying(one) && !self.leavers.contains(&one.id))
+        let specs = group
+            .nodes
+            .iter()
+            .filter_map(|validator| validator.made_quorum.as_ref());
+        let percent = specs.map(|spec| spec.percent).max()?;
+        let staying: Vec<&Validator> = group
+            .nodes
+            .iter()
+            .copied()
+            .filter(|validator| is_staying(validator) && !self.departing.contains(&validator.id))
             .collect();
-        let doubt = doubt(self.snapshot, group, &staying);
-        let Some(present) = newest_set(&group.nodes) else {
-            let first = match doubt {
-                Some(doubt) => Err(doubt),
-                None => first_quorum::for_group(self.snapshot, self.options, self.volumes, group, &staying, percent),
-            };
-            return Some(first.map(|(keys, percent)| GeneratedSet {
-                set: self.set(percent, &keys),
-                blocker: None,
-            }));
-        };
-        let doubt = doubt.or_else(|| self.owners.elsewhere(&group.id, present));
-        let next = match (self.change(group, &staying, present, percent), doubt) {
-            (Ok(None), _) => Ok(None),
-            (_, Some(doubt)) => Err(Blocker::Temporary(doubt)),
-            (next, None) => next,
-        };
-        let (next, held) = next.map_or_else(|held| (None, Some(held)), |next| (next, None));
-        let set = next.unwrap_or_else(|| present.clone());
-        Some(Ok(GeneratedSet { set, blocker: held }))
+
+        Some(match newest_set(&group.nodes) {
+            None => self.first_set(group, &staying, percent),
+            Some(current) => Ok(self.updated_set(group, &staying, current, percent)),
+        })
     }
 
-    /// The set after the present one; `None` if the present one is what the group wants.
-    fn change(
+    fn first_set(&self, group: &Group<'a>, staying: &[&'a Validator], percent: u8) -> Result<GeneratedSet, String> {
+        if let Some(message) = find_uncertainty(self.snapshot, group, staying) {
+            return Err(message);
+        }
+
+        let (keys, percent) =
+            first_quorum::for_group(self.snapshot, self.options, self.volumes, group, staying, percent)?;
+        Ok(GeneratedSet {
+            set: self.new_set(percent, &keys),
+            blocker: None,
+        })
+    }
+
+    /// Returns the next set if a change is both needed and safe, and otherwise the current set.
+    fn updated_set(
         &self,
         group: &Group<'_>,
         staying: &[&Validator],
-        present: &QuorumStatus,
+        current: &QuorumStatus,
+        percent: u8,
+    ) -> GeneratedSet {
+        let uncertainty = find_uncertainty(self.snapshot, group, staying)
+            .or_else(|| self.key_index.find_outside_group(&group.id, current));
+
+        let blocker = match (self.next_set(group, staying, current, percent), uncertainty) {
+            (Ok(Some(set)), None) => return GeneratedSet { set, blocker: None },
+            (Ok(None), _) => None,
+            (_, Some(message)) => Some(Blocker::Temporary(message)),
+            (Err(blocker), None) => Some(blocker),
+        };
+        GeneratedSet {
+            set: current.clone(),
+            blocker,
+        }
+    }
+
+    /// Returns the set that follows `current`, or `None` if no change is needed.
+    fn next_set(
+        &self,
+        group: &Group<'_>,
+        staying: &[&Validator],
+        current: &QuorumStatus,
         percent: u8,
     ) -> Result<Option<QuorumStatus>, Blocker> {
-        let all = &group.nodes;
+        let nodes = &group.nodes;
         if staying.is_empty() {
             return Ok(None);
         }
-        if !is_quorum(all, present, is_staying) && !is_quorum(all, present, Validator::is_voting) {
-            return self.after_lost_quorum(group, staying, present).map(Some);
+        if !is_quorum(nodes, current, is_staying) && !is_quorum(nodes, current, Validator::is_voting) {
+            return self.after_lost_quorum(group, staying, current).map(Some);
         }
-        let before: BTreeSet<&str> = present.validators.iter().map(String::as_str).collect();
-        // One that is away stays in the set. A new one must vote before others count on it.
-        let wanted = keys(staying, |one| is_in_set(one, present) || one.is_voting());
-        let voting = keys(all, Validator::is_voting);
-        let next = match step(&before, &wanted, &voting, present.threshold_percent) {
-            after if after != before => self.set(present.threshold_percent, &after),
-            _ if percent != present.threshold_percent => self.set(percent, &before),
-            _ => return Ok(None),
+
+        // A validator that is merely down stays in the set. A new one must vote before the others rely on it.
+        let desired_keys = keys_where(staying, |validator| {
+            is_in_set(validator, current) || validator.is_voting()
+        });
+        let current_keys: BTreeSet<&str> = current.validators.iter().map(String::as_str).collect();
+        let voting_keys = keys_where(nodes, Validator::is_voting);
+        let next_keys = step(&current_keys, &desired_keys, &voting_keys, current.threshold_percent);
+
+        // Change the members first and the threshold last, never both at once.
+        let next = if next_keys != current_keys {
+            self.new_set(current.threshold_percent, &next_keys)
+        } else if percent != current.threshold_percent {
+            self.new_set(percent, &current_keys)
+        } else {
+            return Ok(None);
         };
-        // One command that suspends all validators reaches them one by one.
-        if next.validators.len() < present.validators.len()
-            && change_window_end(self.snapshot, self.options, all).is_some()
-        {
+
+        // A command that suspends the whole network reaches the validators one by one, and should not shrink the set.
+        let shrinks = next.validators.len() < current.validators.len();
+        if shrinks && change_window_end(self.snapshot, self.options, nodes).is_some() {
             return Err(Blocker::Temporary(
                 "more validators may leave within --change-window".to_owned(),
             ));
         }
-        obstacle(all, staying, present, &next).map_or(Ok(Some(next)), |reason| Err(Blocker::Temporary(reason)))
+
+        match find_step_blocker(nodes, staying, current, &next) {
+            Some(message) => Err(Blocker::Temporary(message)),
+            None => Ok(Some(next)),
+        }
     }
 
-    /// The set of those that remain, once their volumes were compared. The missing validators may hold ledgers that these lack.
+    /// Returns a set of the remaining validators, when they are too few for a quorum of the current set.
+    ///
+    /// The missing validators may have ledgers that the others lack, so this waits for a comparison of the volumes.
     fn after_lost_quorum(
         &self,
         group: &Group<'_>,
         staying: &[&Validator],
-        present: &QuorumStatus,
+        current: &QuorumStatus,
     ) -> Result<QuorumStatus, Blocker> {
-        let remaining = keys(staying, |_| true);
-        let mut missing = present
+        let remaining_keys = keys_where(staying, |_| true);
+        let missing_key = current
             .validators
             .iter()
-            .filter(|key| !remaining.contains(key.as_str()));
-        let key = missing.next().map_or("", String::as_str);
-        let mut all = group.nodes.iter();
-        let remedy = match all.find(|one| one.public_key.as_deref() == Some(key)) {
-            Some(one) if !one.deleting => format!("resume {}", one.id.name),
-            Some(_) | None => format!("run the validator {key} again, with its seed and its volume"),
+            .find(|key| !remaining_keys.contains(key.as_str()))
+            .map_or("", String::as_str);
+        let missing_validator = group
+            .nodes
+            .iter()
+            .find(|validator| validator.public_key.as_deref() == Some(missing_key));
+        let remedy = match missing_validator {
+            Some(validator) if !validator.deleting => format!("resume {}", validator.id.name),
+            Some(_) | None => format!("run the validator {missing_key} again, with its seed and its volume"),
         };
         let halted = format!(
             "the network is halted: its quorum set needs {} of its {} validators, and {} remain. To lose nothing, {remedy}",
-            threshold(present),
-            present.validators.len(),
-            keys(staying, |one| is_in_set(one, present)).len(),
+            threshold(current),
+            current.validators.len(),
+            keys_where(staying, |validator| is_in_set(validator, current)).len(),
         );
-        // Those that still run with the old set could be a quorum of it beside the new one.
-        let still_runs = group.nodes.iter().any(|one| !is_staying(one) && one.pod.is_some());
-        if still_runs || staying.iter().any(|one| one.public_key.is_none()) {
+
+        // Pods that still run with the old set could form a second quorum.
+        let has_leftover_pod = group
+            .nodes
+            .iter()
+            .any(|validator| !is_staying(validator) && validator.pod.is_some());
+        if has_leftover_pod || staying.iter().any(|validator| validator.public_key.is_none()) {
             return Err(Blocker::Temporary(halted));
         }
+
         if !self.compared.contains(&group.id) {
             let command = ledger_condition::recover_command(&group.id.namespace, &group.id.name);
             return Err(Blocker::NeedsUser(format!(
                 "{halted}. To go on with those that remain: {command}"
             )));
         }
-        Ok(self.set(present.threshold_percent, &remaining))
+
+        Ok(self.new_set(current.threshold_percent, &remaining_keys))
     }
 
-    fn set(&self, percent: u8, keys: &BTreeSet<&str>) -> QuorumStatus {
+    fn new_set(&self, percent: u8, keys: &BTreeSet<&str>) -> QuorumStatus {
         QuorumStatus {
             since: Time(self.snapshot.now),
             threshold_percent: percent,
@@ -197,136 +251,183 @@ impl<'a> Generator<'a> {
     }
 }
 
-/// Until when further changes of these validators may belong to the last one; `None` once that time is over.
+/// Returns when `--change-window` ends after the latest edit of these validators, or `None` if it has already ended.
 pub(crate) fn change_window_end(
     snapshot: &Snapshot,
     options: &Options,
     validators: &[&Validator],
 ) -> Option<Timestamp> {
-    let generated = validators.iter().filter(|validator| validator.made_quorum.is_some());
-    let changes = generated.filter_map(|validator| validator.changed);
-    let last = changes.filter(|time| is_credible(*time, snapshot.now)).max()?;
-    Some(later(last, options.change_window)).filter(|end| *end > snapshot.now)
+    let last_change = validators
+        .iter()
+        .filter(|validator| validator.made_quorum.is_some())
+        .filter_map(|validator| validator.changed)
+        .filter(|time| is_credible(*time, snapshot.now))
+        .max()?;
+
+    let end = later(last_change, options.change_window);
+    if end > snapshot.now { Some(end) } else { None }
 }
 
-/// The public keys of the validators that meet a condition, as many as a set may have.
-fn keys<'a>(validators: &[&'a Validator], counts: impl Fn(&Validator) -> bool) -> BTreeSet<&'a str> {
-    let counted = validators.iter().filter(|one| counts(one));
-    let keys = counted.filter_map(|one| one.public_key.as_deref());
-    keys.take(MAX_GENERATED_VALIDATORS).collect()
+/// Returns the public keys of the validators that match `predicate`, up to the maximum size of a generated set.
+fn keys_where<'a>(validators: &[&'a Validator], predicate: impl Fn(&Validator) -> bool) -> BTreeSet<&'a str> {
+    validators
+        .iter()
+        .filter(|validator| predicate(validator))
+        .filter_map(|validator| validator.public_key.as_deref())
+        .take(MAX_GENERATED_VALIDATORS)
+        .collect()
 }
 
-/// What a step from the present set to the next has to wait for.
-fn obstacle(all: &[&Validator], staying: &[&Validator], present: &QuorumStatus, next: &QuorumStatus) -> Option<String> {
-    if let Some(late) = all.iter().find(|one| !runs_with(one, present)) {
+/// Returns a status message if the step from `current` to `next` has to wait.
+fn find_step_blocker(
+    nodes: &[&Validator],
+    staying: &[&Validator],
+    current: &QuorumStatus,
+    next: &QuorumStatus,
+) -> Option<String> {
+    if let Some(outdated) = nodes.iter().find(|validator| !runs_with(validator, current)) {
         return Some(format!(
             "{} still runs with an earlier set, or may start with one",
-            late.id
+            outdated.id
         ));
     }
-    for (set, which) in [(present, "present"), (next, "next")] {
-        if !is_quorum(all, set, Validator::is_voting) {
-            let silent = staying.iter().find(|one| is_in_set(one, set) && !one.is_voting());
-            let silent = silent.map_or_else(String::new, |one| format!(": it waits for {}", one.id));
-            return Some(format!("too few validators of the {which} set vote{silent}"));
+
+    for (set, label) in [(current, "present"), (next, "next")] {
+        if !is_quorum(nodes, set, Validator::is_voting) {
+            let not_voting = staying
+                .iter()
+                .find(|validator| is_in_set(validator, set) && !validator.is_voting());
+            let detail = not_voting.map_or_else(String::new, |validator| format!(": it waits for {}", validator.id));
+            return Some(format!("too few validators of the {label} set vote{detail}"));
         }
     }
-    // Its old key would leave the set in one step and its new key join in another, with fewer to spare in between.
-    let has_new_seed = |one: &&&Validator| {
-        let record = one.workload.as_ref().and_then(|workload| workload.member.as_ref());
-        !is_in_set(one, present) && !one.is_voting() && record.is_some_and(|record| !record.never_voted)
-    };
-    let shrinks = next.validators.len() < present.validators.len();
-    let rotated = staying.iter().find(has_new_seed).filter(|_| shrinks)?;
-    Some(format!("{} has a new seed, and does not vote with it yet", rotated.id))
+
+    // Wait for a validator with a new seed, so that its keys are swapped in one step. Removing the old key first would
+    // leave fewer validators to spare in between.
+    if next.validators.len() >= current.validators.len() {
+        return None;
+    }
+    let rekeyed = staying
+        .iter()
+        .find(|validator| !is_in_set(validator, current) && !validator.is_voting() && has_voted(validator))?;
+    Some(format!("{} has a new seed, and does not vote with it yet", rekeyed.id))
 }
 
-/// Why nothing is certain about the validators of a group.
-fn doubt(snapshot: &Snapshot, group: &Group<'_>, staying: &[&Validator]) -> Option<String> {
+/// Returns a status message if the operator cannot be sure which validators the group has.
+fn find_uncertainty(snapshot: &Snapshot, group: &Group<'_>, staying: &[&Validator]) -> Option<String> {
     let namespace = &group.id.namespace;
     let mut unreadable = snapshot.unreadable.range(NodeId::new(namespace, "")..);
     if let Some(node) = unreadable.next().filter(|node| node.namespace == *namespace) {
         return Some(format!("the StellarNode {node} cannot be parsed"));
     }
-    let mut owners: BTreeMap<&str, &Validator> = BTreeMap::new();
-    staying.iter().find_map(|one| {
-        let other = owners.insert(one.public_key.as_deref()?, one)?;
-        let (first, second) = (&other.id, &one.id);
-        Some(match other.workload.is_some() && one.workload.is_some() {
-            true => format!("{first} and {second} have the same seed"),
-            false => format!(
-                "{first} and {second} have the same seed, or the same {}",
-                labels::PUBLIC_KEY
-            ),
-        })
-    })
+
+    let mut by_key: BTreeMap<&str, &Validator> = BTreeMap::new();
+    for validator in staying {
+        if let Some(key) = &validator.public_key
+            && let Some(other) = by_key.insert(key, validator)
+        {
+            return Some(describe_duplicate_key(other, validator));
+        }
+    }
+
+    None
 }
 
-/// Who has which public key in each namespace. What other namespaces say is no concern of a group.
+fn describe_duplicate_key(first: &Validator, second: &Validator) -> String {
+    if first.workload.is_some() && second.workload.is_some() {
+        return format!("{} and {} have the same seed", first.id, second.id);
+    }
+
+    // Without a StatefulSet, the key may come from an annotation instead of a pod's report.
+    format!(
+        "{} and {} have the same seed, or the same {}",
+        first.id,
+        second.id,
+        labels::PUBLIC_KEY
+    )
+}
+
+/// Records where each public key is in use. Entries are keyed by namespace and public key, so that a group cannot be
+/// affected by what other namespaces report.
 #[derive(Debug, Default)]
-struct Owners<'a> {
-    /// By namespace and key, the lists of the owners that stay. Two are enough to tell that there is another one.
+struct KeyIndex<'a> {
+    /// The peer lists of the staying validators with each key. Two are enough to find one that is not a given list.
     lists: BTreeMap<(&'a str, &'a str), BTreeSet<&'a ListId>>,
+    /// The keys of pods whose StellarNode no longer exists.
     without_node: BTreeSet<(&'a str, &'a str)>,
 }
 
-impl<'a> Owners<'a> {
-    /// Empty if no spec asks for a made set.
-    fn of(snapshot: &'a Snapshot) -> Self {
-        let mut owners = Self::default();
-        if snapshot.validators.iter().all(|one| one.made_quorum.is_none()) {
-            return owners;
+impl<'a> KeyIndex<'a> {
+    /// Builds the index. It is left empty if no validator uses a generated set.
+    fn new(snapshot: &'a Snapshot) -> Self {
+        let mut index = Self::default();
+        if snapshot
+            .validators
+            .iter()
+            .all(|validator| validator.made_quorum.is_none())
+        {
+            return index;
         }
-        for one in &snapshot.validators {
-            let Some(key) = &one.public_key else { continue };
-            let lists = owners.lists.entry((&one.id.namespace, key)).or_default();
-            if is_staying(one) && lists.len() < 2 {
-                lists.insert(&one.list);
+
+        for validator in &snapshot.validators {
+            let Some(key) = &validator.public_key else { continue };
+            let lists = index.lists.entry((&validator.id.namespace, key)).or_default();
+            if is_staying(validator) && lists.len() < 2 {
+                lists.insert(&validator.list);
             }
         }
-        let without_node = snapshot.keys_without_node.iter();
-        owners.without_node = without_node
-            .map(|(namespace, key)| (namespace.as_str(), key.as_str()))
-            .collect();
-        owners
+        for (namespace, key) in &snapshot.keys_without_node {
+            index.without_node.insert((namespace, key));
+        }
+
+        index
     }
 
-    /// Who of a set runs outside of the group: in another one, as while validators move to another list, or without a
-    /// StellarNode, as on a machine that cannot be reached. They would go on with the set as it is.
-    fn elsewhere(&self, list: &ListId, set: &QuorumStatus) -> Option<String> {
-        let mut keys = set.validators.iter().map(|key| (list.namespace.as_str(), key.as_str()));
-        keys.find_map(|key| {
-            let lists = self.lists.get(&key);
-            if let Some(other) = lists.and_then(|lists| lists.iter().find(|other| **other != list)) {
-                return Some(format!("the validator {} reads another list, {}", key.1, other.name));
+    /// Returns a status message if a validator in `set` runs outside the group, where it would keep using that set.
+    ///
+    /// This happens while validators move to another peer list, or when a pod outlives its StellarNode on an unreachable
+    /// machine.
+    fn find_outside_group(&self, list: &ListId, set: &QuorumStatus) -> Option<String> {
+        for key in &set.validators {
+            let entry = (list.namespace.as_str(), key.as_str());
+            if let Some(lists) = self.lists.get(&entry)
+                && let Some(other) = lists.iter().find(|other| **other != list)
+            {
+                return Some(format!("the validator {key} reads another list, {}", other.name));
             }
-            let is_left = self.without_node.contains(&key);
-            is_left.then(|| format!("the validator {} still runs without a StellarNode", key.1))
-        })
+            if self.without_node.contains(&entry) {
+                return Some(format!("the validator {key} still runs without a StellarNode"));
+            }
+        }
+
+        None
     }
 }
 
-/// The next set on the way from one to another. It is the other one if their quorums always meet, and else one
-/// validator more or less, which is always safe with more than half. Those that vote leave last.
+/// Returns the keys of the next set on the way from `current` to `desired`.
 fn step<'a>(
-    before: &BTreeSet<&'a str>,
-    wanted: &BTreeSet<&'a str>,
+    current: &BTreeSet<&'a str>,
+    desired: &BTreeSet<&'a str>,
     voting: &BTreeSet<&str>,
     percent: u8,
 ) -> BTreeSet<&'a str> {
-    let threshold = |set: &BTreeSet<&str>| QuorumSet::threshold(set.len(), percent.into());
-    if wanted.is_empty() || threshold(before) + threshold(wanted) > before.union(wanted).count() {
-        return if wanted.is_empty() { before } else { wanted }.clone();
+    if desired.is_empty() {
+        return current.clone();
     }
-    let mut next = before.clone();
-    match wanted.difference(before).next() {
-        Some(key) => {
-            next.insert(key);
-        }
-        None => {
-            let leaving = before.difference(wanted).min_by_key(|key| voting.contains(**key));
-            next.retain(|key| Some(key) != leaving);
-        }
+
+    let current_threshold = QuorumSet::threshold(current.len(), percent.into());
+    let desired_threshold = QuorumSet::threshold(desired.len(), percent.into());
+    let quorums_always_intersect = current_threshold + desired_threshold > current.union(desired).count();
+    if quorums_always_intersect {
+        return desired.clone();
+    }
+
+    // With a threshold above half, it is always safe to add or remove one validator. Voting ones are removed last.
+    let mut next = current.clone();
+    if let Some(key) = desired.difference(current).next() {
+        next.insert(key);
+    } else if let Some(key) = current.difference(desired).min_by_key(|key| voting.contains(**key)) {
+        next.remove(key);
     }
     next
 }

@@ -1,4 +1,6 @@
-//! Validators with generated quorum sets, for unit tests. The public key of each is its name.
+//! Test fixtures for validators with generated quorum sets.
+//!
+//! Each validator has a single letter as both its name and its public key, so `"abc"` describes a set of three.
 
 #![allow(clippy::unwrap_used)]
 
@@ -13,7 +15,7 @@ use crate::controller::observe::observed::Observed;
 use crate::controller::samples::{at, member, pod, workload};
 use crate::crd::{PeersStatus, QuorumStatus};
 
-/// A set of one key for each letter.
+/// Returns a quorum set with one key for each letter.
 pub(crate) fn set(keys: &str) -> QuorumStatus {
     QuorumStatus {
         since: Time(at(0)),
@@ -22,7 +24,7 @@ pub(crate) fn set(keys: &str) -> QuorumStatus {
     }
 }
 
-/// A member that votes with the set of these letters.
+/// Returns a voting member whose status contains the set of `keys`, if given.
 pub(crate) fn validator(name: char, keys: Option<&str>) -> Validator {
     let mut validator = member(&name.to_string(), &format!("10.0.0.{}", u32::from(name)));
     validator.public_key = Some(name.to_string());
@@ -34,30 +36,34 @@ pub(crate) fn validator(name: char, keys: Option<&str>) -> Validator {
     validator
 }
 
-/// Members that all vote with the set of all.
+/// Returns members that all vote with a set of all of them.
 pub(super) fn network(names: &str) -> Vec<Validator> {
     names.chars().map(|name| validator(name, Some(names))).collect()
 }
 
-/// Validators whose pods have only reported their keys.
+/// Returns validators whose pods have reported their keys but have not started.
 pub(super) fn new_validators(names: &str) -> Vec<Validator> {
-    let newcomer = |name| {
-        let mut validator = validator(name, None);
-        workload(&mut validator).member = None;
-        (pod(&mut validator).voting_since, pod(&mut validator).ready) = (None, false);
-        validator
-    };
-    names.chars().map(newcomer).collect()
+    names.chars().map(new_validator).collect()
+}
+
+fn new_validator(name: char) -> Validator {
+    let mut validator = validator(name, None);
+    workload(&mut validator).member = None;
+    pod(&mut validator).voting_since = None;
+    pod(&mut validator).ready = false;
+    validator
 }
 
 pub(super) fn stop_voting(validator: &mut Validator) {
     pod(validator).voting_since = None;
 }
 
-/// Suspends a validator, and lets its pod end.
+/// Suspends a validator and removes its pod.
 pub(super) fn stop(validator: &mut Validator) {
-    (validator.suspended, validator.pod) = (true, None);
-    (workload(validator).replicas, workload(validator).member) = (0, None);
+    validator.suspended = true;
+    validator.pod = None;
+    workload(validator).replicas = 0;
+    workload(validator).member = None;
 }
 
 pub(super) fn plan(snapshot: &Snapshot, volumes: &Volumes) -> Plan {
@@ -66,17 +72,21 @@ pub(super) fn plan(snapshot: &Snapshot, volumes: &Volumes) -> Plan {
     make_plan(&observed, &Options::default())
 }
 
-/// The keys of the set of the first validator that stays, and what holds that set.
+/// Returns the planned set and the `quorumHeld` message of the first validator that is not suspended.
 pub(super) fn outcome(snapshot: &Snapshot, volumes: &Volumes) -> (String, String) {
-    let stays = snapshot.validators.iter().find(|one| !one.suspended).unwrap();
+    let staying = snapshot
+        .validators
+        .iter()
+        .find(|validator| !validator.suspended)
+        .unwrap();
     let PeersStatus {
         quorum, quorum_held, ..
-    } = plan(snapshot, volumes).reports.remove(&stays.id).unwrap().peers;
+    } = plan(snapshot, volumes).reports.remove(&staying.id).unwrap().peers;
     let keys = quorum.map(|set| set.validators.concat());
     (keys.unwrap_or_default(), quorum_held.unwrap_or_default())
 }
 
-/// Runs the command at the end of a message.
+/// Simulates the `kubectl annotate` command at the end of a status message.
 pub(super) fn approve(validator: &mut Validator, message: &str) {
     let (_, hash) = message.split_once("--overwrite stellar.org/approve-restart=").unwrap();
     validator.approved = Some(hash.to_owned());

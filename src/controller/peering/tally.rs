@@ -1,21 +1,26 @@
-//! Counts who of a group is in a generated quorum set, runs with it and votes. Pure.
+//! Queries about generated quorum sets: which validators are in a set, run with it, or form a quorum of it.
+//!
+//! A new set is first written to each validator's status, then to its pod template, and takes effect when the pod is
+//! replaced. During a change, the validators of a group can be at different points of this sequence.
+
+use std::collections::BTreeSet;
 
 use crate::controller::model::snapshot::Validator;
 use crate::core_config::QuorumSet;
 use crate::crd::QuorumStatus;
 
-/// The newest set that any of these validators has. After a write that failed, some have the set before it.
+/// Returns the newest set in the validators' statuses. After a failed write, some may still have the previous one.
 pub(crate) fn newest_set<'a>(validators: &[&'a Validator]) -> Option<&'a QuorumStatus> {
-    let sets = validators.iter().filter_map(|one| recorded_set(one));
+    let sets = validators.iter().filter_map(|validator| recorded_set(validator));
     sets.max_by_key(|set| (set.since.0, &set.validators))
 }
 
-/// The generated set in the status of a validator.
+/// Returns the generated set in the validator's status. `made_quorum` is `None` if the spec has a written set.
 pub(crate) fn recorded_set(validator: &Validator) -> Option<&QuorumStatus> {
     validator.made_quorum.as_ref()?.present.as_ref()
 }
 
-/// How many validators of a set must agree.
+/// Returns how many of the set's validators must agree.
 pub(crate) fn threshold(set: &QuorumStatus) -> usize {
     QuorumSet::threshold(set.validators.len(), set.threshold_percent.into())
 }
@@ -27,35 +32,57 @@ pub(crate) fn is_in_set(validator: &Validator, set: &QuorumStatus) -> bool {
         .is_some_and(|key| set.validators.contains(key))
 }
 
-/// Whether enough validators of a set meet a condition to be its quorum. Two with one seed count once.
-pub(crate) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, counts: impl Fn(&Validator) -> bool) -> bool {
-    let counted = validators.iter().filter(|one| counts(one));
-    let keys: std::collections::BTreeSet<&String> = counted.filter_map(|one| one.public_key.as_ref()).collect();
+/// Returns `true` if the validators that match `predicate` reach the set's threshold. A shared key counts once.
+pub(crate) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, predicate: impl Fn(&Validator) -> bool) -> bool {
+    let keys: BTreeSet<&String> = validators
+        .iter()
+        .filter(|validator| predicate(validator))
+        .filter_map(|validator| validator.public_key.as_ref())
+        .collect();
+
     set.validators.iter().filter(|key| keys.contains(key)).count() >= threshold(set)
 }
 
-/// Whether nothing of this validator runs, or may start, with an earlier generated set.
+/// Returns `true` if the validator is not running with a generated set older than `set`, and cannot start with one.
 pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
-    let pod = validator.pod.as_ref().filter(|_| validator.workload.is_some());
-    let has_another = validator.made_quorum.is_some() && pod.is_some_and(|pod| pod.has_older_quorum_set);
-    is_built_with(validator, set) && !has_another
+    let runs_with_other_set = validator.made_quorum.is_some()
+        && validator.workload.is_some()
+        && validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
+
+    is_built_with(validator, set) && !runs_with_other_set
 }
 
-/// Like [`runs_with`], and also true for a follower, which trusts one validator instead of the set of its pod.
+/// Like [`runs_with`], but also `true` for a follower, whose pod is configured with `set` but temporarily ignores it.
 pub(super) fn is_built_with(validator: &Validator, set: &QuorumStatus) -> bool {
-    let is_current = || {
-        let Some(workload) = &validator.workload else {
-            return true;
-        };
-        let pod = validator.pod.as_ref();
-        workload.spec_hash == validator.spec_hash && !pod.is_some_and(|pod| pod.deleting || workload.is_outdated(pod))
-    };
-    // One without a pod gets the present template before it starts again.
+    // A stopped validator gets the current pod template before it starts again.
     let is_stopped = !validator.is_wanted() && validator.pod.is_none();
-    validator.made_quorum.is_none() || is_stopped || (recorded_set(validator) == Some(set) && is_current())
+    if validator.made_quorum.is_none() || is_stopped {
+        return true;
+    }
+    if recorded_set(validator) != Some(set) {
+        return false;
+    }
+    let Some(workload) = &validator.workload else {
+        return true;
+    };
+
+    let has_old_pod = validator
+        .pod
+        .as_ref()
+        .is_some_and(|pod| pod.deleting || workload.is_outdated(pod));
+    workload.spec_hash == validator.spec_hash && !has_old_pod
 }
 
-/// Whether a validator belongs to its group for good: a suspended one does not come back by itself.
+/// Returns `true` if the validator's StatefulSet records that it has voted since it joined the group.
+pub(super) fn has_voted(validator: &Validator) -> bool {
+    let record = validator
+        .workload
+        .as_ref()
+        .and_then(|workload| workload.member.as_ref());
+    record.is_some_and(|record| !record.never_voted)
+}
+
+/// Returns `true` if the validator remains in its group. A suspended one does not, as it will not return by itself.
 pub(crate) fn is_staying(validator: &Validator) -> bool {
     !validator.suspended && !validator.deleting
 }
