@@ -1,4 +1,12 @@
-//! Reads and checks a history archive, on a volume or in an object store.
+//! Reads and checks the files of a history archive.
+//!
+//! The archive on a validator's volume and its backup in an object store have the same format, so [`Archive`] serves
+//! for both. An archive stores ledgers in *checkpoints*, each numbered by its last ledger. A checkpoint consists of:
+//!
+//! - A *state* file, which lists the buckets (the ledger entries) at the last ledger. It is written last, so it marks
+//!   the checkpoint as complete. The *root state* is a copy of the newest state under a well-known path.
+//! - The bucket files, which are named after their hashes and shared between checkpoints.
+//! - The ledger headers, transactions and results, and optionally the SCP messages.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
@@ -12,22 +20,21 @@ use object_store::prefix::PrefixStore;
 use object_store::{Error, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use tokio::sync::Mutex;
 
+use super::BackupError;
 use super::content::{Content, ContentCheck, GzipFile};
-use super::headers::{self, CHECKPOINT_LENGTHS, Headers};
+use super::headers::{self, CHECKPOINT_LENGTHS, Headers, checkpoint_containing};
 use super::settings::Settings;
-use super::{BackupError, none_if_damaged};
 use crate::crd::BackupUrl;
 use crate::ledger::Ledger;
 use crate::pod::history::layout::{
     Hash, MAX_STATE_BYTES, ROOT_STATE, State, bucket_path, checkpoint_path, parse_bucket_path, state_path,
 };
 
-/// Requests that run side by side.
 pub(super) const MAX_CONCURRENT_REQUESTS: usize = 8;
-/// Checked bucket files that an archive remembers. A checkpoint names up to 66, and shares most with its neighbours.
-const REMEMBERED: usize = 512;
+/// How many checked bucket files are remembered. A checkpoint lists up to 66, and shares most with its neighbours.
+const CHECK_CACHE_CAPACITY: usize = 512;
 
-/// What an archive has under a name.
+/// The result of reading and checking a file. A failed request is a [`BackupError`] instead.
 #[derive(Debug)]
 pub(super) enum FileStatus<T> {
     Missing,
@@ -43,12 +50,13 @@ impl<T> FileStatus<T> {
         }
     }
 
+    /// Returns the file if it is valid, or else a [`BackupError::Damaged`] that names `path`.
     pub(super) fn required(self, path: String) -> Result<T, BackupError> {
         self.valid().ok_or(BackupError::Damaged(path))
     }
 }
 
-/// A small file, and what it says.
+/// A small file that has been read into memory. The original bytes are kept so that it can be copied unchanged.
 #[derive(Debug)]
 pub(super) struct Parsed<T> {
     pub(super) content: T,
@@ -62,12 +70,12 @@ impl<T> Parsed<T> {
     }
 }
 
-/// A state and its headers, which agree.
+/// The state and the ledger headers of a checkpoint, which have been checked against each other.
 #[derive(Debug)]
 pub(super) struct Checkpoint {
     pub(super) state: Parsed<State>,
     pub(super) headers: Parsed<Headers>,
-    /// Whether the root state stands in for its own, which is missing or damaged.
+    /// Whether `state` was taken from the root state, because the checkpoint's own state file is missing or damaged.
     pub(super) uses_root_state: bool,
 }
 
@@ -80,14 +88,16 @@ impl Checkpoint {
         self.last_ledger().number
     }
 
-    /// Its bucket files. The empty bucket has none.
+    /// Returns the checkpoint's bucket files. The empty bucket, whose hash is all zeros, has no file.
     pub(super) fn bucket_files(&self) -> Vec<GzipFile> {
-        let hashes = BTreeSet::from_iter(&self.state.content.buckets).into_iter();
-        let filled = hashes.filter(|hash| hash.contains(|digit| digit != '0'));
-        filled.map(|hash| GzipFile::new(bucket_path(hash))).collect()
+        BTreeSet::from_iter(&self.state.content.buckets)
+            .into_iter()
+            .filter(|hash| hash.contains(|digit| digit != '0'))
+            .map(|hash| GzipFile::new(bucket_path(hash)))
+            .collect()
     }
 
-    /// All files that it needs, other than the state and the headers.
+    /// Returns the files that the checkpoint needs besides its state and headers.
     pub(super) fn required_files(&self) -> Vec<GzipFile> {
         self.bucket_files()
             .into_iter()
@@ -100,20 +110,30 @@ pub(super) fn headers_path(checkpoint: u32) -> String {
     checkpoint_path("ledger", checkpoint)
 }
 
-/// This file differs between validators. It is optional: one that replayed the checkpoint has no votes of it.
+/// Returns the file with a checkpoint's SCP messages (votes).
+///
+/// The file differs between validators. It is optional, because a validator that replayed the checkpoint saw no votes.
 pub(super) fn scp_file(checkpoint: u32) -> GzipFile {
     GzipFile::new(checkpoint_path("scp", checkpoint))
 }
 
+/// A bucket file that has passed its check, with its size at that time.
+#[derive(Debug)]
+struct CheckedBucket {
+    hash: Hash,
+    size: u64,
+}
+
+/// A history archive on a volume or in an object store.
 #[derive(Debug)]
 pub(crate) struct Archive {
     pub(super) store: Box<dyn ObjectStore>,
-    /// `None` for an object store.
+    /// The directory on the volume, or `None` for an object store.
     pub(super) directory: Option<PathBuf>,
-    /// Held while a large file arrives.
+    /// Limits memory use by letting only one large file be copied into this archive at a time.
     pub(super) large_transfer_lock: Mutex<()>,
-    /// Hash and size of the bucket files that passed their check, in the order of their last use.
-    checked: Mutex<VecDeque<(Hash, u64)>>,
+    /// The bucket files that need not be read again, most recently used first.
+    checked_buckets: Mutex<VecDeque<CheckedBucket>>,
     bytes_read: AtomicU64,
 }
 
@@ -123,12 +143,12 @@ impl Archive {
             store: Box::new(store),
             directory: None,
             large_transfer_lock: Mutex::default(),
-            checked: Mutex::default(),
+            checked_buckets: Mutex::default(),
             bytes_read: AtomicU64::default(),
         }
     }
 
-    /// Sends no request.
+    /// Opens an archive in an object store, without sending a request.
     pub(crate) fn in_store(url: &BackupUrl, settings: &Settings) -> Result<Self, BackupError> {
         Ok(Self::new(PrefixStore::new(
             settings.client(&url.bucket)?,
@@ -151,110 +171,139 @@ impl Archive {
         self.bytes_read.fetch_add(read.len() as u64, Ordering::Relaxed);
     }
 
+    /// Reads the headers and the state of a checkpoint. Fails if either is missing or damaged.
     pub(super) async fn checkpoint(&self, number: u32) -> Result<Box<Checkpoint>, BackupError> {
         let headers = self.headers(number).await?.required(headers_path(number))?;
         Box::pin(self.checkpoint_from_headers(headers)).await
     }
 
+    /// Reads the state that belongs to `headers`, falling back to the root state if the headers prove that it matches.
     pub(super) async fn checkpoint_from_headers(
         &self,
         headers: Parsed<Headers>,
     ) -> Result<Box<Checkpoint>, BackupError> {
         let number = headers.content.last.number;
-        let own = self.state(number).await?.valid();
-        let (state, is_from_root) = match own.filter(|own| headers.content.allow_state(&own.content)) {
-            Some(own) => (own, false),
-            None => match self.root_state_at(number).await? {
-                Some(root) if headers.content.prove_state(&root.content) => (root, true),
-                _ => return Err(BackupError::Damaged(state_path(number))),
-            },
-        };
-        Ok(Box::new(Checkpoint {
-            state,
-            headers,
-            uses_root_state: is_from_root,
-        }))
+        if let FileStatus::Valid(state) = self.state(number).await?
+            && headers.content.allow_state(&state.content)
+        {
+            return Ok(Box::new(Checkpoint {
+                state,
+                headers,
+                uses_root_state: false,
+            }));
+        }
+
+        match self.root_state_at(number).await? {
+            Some(state) if headers.content.prove_state(&state.content) => Ok(Box::new(Checkpoint {
+                state,
+                headers,
+                uses_root_state: true,
+            })),
+            _ => Err(BackupError::Damaged(state_path(number))),
+        }
     }
 
     pub(super) async fn root_state(&self) -> Result<FileStatus<Parsed<State>>, BackupError> {
-        let ends_checkpoint =
-            |ledger: u32| ledger == 0 || CHECKPOINT_LENGTHS.iter().any(|length| ledger % length == length - 1);
-        let parse = |text: &[u8]| State::parse_with_buckets(text).filter(|state| ends_checkpoint(state.ledger));
-        self.read(ROOT_STATE, MAX_STATE_BYTES, parse).await
+        self.read(ROOT_STATE, MAX_STATE_BYTES, |text| {
+            State::parse_with_buckets(text).filter(|state| is_checkpoint_boundary(state.ledger))
+        })
+        .await
     }
 
-    /// The root state, if it is that of this checkpoint.
+    /// Returns the root state if it is valid and describes checkpoint `number`.
     pub(super) async fn root_state_at(&self, number: u32) -> Result<Option<Parsed<State>>, BackupError> {
-        Ok(self
-            .root_state()
-            .await?
-            .valid()
-            .filter(|root| root.content.ledger == number))
+        let root = self.root_state().await?.valid();
+        Ok(root.filter(|root| root.content.ledger == number))
     }
 
     pub(super) async fn state(&self, number: u32) -> Result<FileStatus<Parsed<State>>, BackupError> {
-        let parse = |text: &[u8]| State::parse_with_buckets(text).filter(|state| state.ledger == number);
-        self.read(&state_path(number), MAX_STATE_BYTES, parse).await
+        self.read(&state_path(number), MAX_STATE_BYTES, |text| {
+            State::parse_with_buckets(text).filter(|state| state.ledger == number)
+        })
+        .await
     }
 
-    /// The root state counts too.
+    /// Returns `true` if the checkpoint has a state file, or if the root state describes it.
     pub(super) async fn has_state(&self, number: u32) -> Result<bool, BackupError> {
         Ok(self.size(&state_path(number)).await?.is_some() || self.root_state_at(number).await?.is_some())
     }
 
     pub(super) async fn headers(&self, number: u32) -> Result<FileStatus<Parsed<Headers>>, BackupError> {
-        let parse = |packed: &[u8]| Headers::parse(number, packed);
-        self.read(&headers_path(number), headers::MAX_FILE_BYTES, parse).await
+        self.read(&headers_path(number), headers::MAX_FILE_BYTES, |bytes| {
+            Headers::parse(number, bytes)
+        })
+        .await
     }
 
-    /// Whether a ledger belongs to its history; `None` if no checkpoint tells.
+    /// Returns whether `ledger` belongs to the archive's history, or `None` if no complete checkpoint has its hash.
     pub(super) async fn contains_ledger(&self, ledger: Ledger) -> Result<Option<bool>, BackupError> {
-        let ends = [ledger.number, ledger.number.saturating_add(1)]
-            .map(|number| CHECKPOINT_LENGTHS.map(|length| number | (length - 1)));
-        for number in BTreeSet::from_iter(ends.concat()) {
-            let has = self
-                .headers(number)
-                .await?
-                .valid()
-                .and_then(|file| file.content.contains_ledger(ledger));
+        // The hash is in the ledger's own header and in the next header. The network's checkpoint length is unknown.
+        let mut candidates = BTreeSet::new();
+        for length in CHECKPOINT_LENGTHS {
+            candidates.insert(checkpoint_containing(ledger.number, length));
+            candidates.insert(checkpoint_containing(ledger.number.saturating_add(1), length));
+        }
+
+        for number in candidates {
+            let Some(headers) = self.headers(number).await?.valid() else {
+                continue;
+            };
             // Headers without a state may be left over from another history.
-            if has.is_some() && self.has_state(number).await? {
-                return Ok(has);
+            if let Some(hash_matches) = headers.content.contains_ledger(ledger)
+                && self.has_state(number).await?
+            {
+                return Ok(Some(hash_matches));
             }
         }
+
         Ok(None)
     }
 
-    /// Fails if a file of the checkpoint is missing or empty. It reads none, and forgets the check of one whose size changed.
+    /// Fails if a required file of the checkpoint is missing or empty. No file is downloaded.
+    ///
+    /// A bucket whose size has changed is dropped from the cache, so that its next check reads it again.
     pub(super) async fn check_files_exist(&self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
-        let look = |GzipFile { path, .. }| async move {
-            let (size, hash) = (self.size(&path).await?.unwrap_or(0), parse_bucket_path(&path));
-            self.checked
-                .lock()
-                .await
-                .retain(|one| Some(one.0) != hash || one.1 == size);
-            (size > 0).then_some(()).ok_or(BackupError::Damaged(path))
-        };
-        run_concurrently(checkpoint.required_files().into_iter().map(look).collect())
-            .await
-            .map(drop)
+        let files = checkpoint.required_files();
+        let requests = files
+            .into_iter()
+            .map(|file| self.check_file_exists(file.path))
+            .collect();
+        run_concurrently(requests).await?;
+        Ok(())
     }
 
-    /// Reads a packed file through, unless it is a bucket that has passed before.
-    pub(super) async fn check_file(&self, packed: &GzipFile) -> Result<FileStatus<Content>, BackupError> {
-        let path = &packed.path;
-        if let Some(hash) = self.recall(path).await {
+    async fn check_file_exists(&self, path: String) -> Result<(), BackupError> {
+        let size = self.size(&path).await?.unwrap_or(0);
+
+        let hash = parse_bucket_path(&path);
+        let mut checked_buckets = self.checked_buckets.lock().await;
+        checked_buckets.retain(|bucket| Some(bucket.hash) != hash || bucket.size == size);
+
+        if size == 0 {
+            return Err(BackupError::Damaged(path));
+        }
+        Ok(())
+    }
+
+    /// Reads a file and checks its content. A bucket that has recently passed its check is not read again.
+    pub(super) async fn check_file(&self, file: &GzipFile) -> Result<FileStatus<Content>, BackupError> {
+        if let Some(hash) = self.find_checked_bucket(&file.path).await {
             return Ok(FileStatus::Valid(Content {
                 hash,
                 is_verified: true,
             }));
         }
-        let file = match none_if_damaged(self.open(path).await)? {
-            Some(Some(file)) => file,
-            Some(None) => return Ok(FileStatus::Missing),
-            None => return Ok(FileStatus::Damaged),
+
+        let object = match self.open(&file.path).await {
+            Ok(Some(object)) => object,
+            Ok(None) => return Ok(FileStatus::Missing),
+            Err(BackupError::Damaged(_)) => return Ok(FileStatus::Damaged),
+            Err(error) => return Err(error),
         };
-        let (size, mut chunks, mut check) = (file.meta.size, file.into_stream(), ContentCheck::new(packed));
+
+        let size = object.meta.size;
+        let mut chunks = object.into_stream();
+        let mut check = ContentCheck::new(file);
         while let Some(chunk) = chunks.try_next().await? {
             self.count_bytes_read(&chunk);
             if !check.update(&chunk) {
@@ -264,42 +313,47 @@ impl Archive {
         let Some(content) = check.finish() else {
             return Ok(FileStatus::Damaged);
         };
-        self.cache_checked_bucket(path, size).await;
+
+        self.cache_checked_bucket(&file.path, size).await;
         Ok(FileStatus::Valid(content))
     }
 
-    /// What each of these files holds, by its path.
+    /// Checks files concurrently, and returns the path and the status of each.
     pub(super) async fn check_files(
         &self,
         files: Vec<GzipFile>,
     ) -> Result<Vec<(String, FileStatus<Content>)>, BackupError> {
-        let inspect = |file: GzipFile| async move {
-            let found = self.check_file(&file).await?;
-            Ok((file.path, found))
-        };
-        run_concurrently(files.into_iter().map(inspect).collect()).await
+        let requests = files.into_iter().map(|file| async move {
+            let status = self.check_file(&file).await?;
+            Ok((file.path, status))
+        });
+        run_concurrently(requests.collect()).await
     }
 
-    async fn recall(&self, path: &str) -> Option<Hash> {
-        let (hash, mut checked) = (parse_bucket_path(path)?, self.checked.lock().await);
-        let place = checked.iter().position(|one| one.0 == hash)?;
-        checked.make_contiguous()[..=place].rotate_right(1);
+    /// Looks up a bucket in the cache, and marks it as the most recently used.
+    async fn find_checked_bucket(&self, path: &str) -> Option<Hash> {
+        let hash = parse_bucket_path(path)?;
+        let mut checked_buckets = self.checked_buckets.lock().await;
+        let index = checked_buckets.iter().position(|bucket| bucket.hash == hash)?;
+        checked_buckets.make_contiguous()[..=index].rotate_right(1);
         Some(hash)
     }
 
+    /// Remembers that a bucket has passed its check. Does nothing for other kinds of file.
     pub(super) async fn cache_checked_bucket(&self, path: &str, size: u64) {
         if let Some(hash) = parse_bucket_path(path) {
-            let mut checked = self.checked.lock().await;
-            checked.push_front((hash, size));
-            checked.truncate(REMEMBERED);
+            let mut checked_buckets = self.checked_buckets.lock().await;
+            checked_buckets.push_front(CheckedBucket { hash, size });
+            checked_buckets.truncate(CHECK_CACHE_CAPACITY);
         }
     }
 
-    /// Has each bucket file read again at its next use.
+    /// Makes the next check of every bucket read the file again.
     pub(super) async fn clear_check_cache(&self) {
-        self.checked.lock().await.clear();
+        self.checked_buckets.lock().await.clear();
     }
 
+    /// Returns the size of a file, or `None` if it does not exist.
     pub(super) async fn size(&self, path: &str) -> Result<Option<u64>, BackupError> {
         match self.store.head(&path.into()).await {
             Err(Error::NotFound { .. }) => Ok(None),
@@ -307,11 +361,14 @@ impl Archive {
         }
     }
 
-    /// One GET without a range, which not every store honours.
+    /// Starts to download a file, or returns `None` if it does not exist.
+    ///
+    /// The whole file is requested at once, because some stores ignore range requests.
     pub(super) async fn open(&self, path: &str) -> Result<Option<GetResult>, BackupError> {
         match self.store.get(&path.into()).await {
             Err(Error::NotFound { .. }) => Ok(None),
-            // S3's error code for a file in Glacier. object_store passes it on only as text.
+            // A file in Glacier cannot be read, so it counts as damaged. object_store exposes S3's error code only as
+            // text.
             Err(error @ Error::PermissionDenied { .. }) if error.to_string().contains("InvalidObjectState") => {
                 Err(BackupError::Damaged(path.to_owned()))
             }
@@ -319,26 +376,39 @@ impl Archive {
         }
     }
 
+    /// Reads a small file into memory. The file counts as damaged if it is too large or `parse` rejects it.
     pub(super) async fn read<T>(
         &self,
         path: &str,
-        largest: usize,
+        max_bytes: usize,
         parse: impl FnOnce(&[u8]) -> Option<T>,
     ) -> Result<FileStatus<Parsed<T>>, BackupError> {
-        let file = match none_if_damaged(self.open(path).await)? {
-            Some(Some(file)) if file.meta.size <= largest as u64 => file,
-            Some(None) => return Ok(FileStatus::Missing),
-            _ => return Ok(FileStatus::Damaged),
+        let object = match self.open(path).await {
+            Ok(Some(object)) if object.meta.size <= max_bytes as u64 => object,
+            Ok(None) => return Ok(FileStatus::Missing),
+            Ok(Some(_)) | Err(BackupError::Damaged(_)) => return Ok(FileStatus::Damaged),
+            Err(error) => return Err(error),
         };
-        let (meta, bytes) = (file.meta.clone(), Box::pin(file.bytes()).await?);
+
+        let meta = object.meta.clone();
+        let bytes = Box::pin(object.bytes()).await?;
         self.count_bytes_read(&bytes);
-        Ok(parse(&bytes).map_or(FileStatus::Damaged, |content| {
-            FileStatus::Valid(Parsed { content, bytes, meta })
-        }))
+
+        match parse(&bytes) {
+            Some(content) => Ok(FileStatus::Valid(Parsed { content, bytes, meta })),
+            None => Ok(FileStatus::Damaged),
+        }
     }
 }
 
-/// An error cancels none of the others, because that would leave an upload open.
+/// Returns `true` if a checkpoint can end at `ledger`. Ledger 0 stands for an archive that has no checkpoint yet.
+fn is_checkpoint_boundary(ledger: u32) -> bool {
+    ledger == 0 || CHECKPOINT_LENGTHS.iter().any(|length| ledger % length == length - 1)
+}
+
+/// Runs all requests to completion, and returns their results or the first error.
+///
+/// An error does not cancel the other requests, because that could leave a multipart upload open.
 pub(super) async fn run_concurrently<T>(
     requests: Vec<impl Future<Output = Result<T, BackupError>>>,
 ) -> Result<Vec<T>, BackupError> {

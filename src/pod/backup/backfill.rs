@@ -1,6 +1,13 @@
-//! Walks back from the newest checkpoint. It adds older ones to the copy, and after a restore to the volume.
+//! Copies older checkpoints between the archive on a validator's volume and its backup in the object store.
 //!
-//! A walk lists the states on both sides, and reads only the checkpoints that one side lacks.
+//! A new backup begins at the newest checkpoint, and a restore fetches only what stellar-core needs to start. The older
+//! history follows in the background. A [`Walk`] visits the checkpoints from newest to oldest and:
+//!
+//! - Uploads those that the backup lacks, if the hash chain of the ledger headers links them to the backup.
+//! - After a restore, downloads those that the volume lacks. This is called a *refill*.
+//!
+//! A walk compares directory listings, and reads only the checkpoints that one side lacks. A checkpoint that it cannot
+//! upload is left as a *hole*, which another validator may be able to fill.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,52 +18,55 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::archive::{Archive, headers_path};
-use super::extent::STATES_DIR;
+use super::extent::{STATES_DIR, block_containing};
 use super::headers::Headers;
 use super::{Backup, BackupError};
 use crate::ledger::Ledger;
 use crate::ledger::backup::Progress;
 use crate::ledger::diagnostics::Capacity;
 
-/// A restore leaves this file on the volume until the older checkpoints are there. A validator that joined fetches none.
+/// A restore creates this file on the volume to request a refill. Validators that merely joined a network have none.
 pub(super) const REFILL_MARKER: &str = ".well-known/refill";
-/// Time after a walk that left a hole, which other validators may fill. It doubles up to the time after any other walk.
-const FIRST_PAUSE: Duration = Duration::from_secs(30);
-const LONGEST_PAUSE: Duration = Duration::from_secs(24 * 3600);
-/// Percent of the volume's bytes and inodes that a refill leaves to stellar-core.
-const RESERVE: u128 = 10;
+/// The delay after a walk that left history missing. It doubles with each such walk, up to [`WALK_INTERVAL`].
+const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// The interval between walks while nothing is missing.
+const WALK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+/// The share of the volume's bytes and inodes that a refill leaves free for stellar-core.
+const MIN_FREE_PERCENT: u128 = 10;
 
+/// Schedules walks, and runs them in time slices.
 pub(super) struct Backfill<'a> {
     backup: &'a Backup,
+    /// How many ledgers the volume keeps, if its archive is pruned. A refill goes back no further.
     kept_ledgers: Option<u32>,
     progress: &'a watch::Sender<Progress>,
-    walk: Option<Walk>,
-    /// The newest safe checkpoint at the last call.
-    newest: u32,
-    due: Instant,
-    pause: Duration,
+    unfinished_walk: Option<Walk>,
+    /// The checkpoint that was passed to the previous call of [`Self::run_until`].
+    previous_tip: u32,
+    next_walk_at: Instant,
+    retry_delay: Duration,
 }
 
+/// One pass over all checkpoints, from newest to oldest.
 #[derive(Default)]
 struct Walk {
     /// The checkpoint to visit next.
     next: u32,
-    length: u32,
-    /// The end of that checkpoint, if the last step has read the headers that name it.
-    link: Option<Ledger>,
-    /// The oldest checkpoint on either side.
+    checkpoint_length: u32,
+    /// The ledger that checkpoint `next` must end with, if the previous step read the headers that follow it.
+    expected_ledger: Option<Ledger>,
+    /// The oldest checkpoint on either side, where the walk ends.
     oldest: u32,
-    /// The ledger from which the volume wants the copy's checkpoints.
+    /// The oldest ledger to download, or `None` if the volume is not being refilled.
     refill_from: Option<u32>,
-    /// The block of ledgers that `copied` and `own` list.
-    block: Option<u32>,
-    copied: BTreeSet<u32>,
-    own: BTreeSet<u32>,
-    /// The newest checkpoint that the copy lacks.
-    hole: Option<u32>,
-    /// Checkpoints that it could not add to the copy, and to the volume.
-    uncopied: u32,
-    unfetched: u32,
+    /// The [block of ledgers](block_containing) whose checkpoints are listed in `in_backup` and `on_volume`.
+    listed_block: Option<u32>,
+    in_backup: BTreeSet<u32>,
+    on_volume: BTreeSet<u32>,
+    /// The newest checkpoint that was found to be missing or damaged in the backup.
+    newest_hole: Option<u32>,
+    failed_uploads: u32,
+    failed_downloads: u32,
 }
 
 impl<'a> Backfill<'a> {
@@ -65,187 +75,232 @@ impl<'a> Backfill<'a> {
             backup,
             kept_ledgers,
             progress,
-            walk: None,
-            newest: 0,
-            due: Instant::now(),
-            pause: FIRST_PAUSE,
+            unfinished_walk: None,
+            previous_tip: 0,
+            next_walk_at: Instant::now(),
+            retry_delay: INITIAL_RETRY_DELAY,
         }
     }
 
-    /// Walks on until `end`, if a walk is due. `safe` is the newest checkpoint that both sides have.
-    pub(super) async fn run_until(&mut self, safe: &Headers, end: Instant) -> Result<(), BackupError> {
-        // The upload has read back two checkpoints, and there may be a hole below them.
-        let has_leapt = safe.last.number.saturating_sub(self.newest) > 2 * safe.length;
-        if has_leapt || self.progress.borrow().first.is_none() {
-            (self.due, self.pause) = (Instant::now(), FIRST_PAUSE);
+    /// Continues the current walk, or starts a walk that is due. Pauses after the first step that ends past `deadline`.
+    ///
+    /// `tip` is the newest checkpoint that both the volume and the backup have.
+    pub(super) async fn run_until(&mut self, tip: &Headers, deadline: Instant) -> Result<(), BackupError> {
+        // The uploader checks only the newest two checkpoints, so a larger advance may have passed over a hole.
+        let may_have_new_hole = tip.last.number.saturating_sub(self.previous_tip) > 2 * tip.length;
+        if may_have_new_hole || self.progress.borrow().first.is_none() {
+            self.next_walk_at = Instant::now();
+            self.retry_delay = INITIAL_RETRY_DELAY;
         }
-        self.newest = safe.last.number;
-        let mut walk = match self.walk.take() {
+        self.previous_tip = tip.last.number;
+
+        let mut walk = match self.unfinished_walk.take() {
             Some(walk) => walk,
-            None if Instant::now() < self.due => return Ok(()),
-            None => self.start(safe).await?,
+            None if Instant::now() < self.next_walk_at => return Ok(()),
+            None => self.start_walk(tip).await?,
         };
-        while walk.next >= walk.oldest {
-            let stepped = Box::pin(walk.step(self.backup)).await;
+        while !walk.is_finished() {
+            let result = Box::pin(walk.step(self.backup)).await;
             self.progress.send_modify(|progress| walk.report(progress));
-            if stepped.is_err() || Instant::now() >= end {
-                self.walk = Some(walk);
-                return stepped;
+            if result.is_err() || Instant::now() >= deadline {
+                self.unfinished_walk = Some(walk);
+                return result;
             }
         }
-        if walk.first() > 1 || walk.unfetched > 0 {
-            self.due = self.due.min(Instant::now() + self.pause);
-            self.pause = LONGEST_PAUSE.min(self.pause * 2);
+
+        let reaches_genesis = walk.first_contiguous_ledger() <= 1;
+        if !reaches_genesis || walk.failed_downloads > 0 {
+            self.next_walk_at = self.next_walk_at.min(Instant::now() + self.retry_delay);
+            self.retry_delay = WALK_INTERVAL.min(self.retry_delay * 2);
         }
-        if walk.refill_from.is_some() && walk.unfetched == 0 {
+
+        if walk.refill_from.is_some() && walk.failed_downloads == 0 {
             self.backup.volume.store.delete(&REFILL_MARKER.into()).await?;
             info!("the volume has its history back");
         }
         Ok(())
     }
 
-    async fn start(&mut self, safe: &Headers) -> Result<Walk, BackupError> {
-        let (Backup { volume, remote: copy }, next) = (self.backup, safe.last.number);
-        // Pruning may have deleted them since.
+    async fn start_walk(&mut self, tip: &Headers) -> Result<Walk, BackupError> {
+        let Backup { volume, remote } = self.backup;
+        let newest = tip.last.number;
+
+        // Pruning may have deleted buckets since they were checked.
         volume.clear_check_cache().await;
-        let first_kept = self.kept_ledgers.map_or(0, |kept| next.saturating_sub(kept));
-        let walk = Walk {
-            next,
-            length: safe.length,
-            oldest: volume
-                .oldest_state()
-                .await?
-                .unwrap_or(next)
-                .min(copy.oldest_state().await?.unwrap_or(next)),
-            refill_from: volume.size(REFILL_MARKER).await?.map(|_| first_kept),
-            ..Walk::default()
+
+        let oldest_on_volume = volume.oldest_state().await?.unwrap_or(newest);
+        let oldest_in_backup = remote.oldest_state().await?.unwrap_or(newest);
+        let refill_from = if volume.size(REFILL_MARKER).await?.is_some() {
+            Some(self.kept_ledgers.map_or(0, |kept| newest.saturating_sub(kept)))
+        } else {
+            None
         };
-        self.due = Instant::now() + LONGEST_PAUSE;
-        Ok(walk)
+
+        self.next_walk_at = Instant::now() + WALK_INTERVAL;
+        Ok(Walk {
+            next: newest,
+            checkpoint_length: tip.length,
+            oldest: oldest_on_volume.min(oldest_in_backup),
+            refill_from,
+            ..Walk::default()
+        })
     }
 }
 
 impl Walk {
-    /// The ledger from which the copy has all checkpoints that the walk has visited.
-    fn first(&self) -> u32 {
-        self.hole.unwrap_or(self.next).saturating_add(1)
+    fn is_finished(&self) -> bool {
+        self.next < self.oldest
     }
 
-    /// The result of the walk before stands until this one knows better.
+    /// Returns the oldest ledger from which the backup is so far known to have no hole.
+    fn first_contiguous_ledger(&self) -> u32 {
+        self.newest_hole.unwrap_or(self.next).saturating_add(1)
+    }
+
+    /// Updates `progress`. The previous walk's result stays until this walk has a final result or has gone further
+    /// back.
     fn report(&self, progress: &mut Progress) {
-        let has_ended = self.next < self.oldest;
-        if has_ended || self.hole.is_some() || progress.first.is_none_or(|first| self.first() < first) {
-            progress.first = Some(self.first());
+        let first = self.first_contiguous_ledger();
+        let is_final = self.is_finished() || self.newest_hole.is_some();
+        if is_final || progress.first.is_none_or(|reported| first < reported) {
+            progress.first = Some(first);
         }
-        if has_ended {
-            progress.uncopied = self.uncopied;
+
+        if self.is_finished() {
+            progress.uncopied = self.failed_uploads;
         }
     }
 
-    /// After an error, the next call repeats the step.
+    /// Visits one checkpoint. After an error, the next call visits the same checkpoint again.
     async fn step(&mut self, backup: &Backup) -> Result<(), BackupError> {
-        let (Backup { volume, remote: copy }, number) = (backup, self.next);
-        let block = number >> 16;
-        if self.block != Some(block) {
-            self.copied = copy.list_block(STATES_DIR, block).await?;
-            self.own = volume.list_block(STATES_DIR, block).await?;
-            self.block = Some(block);
+        let number = self.next;
+        let block = block_containing(number);
+        if self.listed_block != Some(block) {
+            self.in_backup = backup.remote.list_block(STATES_DIR, block).await?;
+            self.on_volume = backup.volume.list_block(STATES_DIR, block).await?;
+            self.listed_block = Some(block);
         }
-        let (is_own, mut link) = (self.own.contains(&number), None);
-        if self.copied.contains(&number) {
-            if !is_own && self.refill_from.is_some_and(|first| first <= number) {
-                self.unfetched += u32::from(!self.fetch(backup).await?);
+
+        let is_on_volume = self.on_volume.contains(&number);
+        let mut previous_ledger = None;
+        if self.in_backup.contains(&number) {
+            let needs_download = !is_on_volume && self.refill_from.is_some_and(|first| first <= number);
+            if needs_download && !self.download(backup).await? {
+                self.failed_downloads += 1;
             }
         } else {
-            let is_copied = (is_own || self.link.is_some())
-                && has_moved(copy, number, self.upload(backup, &mut link).await).await?;
-            if !is_copied {
-                self.hole = self.hole.or(Some(number));
-                self.uncopied += u32::from(is_own);
+            // Even without a complete checkpoint, the volume may have the headers that carry the hash chain further
+            // back.
+            let mut is_uploaded = false;
+            if is_on_volume || self.expected_ledger.is_some() {
+                match self.upload(backup, &mut previous_ledger).await {
+                    Ok(is_linked) => is_uploaded = is_linked,
+                    Err(error) => skip_checkpoint(&backup.remote, number, &error).await?,
+                }
+            }
+            if !is_uploaded {
+                self.newest_hole.get_or_insert(number);
+                self.failed_uploads += u32::from(is_on_volume);
             }
         }
-        (self.next, self.link) = (number.saturating_sub(self.length), link);
+
+        self.next = number.saturating_sub(self.checkpoint_length);
+        self.expected_ledger = previous_ledger;
         Ok(())
     }
 
-    /// Returns false unless headers link the checkpoint to the copy. Those of a damaged one still set the next `link`.
-    async fn upload(
-        &self,
-        Backup { volume, remote: copy }: &Backup,
-        link: &mut Option<Ledger>,
-    ) -> Result<bool, BackupError> {
+    /// Uploads the current checkpoint. Returns `false`, without writing, if no headers link it to the backup.
+    ///
+    /// Sets `previous_ledger` as soon as the headers are in the backup, so that the walk can continue past a checkpoint
+    /// whose other files are damaged.
+    async fn upload(&self, backup: &Backup, previous_ledger: &mut Option<Ledger>) -> Result<bool, BackupError> {
+        let Backup { volume, remote } = backup;
         let number = self.next;
-        if self.link.is_none() && !self.follows_a_copied_one() {
+        if self.expected_ledger.is_none() && !self.may_have_successor_in_backup() {
             return Ok(false);
         }
+
         let headers = volume.headers(number).await?.required(headers_path(number))?;
         let last = headers.content.last;
-        if self.link != Some(last) && copy.contains_ledger(last).await? != Some(true) {
+        let is_linked = self.expected_ledger == Some(last) || remote.contains_ledger(last).await? == Some(true);
+        if !is_linked {
             return Ok(false);
         }
-        // Another validator may have come first since the listing.
-        let is_there = copy.has_state(number).await?;
-        if !is_there {
-            copy.add_headers(volume, &headers).await?;
+
+        // Another validator may have uploaded the checkpoint since the block was listed.
+        if remote.has_state(number).await? {
+            *previous_ledger = Some(headers.content.previous_ledger());
+            return Ok(true);
         }
-        *link = Some(headers.content.previous_ledger());
-        if !is_there {
-            let added = async { copy.add_checkpoint(volume, &*volume.checkpoint(number).await?).await }.await;
-            if matches!(added, Err(BackupError::Damaged(_))) {
-                copy.add_sets(volume, &headers.content).await?;
-            }
-            added?;
+
+        remote.add_headers(volume, &headers).await?;
+        *previous_ledger = Some(headers.content.previous_ledger());
+
+        let result = remote.copy_checkpoint(volume, number).await;
+        if matches!(result, Err(BackupError::Damaged(_))) {
+            // With the transactions, a restore can still replay across the hole.
+            remote.add_sets(volume, &headers.content).await?;
         }
-        Ok(true)
+        result.map(|()| true)
     }
 
-    fn follows_a_copied_one(&self) -> bool {
-        let above = self.next.saturating_add(self.length);
-        self.copied.contains(&above) || self.block != Some(above >> 16)
+    /// Returns `false` if the listing shows that the backup lacks the checkpoint that follows the current checkpoint.
+    fn may_have_successor_in_backup(&self) -> bool {
+        let successor = self.next.saturating_add(self.checkpoint_length);
+        self.in_backup.contains(&successor) || self.listed_block != Some(block_containing(successor))
     }
 
-    async fn fetch(&mut self, Backup { volume, remote: copy }: &Backup) -> Result<bool, BackupError> {
-        if !has_room(volume) {
+    /// Downloads the current checkpoint to the volume. Returns `false` if the checkpoint had to be skipped.
+    async fn download(&mut self, backup: &Backup) -> Result<bool, BackupError> {
+        let Backup { volume, remote } = backup;
+        if !has_free_space(volume) {
             warn!("the volume is too full for older history: raise spec.storage.size");
             self.refill_from = None;
             return Ok(false);
         }
-        let number = self.next;
-        let fetch = async {
-            volume
-                .add_checkpoint(copy, &*copy.checkpoint(number).await?)
-                .await
-                .map(|()| true)
+
+        let Err(error) = volume.copy_checkpoint(remote, self.next).await else {
+            return Ok(true);
         };
-        let fetched = fetch.await;
-        if matches!(fetched, Err(BackupError::Damaged(_))) {
-            self.hole = self.hole.or(Some(number));
+        if matches!(error, BackupError::Damaged(_)) {
+            self.newest_hole.get_or_insert(self.next);
         }
-        has_moved(copy, number, fetched).await
+        skip_checkpoint(remote, self.next, &error).await?;
+        Ok(false)
     }
 }
 
-/// A checkpoint that cannot be moved is a hole, unless the whole store is down.
-async fn has_moved(copy: &Archive, checkpoint: u32, moved: Result<bool, BackupError>) -> Result<bool, BackupError> {
-    let Err(error) = moved else { return moved };
+/// Logs that a checkpoint could not be copied. Fails if the whole store is down, so that the step is retried instead.
+async fn skip_checkpoint(remote: &Archive, checkpoint: u32, error: &BackupError) -> Result<(), BackupError> {
     if matches!(error, BackupError::Store(_) | BackupError::UnknownAuthority) {
-        copy.newest_checkpoint().await?;
+        // This request only tests whether the store still responds.
+        remote.newest_checkpoint().await?;
     }
+
     warn!(checkpoint, %error, "an old checkpoint is left out");
-    Ok(false)
+    Ok(())
 }
 
-fn has_room(volume: &Archive) -> bool {
-    let measured = volume
-        .directory
-        .as_ref()
-        .and_then(|directory| rustix::fs::statvfs(directory).ok());
-    let mut rooms = measured
-        .iter()
-        .flat_map(|it| [(it.f_bavail, it.f_blocks), (it.f_favail, it.f_files)]);
-    rooms.all(|(free, total)| {
-        Capacity { free, total }
+/// Returns `true` if the volume has enough free bytes and inodes for a refill, or if they cannot be measured.
+fn has_free_space(volume: &Archive) -> bool {
+    let Some(directory) = &volume.directory else {
+        return true;
+    };
+    let Ok(stats) = rustix::fs::statvfs(directory) else {
+        return true;
+    };
+
+    let blocks = Capacity {
+        free: stats.f_bavail,
+        total: stats.f_blocks,
+    };
+    let inodes = Capacity {
+        free: stats.f_favail,
+        total: stats.f_files,
+    };
+    [blocks, inodes].into_iter().all(|capacity| {
+        capacity
             .percent_free()
-            .is_none_or(|free| free >= RESERVE)
+            .is_none_or(|percent| percent >= MIN_FREE_PERCENT)
     })
 }

@@ -1,7 +1,11 @@
-//! Finds where an archive begins and ends. A lost file must not make it look shorter.
+//! Finds the oldest and the newest checkpoint of a history archive.
 //!
-//! A writer adds the headers of a checkpoint, then its state, and then the root state. So a root state proves that its
-//! checkpoint was whole, and headers beyond it may be an interrupted upload.
+//! A lost file must not make an archive look shorter than it was, or a network could be restored from an earlier ledger
+//! and fork. The order of writes distinguishes a loss from an interrupted upload. A writer adds a checkpoint's ledger
+//! headers, then its state file, and finally the root state (a copy of the newest state). The root state therefore
+//! proves that its checkpoint was once complete, while later headers may belong to an interrupted upload.
+//!
+//! Files are stored as `CATEGORY/aa/bb/cc/CATEGORY-aabbccdd.…`, where `aabbccdd` is the checkpoint in hexadecimal.
 
 use std::collections::BTreeSet;
 
@@ -25,51 +29,66 @@ enum End {
 }
 
 impl Archive {
-    /// The last checkpoint that was whole. The root state alone does not tell, because a slow writer can set it back.
+    /// Returns the newest checkpoint that was ever complete, even if some of its files have since been lost.
     pub(super) async fn newest_checkpoint(&self) -> Result<Option<u32>, BackupError> {
-        let listed = self.newest_state(u32::MAX).await?;
-        let has_published = match self.root_state().await? {
-            FileStatus::Valid(root) => return Ok(listed.max(Some(root.content.ledger)).filter(|number| *number > 0)),
-            FileStatus::Damaged => true,
-            FileStatus::Missing => listed.is_some(),
-        };
-        // Without the root state, any headers may be of a whole checkpoint. Only a first upload leaves them isolated.
-        match self.search(HEADERS_DIR, u32::MAX, End::Newest).await? {
-            Some(number) if has_published || Box::pin(self.links_to_previous_headers(number)).await? => {
-                Ok(listed.max(Some(number)))
+        // The root state alone is not enough, because a slow writer can set it back.
+        let newest_state = self.newest_state(u32::MAX).await?;
+        let had_complete_checkpoint = match self.root_state().await? {
+            FileStatus::Valid(root) => {
+                let newest = newest_state.max(Some(root.content.ledger));
+                return Ok(newest.filter(|number| *number > 0));
             }
-            _ => Ok(listed),
+            FileStatus::Damaged => true,
+            FileStatus::Missing => newest_state.is_some(),
+        };
+
+        // Without the root state, the newest headers may belong to a checkpoint that has lost its state. They can be
+        // ignored only if they stand alone, as they do after an interrupted first upload.
+        let Some(newest_headers) = self.search(HEADERS_DIR, u32::MAX, End::Newest).await? else {
+            return Ok(newest_state);
+        };
+        if had_complete_checkpoint || Box::pin(self.links_to_previous_headers(newest_headers)).await? {
+            return Ok(newest_state.max(Some(newest_headers)));
         }
+
+        Ok(newest_state)
     }
 
-    /// Whether the headers of this checkpoint and of the one before it form a chain.
+    /// Returns `true` if the headers of checkpoint `number` and of the previous checkpoint form a hash chain.
     pub(super) async fn links_to_previous_headers(&self, number: u32) -> Result<bool, BackupError> {
-        let Some(before) = self
-            .headers(number)
-            .await?
-            .valid()
-            .map(|file| file.content.previous_ledger())
-        else {
+        let Some(headers) = self.headers(number).await?.valid() else {
             return Ok(false);
         };
-        let previous = self.headers(before.number).await?.valid();
-        Ok(previous.is_some_and(|file| file.content.last == before))
+
+        let previous_ledger = headers.content.previous_ledger();
+        let previous_headers = self.headers(previous_ledger.number).await?.valid();
+        Ok(previous_headers.is_some_and(|file| file.content.last == previous_ledger))
     }
 
+    /// Returns the newest checkpoint up to `limit` that has a state file.
     pub(super) async fn newest_state(&self, limit: u32) -> Result<Option<u32>, BackupError> {
         self.search(STATES_DIR, limit, End::Newest).await
     }
 
+    /// Returns the oldest checkpoint that has a state file.
     pub(super) async fn oldest_state(&self) -> Result<Option<u32>, BackupError> {
         self.search(STATES_DIR, u32::MAX, End::Oldest).await
     }
 
+    /// Finds the oldest or newest checkpoint up to `limit` that has a file in `category`.
+    ///
+    /// The search is depth-first from that end, so it normally lists only one directory at each level.
     async fn search(&self, category: &str, limit: u32, end: End) -> Result<Option<u32>, BackupError> {
-        let (mut directories, last_path) = (vec![Path::from(category)], path_of(category, limit));
-        while let Some(directory) = directories.pop() {
-            let listed = self.store.list_with_delimiter(Some(&directory)).await?;
-            let numbers = listed.objects.iter().filter_map(|file| number_of(category, file));
-            let numbers = numbers.filter(|number| *number <= limit);
+        let limit_path = file_path(category, limit);
+        let mut stack = vec![Path::from(category)];
+
+        while let Some(directory) = stack.pop() {
+            let listing = self.store.list_with_delimiter(Some(&directory)).await?;
+            let numbers = listing
+                .objects
+                .iter()
+                .filter_map(|file| checkpoint_number(category, file))
+                .filter(|number| *number <= limit);
             let found = match end {
                 End::Oldest => numbers.min(),
                 End::Newest => numbers.max(),
@@ -77,37 +96,55 @@ impl Archive {
             if found.is_some() {
                 return Ok(found);
             }
-            let mut inner = listed.common_prefixes;
-            inner.retain(|directory| directory.as_ref() < last_path.as_str());
-            inner.sort();
+
+            // Paths sort in the order of their checkpoints. The directory that is pushed last is searched first.
+            let mut subdirectories = listing.common_prefixes;
+            subdirectories.retain(|directory| directory.as_ref() < limit_path.as_str());
+            subdirectories.sort();
             if end == End::Oldest {
-                inner.reverse();
+                subdirectories.reverse();
             }
-            directories.extend(inner);
+            stack.extend(subdirectories);
         }
+
         Ok(None)
     }
 
-    /// The checkpoints with a file of this category whose numbers have these upper 16 bits. A request lists a thousand.
+    /// Lists the checkpoints of a [block](block_containing) that have a file in `category`.
     pub(super) async fn list_block(&self, category: &str, block: u32) -> Result<BTreeSet<u32>, BackupError> {
         let directory = Path::from(format!("{category}/{:02x}/{:02x}", block >> 8, block & 0xff));
-        let (mut files, mut numbers) = (self.store.list(Some(&directory)), BTreeSet::new());
+        let mut files = self.store.list(Some(&directory));
+
+        let mut numbers = BTreeSet::new();
         while let Some(file) = files.try_next().await? {
-            numbers.extend(number_of(category, &file));
+            numbers.extend(checkpoint_number(category, &file));
         }
         Ok(numbers)
     }
 }
 
-fn path_of(category: &str, checkpoint: u32) -> String {
+/// Returns the *block* of a ledger: the 65,536 ledgers that share a directory `CATEGORY/aa/bb`.
+///
+/// A block normally has 1,024 checkpoints, which is about as many as one request can list.
+pub(super) fn block_containing(ledger: u32) -> u32 {
+    ledger >> 16
+}
+
+fn file_path(category: &str, checkpoint: u32) -> String {
     match category {
         STATES_DIR => state_path(checkpoint),
         _ => checkpoint_path(category, checkpoint),
     }
 }
 
-/// The state of ledger 0 only marks an initialised archive.
-fn number_of(category: &str, file: &ObjectMeta) -> Option<u32> {
-    let number = u32::from_str_radix(file.location.filename()?.split(['-', '.']).nth(1)?, 16).ok()?;
-    (number > 0 && file.location.as_ref() == path_of(category, number)).then_some(number)
+/// Returns the checkpoint that a listed file belongs to, or `None` for any other file.
+fn checkpoint_number(category: &str, file: &ObjectMeta) -> Option<u32> {
+    let hex = file.location.filename()?.split(['-', '.']).nth(1)?;
+    let number = u32::from_str_radix(hex, 16).ok()?;
+
+    // The state of ledger 0 only marks the archive as initialised.
+    if number == 0 || file.location.as_ref() != file_path(category, number) {
+        return None;
+    }
+    Some(number)
 }

@@ -1,29 +1,48 @@
-//! An archive that stellar-core publishes to by the user's commands, as the backup of a validator that has no other.
+//! Lets an external history archive stand in for the backup of a validator that has none configured.
 //!
-//! stellar-core writes the root state last (`PutSnapshotFilesWork`), so it names a whole checkpoint.
+//! stellar-core publishes to an external archive through commands that the user supplies. If the archive is ahead of
+//! the validator's volume and has the same history, the operator can restore the network from it.
 
 use std::time::SystemTime;
 
-use super::headers::{CHECKPOINT_LENGTHS, Headers};
+use super::headers::{CHECKPOINT_LENGTHS, Headers, checkpoint_containing};
 use super::restore::describe_newest_checkpoint;
 use crate::ledger::Ledger;
 use crate::ledger::backup::BackupContents;
 
-/// What an archive that ends at `end` is to a volume. `fetch` returns the packed headers of a checkpoint.
+/// Checks whether the archive continues the history on the volume, and returns the result to report to the operator.
 ///
-/// `None` if the headers do not tell. The number of the checkpoint then still holds a plan up.
+/// `newest_checkpoint` comes from the archive's root state. stellar-core writes that file last
+/// (`PutSnapshotFilesWork`), so the checkpoint is complete. `fetch_headers` downloads the compressed ledger headers of
+/// a checkpoint.
+///
+/// Returns `None` if the necessary headers cannot be read. The pod still reports the number of the newest checkpoint,
+/// which blocks a recovery from an earlier ledger.
 pub(crate) fn compare_with_volume(
-    end: u32,
-    own: Ledger,
+    newest_checkpoint: u32,
+    volume_ledger: Ledger,
     now: SystemTime,
-    fetch: impl Fn(u32) -> Option<Vec<u8>>,
+    fetch_headers: impl Fn(u32) -> Option<Vec<u8>>,
 ) -> Option<BackupContents> {
-    let headers = |checkpoint: u32| Headers::parse(checkpoint, &(checkpoint <= end).then(|| fetch(checkpoint))??);
-    let newest = headers(end)?;
-    let has_own = |length: u32| headers(own.number.saturating_add(1) | (length - 1))?.contains_ledger(own);
-    match own.is_genesis() || CHECKPOINT_LENGTHS.into_iter().find_map(has_own)? {
-        // A command tells no time of a file.
-        true => Some(describe_newest_checkpoint(&newest, newest.closed_at?, now)),
-        false => Some(BackupContents::Foreign),
+    let newest = Headers::parse(newest_checkpoint, &fetch_headers(newest_checkpoint)?)?;
+
+    if !volume_ledger.is_genesis() && !continues_ledger(volume_ledger, newest_checkpoint, fetch_headers)? {
+        return Some(BackupContents::Foreign);
     }
+
+    // The user's commands do not reveal when a file was written, so the ledger's close time is used instead.
+    Some(describe_newest_checkpoint(&newest, newest.closed_at?, now))
+}
+
+/// Returns whether the archive's next ledger builds on `ledger`, or `None` if its header cannot be read.
+fn continues_ledger(
+    ledger: Ledger,
+    newest_checkpoint: u32,
+    fetch_headers: impl Fn(u32) -> Option<Vec<u8>>,
+) -> Option<bool> {
+    CHECKPOINT_LENGTHS
+        .into_iter()
+        .map(|length| checkpoint_containing(ledger.number.saturating_add(1), length))
+        .filter(|checkpoint| *checkpoint <= newest_checkpoint)
+        .find_map(|checkpoint| Headers::parse(checkpoint, &fetch_headers(checkpoint)?)?.contains_ledger(ledger))
 }

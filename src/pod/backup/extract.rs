@@ -1,7 +1,9 @@
-//! Writes what the restore of one checkpoint needs to a new prefix.
+//! Implements `backup copy`, which copies everything needed to restore one checkpoint to a new prefix in the store.
 //!
-//! Unlike an upload, it writes the state first and the headers last. In between, every release finds the newest checkpoint
-//! of that prefix damaged, so no network begins on it or goes on from an earlier ledger.
+//! An interrupted copy must not pass for an empty or a shorter backup, or a network could start on it from genesis or
+//! from an earlier ledger. So, unlike an upload, the copy writes the checkpoint's state file first and its ledger
+//! headers last. In between, every release of the operator sees a damaged newest checkpoint and refuses to use the
+//! prefix.
 
 use std::time::Duration;
 
@@ -12,85 +14,100 @@ use super::{BackupError, none_if_damaged};
 use crate::ledger::Ledger;
 use crate::pod::history::layout::state_path;
 
+/// The result of a finished copy.
 #[derive(Debug)]
 pub(crate) struct Extract {
+    /// The ledger that can be restored from the new prefix.
     pub(crate) ledger: Ledger,
     pub(crate) passphrase: Option<String>,
-    /// Time for which the new prefix looks as if validators still wrote to it.
+    /// How long a restore has to wait, because the fresh files look as if validators were still writing to the prefix.
     pub(crate) idle_delay: Duration,
-    /// Why it lacks the checkpoint before, in which Stellar RPC begins.
+    /// The reason if the previous checkpoint could not be copied. Only Stellar RPC needs that checkpoint.
     pub(crate) previous_checkpoint_error: Option<BackupError>,
 }
 
 impl Archive {
-    /// Takes the newest checkpoint up to `limit`. A second call goes on where the first ended.
-    pub(crate) async fn extract(&self, from: &Self, limit: Option<u32>) -> Result<Extract, BackupError> {
-        let begun = self.newest_checkpoint().await?;
-        let number = match (begun, limit) {
-            // The source may have grown since the interruption.
-            (Some(begun), None) if matches!(self.headers(begun).await?, FileStatus::Missing) => begun,
-            (_, None) => from.newest_checkpoint().await?.ok_or(BackupError::Empty)?,
-            (_, Some(limit)) => from.newest_up_to(limit).await?,
+    /// Copies the newest checkpoint of `source` up to ledger `limit` into this archive, or resumes an interrupted copy.
+    pub(crate) async fn extract(&self, source: &Self, limit: Option<u32>) -> Result<Extract, BackupError> {
+        let existing = self.newest_checkpoint().await?;
+        let number = match (existing, limit) {
+            // An interrupted copy keeps its checkpoint, even if the source has grown since.
+            (Some(existing), None) if matches!(self.headers(existing).await?, FileStatus::Missing) => existing,
+            (_, None) => source.newest_checkpoint().await?.ok_or(BackupError::Empty)?,
+            (_, Some(limit)) => source.newest_checkpoint_up_to(limit).await?,
         };
-        if begun.is_some_and(|begun| begun != number) {
+        if existing.is_some_and(|existing| existing != number) {
             return Err(BackupError::Occupied);
         }
-        let checkpoint = from.checkpoint(number).await?;
-        from.check_files_exist(&checkpoint).await?;
-        self.reserve(&checkpoint, begun.is_some()).await?;
-        self.ensure_files(from, checkpoint.required_files()).await?;
-        none_if_damaged(self.ensure_file(from, &scp_file(number)).await)?;
+
+        let checkpoint = source.checkpoint(number).await?;
+        source.check_files_exist(&checkpoint).await?;
+        self.reserve(&checkpoint, existing.is_some()).await?;
+
+        self.ensure_files(source, checkpoint.required_files()).await?;
+        // The SCP messages are optional.
+        none_if_damaged(self.ensure_file(source, &scp_file(number)).await)?;
+
+        // A very young network is restored by replaying it from genesis, which needs the earlier checkpoints too.
         let headers = &checkpoint.headers.content;
-        Box::pin(self.add_replayed(from, headers, None)).await?;
-        let left_out = match Box::pin(self.add_previous(from, headers)).await {
+        Box::pin(self.add_replayed(source, headers, None)).await?;
+        let previous_checkpoint_error = match Box::pin(self.add_previous(source, headers)).await {
+            Ok(()) => None,
             Err(error @ BackupError::Damaged(_)) => Some(error),
-            added => added.map(|()| None)?,
+            Err(error) => return Err(error),
         };
+
         self.advance_root_state(&checkpoint).await?;
-        self.add_headers(from, &checkpoint.headers).await?;
+        self.add_headers(source, &checkpoint.headers).await?;
+
         Ok(Extract {
             ledger: headers.last,
             idle_delay: headers.max_publish_interval(),
             passphrase: checkpoint.state.content.passphrase,
-            previous_checkpoint_error: left_out,
+            previous_checkpoint_error,
         })
     }
 
-    /// The last checkpoint that ends at or before this ledger, even if its state is lost.
-    async fn newest_up_to(&self, limit: u32) -> Result<u32, BackupError> {
-        let end = self.newest_checkpoint().await?.ok_or(BackupError::Empty)?;
-        if end <= limit {
-            return Ok(end);
+    /// Returns the last checkpoint that ends at or before ledger `limit`, even if its state file is lost.
+    async fn newest_checkpoint_up_to(&self, limit: u32) -> Result<u32, BackupError> {
+        let newest = self.newest_checkpoint().await?.ok_or(BackupError::Empty)?;
+        if newest <= limit {
+            return Ok(newest);
         }
-        let listed = self.newest_state(limit).await?.ok_or(BackupError::BeginsAfter(limit))?;
-        let length = self
-            .headers(listed)
-            .await?
-            .required(headers_path(listed))?
-            .content
-            .length;
-        Ok(limit - (limit - listed) % length)
+
+        // Take the checkpoint length from a surviving checkpoint, and round `limit` down to a checkpoint boundary.
+        let surviving = self.newest_state(limit).await?.ok_or(BackupError::BeginsAfter(limit))?;
+        let headers = self.headers(surviving).await?.required(headers_path(surviving))?;
+        Ok(limit - (limit - surviving) % headers.content.length)
     }
 
-    /// Writes the state and the origin. It fails if the prefix holds anything other than an attempt at this checkpoint.
-    async fn reserve(&self, checkpoint: &Checkpoint, is_begun: bool) -> Result<(), BackupError> {
-        let (last, state) = (checkpoint.last_ledger(), &checkpoint.state.bytes);
-        let is_claimed = self.has_origin(last).await?;
+    /// Reserves the prefix by writing the checkpoint's state and the origin file, which names a backup's first
+    /// checkpoint.
+    ///
+    /// Fails if the prefix is in use by anything other than an earlier attempt to copy the same checkpoint.
+    async fn reserve(&self, checkpoint: &Checkpoint, is_resuming: bool) -> Result<(), BackupError> {
+        let ledger = checkpoint.last_ledger();
+        let is_reserved = self.has_origin(ledger).await?;
         let is_free = matches!(self.origin().await?, FileStatus::Missing)
-            && matches!(self.headers(last.number).await?, FileStatus::Missing);
-        if !is_claimed && !is_free {
+            && matches!(self.headers(ledger.number).await?, FileStatus::Missing);
+        if !is_reserved && !is_free {
             return Err(BackupError::Occupied);
         }
-        if !is_begun {
-            self.write(&state_path(last.number), state.clone(), PutMode::Create)
+
+        // Both writes are conditional. Reading them back shows whether another writer came first.
+        let state = &checkpoint.state.bytes;
+        if !is_resuming {
+            self.write(&state_path(ledger.number), state.clone(), PutMode::Create)
                 .await?;
         }
-        let is_own = self
-            .state(last.number)
-            .await?
-            .valid()
-            .is_some_and(|found| found.bytes == *state)
-            && (is_claimed || self.set_origin(last, PutMode::Create).await?);
-        is_own.then_some(()).ok_or(BackupError::Occupied)
+        let stored_state = self.state(ledger.number).await?.valid();
+        if stored_state.is_none_or(|stored| stored.bytes != *state) {
+            return Err(BackupError::Occupied);
+        }
+        if !is_reserved && !self.set_origin(ledger, PutMode::Create).await? {
+            return Err(BackupError::Occupied);
+        }
+
+        Ok(())
     }
 }

@@ -1,8 +1,11 @@
-//! The hashes in the file `ledger-….xdr.gz` of a checkpoint. Pure.
+//! Parses the ledger headers of a checkpoint, which the file `ledger-….xdr.gz` contains.
 //!
-//! Each record is a `LedgerHeaderHistoryEntry` behind its length (RFC 5531, record marking). In every protocol it begins
-//! with the ledger's hash, the protocol version, the hashes of the ledger before and of the transactions, and the close
-//! time (`Stellar-ledger.x`). The rest is checked only if it has a known layout, so that a new protocol stops no backup.
+//! Each header has the hash of the previous ledger, so the headers identify the history that a checkpoint belongs to.
+//! They also have the hashes of the transactions, results and buckets, against which the other files are checked.
+//!
+//! The file is a sequence of length-prefixed `LedgerHeaderHistoryEntry` records (`Stellar-ledger.x`). The fields up to
+//! the close time have the same offsets in every protocol. The later fields are used only if their layout is known, so
+//! that a new protocol weakens the checks instead of stopping the backup.
 
 use std::io::Read as _;
 use std::time::{Duration, SystemTime};
@@ -10,33 +13,55 @@ use std::time::{Duration, SystemTime};
 use flate2::read::GzDecoder;
 
 use super::content::GzipFile;
-use super::sets::{ExpectedSet, SetCheck, SetKind};
+use super::sets::{ExpectedSet, SetCheck, SetKind, record_length};
 use crate::ledger::Ledger;
 use crate::ledger::backup::{MAX_CHECKPOINT_INTERVAL, STALE_AFTER};
 use crate::pod::history::layout::{Hash, State, checkpoint_path};
 use crate::util::digest::sha256;
 
-/// The ledgers of a checkpoint with accelerated time, and of any other.
+/// The possible numbers of ledgers in a checkpoint: 8 if stellar-core runs with accelerated time, otherwise 64.
 pub(super) const CHECKPOINT_LENGTHS: [u32; 2] = [8, 64];
-/// Most bytes of the file, packed or not. A record has some 430.
+/// The size limit of a headers file, before and after decompression. A record takes about 430 bytes.
 pub(super) const MAX_FILE_BYTES: usize = 256 * 1024;
-/// Below this ledger a restore replays from genesis, and takes no buckets (`target_at` in `core_config::recovery`).
-const REPLAYED_BELOW: u32 = 64;
+/// Below this ledger, a restore replays from genesis instead of applying buckets (see `core_config::recovery`).
+const REPLAY_FROM_GENESIS_BELOW: u32 = 64;
 
-/// The ledgers of a checkpoint, each of which follows the one before.
+// Offsets in a record that are the same in every protocol.
+const HASH_OFFSET: usize = 0;
+const PREVIOUS_HASH_OFFSET: usize = 36;
+const TX_SET_HASH_OFFSET: usize = 68;
+const CLOSE_TIME_OFFSET: usize = 100;
+const UPGRADES_OFFSET: usize = 108;
+
+// The variants of `StellarValueType`. From protocol 30 on, every ledger has one of the last two (CAP-88).
+const STELLAR_VALUE_BASIC: u32 = 0;
+const STELLAR_VALUE_SIGNED: u32 = 1;
+const STELLAR_VALUE_EMPTY_TX_SET: u32 = 2;
+const STELLAR_VALUE_SIGNED_MS: u32 = 3;
+const STELLAR_VALUE_EMPTY_TX_SET_MS: u32 = 4;
+
+const CLOSE_TIME_MS_BYTES: usize = 8;
+/// The size of the two hashes and the protocol version that describe a dropped transaction set (CAP-83).
+const DROPPED_PROPOSAL_BYTES: usize = 68;
+/// The size of the `LedgerHeader` fields from `totalCoins` to `skipList`.
+const TRAILING_FIELDS_BYTES: usize = 168;
+
+/// The ledger headers of one checkpoint. They form an unbroken hash chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Headers {
+    /// The last ledger. Its number is also the number of the checkpoint.
     pub(super) last: Ledger,
+    /// When the last ledger closed.
     pub(super) closed_at: Option<SystemTime>,
-    /// The hashes of the ledgers before the last, from the end of the previous checkpoint on.
-    earlier: Vec<u64>,
+    /// For each ledger, the first eight bytes of its predecessor's hash.
+    previous_hashes: Vec<u64>,
     /// One of [`CHECKPOINT_LENGTHS`].
     pub(super) length: u32,
-    /// One for each ledger; `None` for an unknown layout.
+    /// The header of each ledger, or `None` if its layout is unknown.
     decoded: Vec<Option<Header>>,
 }
 
-/// The fields of a `LedgerHeader` that prove other files.
+/// The fields of a `LedgerHeader` that are needed to check the other files of the checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Header {
     number: u32,
@@ -46,83 +71,100 @@ struct Header {
 }
 
 impl Headers {
-    /// `None` unless the file has all ledgers of this checkpoint.
-    pub(super) fn parse(checkpoint: u32, packed: &[u8]) -> Option<Self> {
+    /// Parses a compressed headers file. Returns `None` unless it has all the ledgers of `checkpoint`, undamaged.
+    pub(super) fn parse(checkpoint: u32, compressed: &[u8]) -> Option<Self> {
         let mut bytes = Vec::new();
-        let mut unpacked = GzDecoder::new(packed).take(MAX_FILE_BYTES as u64);
-        unpacked.read_to_end(&mut bytes).ok()?;
-        let (mut rest, mut earlier, mut last, mut closed) = (&bytes[..], Vec::new(), None, None);
+        let mut decoder = GzDecoder::new(compressed).take(MAX_FILE_BYTES as u64);
+        decoder.read_to_end(&mut bytes).ok()?;
+
+        let mut previous_hashes = Vec::new();
         let mut decoded = Vec::new();
-        while !rest.is_empty() {
-            let (mark, after) = rest.split_first_chunk()?;
-            let (record, after) = after.split_at_checked((u32::from_be_bytes(*mark) & 0x7fff_ffff) as usize)?;
-            let word = |at: usize| Some(u64::from_be_bytes(*record.get(at..)?.first_chunk()?));
-            earlier.push(word(36).filter(|before| last.is_none_or(|last| last == *before))?);
-            let header = decode(record);
-            if header.is_some() && !has_its_hash(record) {
+        let mut last_hash = None;
+        let mut close_time = None;
+        let mut unread = bytes.as_slice();
+        while !unread.is_empty() {
+            let (record, rest) = split_record(unread)?;
+            unread = rest;
+
+            let previous_hash = u64_at(record, PREVIOUS_HASH_OFFSET)?;
+            if last_hash.is_some_and(|hash| hash != previous_hash) {
                 return None;
             }
+            let header = decode(record);
+            if header.is_some() && !has_correct_hash(record) {
+                return None;
+            }
+
+            previous_hashes.push(previous_hash);
             decoded.push(header);
-            (rest, last, closed) = (after, word(0), word(100));
+            last_hash = u64_at(record, HASH_OFFSET);
+            close_time = u64_at(record, CLOSE_TIME_OFFSET);
         }
+
         if decoded.last()?.is_some_and(|header| header.number != checkpoint) {
             return None;
         }
-        // The first checkpoint is one short: there is no ledger 0.
-        let fits =
-            |length: &u32| checkpoint % length == length - 1 && earlier.len() == checkpoint.min(*length) as usize;
+
         Some(Self {
-            length: CHECKPOINT_LENGTHS.into_iter().find(fits)?,
+            length: checkpoint_length(checkpoint, decoded.len())?,
             last: Ledger {
                 number: checkpoint,
-                hash: last?,
+                hash: last_hash?,
             },
-            earlier,
+            previous_hashes,
             decoded,
-            closed_at: closed.and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))),
+            closed_at: close_time.and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))),
         })
     }
 
-    /// Whether a ledger belongs to this history; `None` for one that is neither in the checkpoint nor just before it.
+    /// Returns whether `ledger` belongs to the same history as these headers.
+    ///
+    /// Returns `None` if the headers cannot tell, because the ledger is neither in the checkpoint nor just before it.
     pub(super) fn contains_ledger(&self, ledger: Ledger) -> Option<bool> {
-        let mut hashes = self.earlier.iter().chain([&self.last.hash]);
-        let hash = hashes.nth_back(self.last.number.checked_sub(ledger.number)? as usize)?;
+        let distance_from_last = self.last.number.checked_sub(ledger.number)?;
+        let mut hashes = self.previous_hashes.iter().chain([&self.last.hash]);
+        let hash = hashes.nth_back(distance_from_last as usize)?;
         Some(*hash == ledger.hash)
     }
 
-    /// The end of the previous checkpoint; ledger 0 for the first.
+    /// Returns the last ledger of the previous checkpoint, or ledger 0 if this is the first checkpoint.
     pub(super) fn previous_ledger(&self) -> Ledger {
         Ledger {
             number: self.last.number.saturating_sub(self.length),
-            hash: self.earlier.first().copied().unwrap_or_default(),
+            hash: self.previous_hashes.first().copied().unwrap_or_default(),
         }
     }
 
-    /// False if a header has an unknown layout, of which only the chain is checked.
+    /// Returns `true` if every header has a known layout.
     pub(super) fn are_decoded(&self) -> bool {
         self.decoded.iter().all(Option::is_some)
     }
 
-    /// The files with the transactions and the results of these ledgers.
+    /// Returns the checkpoint's transactions file and results file.
     pub(super) fn set_files(&self) -> [GzipFile; 2] {
         [SetKind::Transactions, SetKind::Results].map(|kind| self.set_file(kind))
     }
 
+    /// Returns the path of the transactions or results file, with a check of its content against these headers.
     pub(super) fn set_file(&self, kind: SetKind) -> GzipFile {
-        // Those of genesis, and of an empty list.
-        let idle_results = [Hash::default(), sha256(&[0; 4])];
-        let expected = |header: Header| ExpectedSet {
-            hash: match kind {
-                SetKind::Transactions => header.transactions,
-                SetKind::Results => header.results,
-            },
-            needs_record: !idle_results.contains(&header.results),
-        };
-        let ledgers = self.previous_ledger().number + 1..=self.last.number;
-        let sets = ledgers.zip(self.decoded.iter().map(|header| header.map(expected)));
+        // A ledger without transactions has the result hash of an empty list, or all zeros if it is the genesis ledger.
+        let empty_result_hashes = [Hash::default(), sha256(&[0; 4])];
+
+        let numbers = self.previous_ledger().number + 1..=self.last.number;
+        let expected_sets = self.decoded.iter().map(|header| {
+            let header = header.as_ref()?;
+            Some(ExpectedSet {
+                hash: match kind {
+                    SetKind::Transactions => header.transactions,
+                    SetKind::Results => header.results,
+                },
+                needs_record: !empty_result_hashes.contains(&header.results),
+            })
+        });
+
         GzipFile {
             path: checkpoint_path(kind.category(), self.last.number),
-            set_check: Some(SetCheck::new(kind, sets.collect())),
+            set_check: Some(SetCheck::new(kind, numbers.zip(expected_sets).collect())),
         }
     }
 
@@ -130,82 +172,135 @@ impl Headers {
         self.decoded.last()?.map(|header| header.bucket_list)
     }
 
-    /// False if the state names other buckets than the last ledger has.
+    /// Returns `true` if the state file lists the buckets of the last ledger, or if an unknown layout prevents the
+    /// check.
     pub(super) fn allow_state(&self, state: &State) -> bool {
-        self.bucket_list()
-            .zip(state.bucket_list)
-            .is_none_or(|(own, named)| own == named)
+        match (self.bucket_list(), state.bucket_list) {
+            (Some(in_header), Some(in_state)) => in_header == in_state,
+            _ => true,
+        }
     }
 
-    /// The same, and false if either has an unknown layout.
+    /// Like [`Self::allow_state`], but returns `false` if the header or the state has an unknown layout.
     pub(super) fn prove_state(&self, state: &State) -> bool {
         state.bucket_list.is_some() && self.bucket_list() == state.bucket_list
     }
 
-    /// The oldest checkpoint that an empty validator needs to go on from this one.
+    /// Returns the oldest checkpoint that is needed to restore this checkpoint to an empty volume.
     pub(super) fn first_needed_checkpoint(&self) -> u32 {
-        match self.last.number {
-            ..REPLAYED_BELOW => self.length - 1,
-            number => number,
+        if self.last.number < REPLAY_FROM_GENESIS_BELOW {
+            self.length - 1
+        } else {
+            self.last.number
         }
     }
 
-    /// Most time until a running network has published the next checkpoint.
+    /// Returns the longest time that a running network takes to publish the next checkpoint.
     pub(super) fn max_publish_interval(&self) -> Duration {
         MAX_CHECKPOINT_INTERVAL * self.length / 64
     }
 
-    /// Whether a network takes longer than [`STALE_AFTER`] from here to this ledger.
+    /// Returns `true` if a network needs more than [`STALE_AFTER`] to get from this checkpoint to `ledger`.
     pub(super) fn is_far_behind(&self, ledger: u32) -> bool {
-        let close_time = Duration::from_secs(if self.length == 8 { 1 } else { 5 });
-        close_time * ledger.saturating_sub(self.last.number) > STALE_AFTER
+        let is_accelerated = self.length == 8;
+        let time_per_ledger = Duration::from_secs(if is_accelerated { 1 } else { 5 });
+        time_per_ledger * ledger.saturating_sub(self.last.number) > STALE_AFTER
     }
 }
 
-/// `None` for an unknown layout.
+/// Returns the checkpoint that contains `ledger`. `length` is one of [`CHECKPOINT_LENGTHS`].
+pub(super) fn checkpoint_containing(ledger: u32, length: u32) -> u32 {
+    ledger | (length - 1)
+}
+
+/// Infers the network's checkpoint length from the number of a checkpoint and the number of ledgers in it.
+fn checkpoint_length(checkpoint: u32, ledger_count: usize) -> Option<u32> {
+    CHECKPOINT_LENGTHS.into_iter().find(|&length| {
+        // The first checkpoint is one ledger short, because there is no ledger 0.
+        let expected_count = checkpoint.min(length) as usize;
+        checkpoint % length == length - 1 && ledger_count == expected_count
+    })
+}
+
+/// Decodes a record. Returns `None` if its layout is unknown.
 fn decode(record: &[u8]) -> Option<Header> {
-    fn number(bytes: &[u8]) -> Option<(u32, &[u8])> {
-        bytes
-            .split_first_chunk()
-            .map(|(number, rest)| (u32::from_be_bytes(*number), rest))
-    }
-    fn skip_opaque(bytes: &[u8]) -> Option<&[u8]> {
-        let (length, rest) = number(bytes)?;
-        rest.get(length.checked_next_multiple_of(4)? as usize..)
-    }
-    /// An Ed25519 key behind its type, and the signature.
-    fn skip_signature(bytes: &[u8]) -> Option<&[u8]> {
-        skip_opaque(bytes.strip_prefix(&[0; 4])?.get(32..)?)
-    }
-    let (upgrades, rest) = number(record.get(108..)?)?;
-    let rest = match number((0..upgrades).try_fold(rest, |rest, _| skip_opaque(rest))?)? {
-        (0, rest) => rest,
-        (1, rest) => skip_signature(rest)?,
-        // `STELLAR_VALUE_EMPTY_TX_SET` first names the proposal that it replaces, by two hashes and a protocol version.
-        (2, rest) => skip_signature(rest.get(68..)?)?,
-        // From protocol 30 on, types 3 and 4 replace 1 and 2. They begin with the close time in milliseconds (CAP-88).
-        (3, rest) => skip_signature(rest.get(8..)?)?,
-        (4, rest) => skip_signature(rest.get(8 + 68..)?)?,
-        _ => return None,
-    };
+    let rest = skip_upgrades(record.get(UPGRADES_OFFSET..)?)?;
+    let rest = skip_value_extension(rest)?;
     let (results, rest) = rest.split_first_chunk()?;
     let (bucket_list, rest) = rest.split_first_chunk()?;
-    let (ledger, rest) = number(rest)?;
-    // The fixed fields take 168 bytes. Then the header may have flags, and the entry has no extension.
-    let is_known = matches!(
-        rest.get(168..)?,
+    let (number, rest) = split_u32(rest)?;
+
+    // The header's extension is either empty or version 1 with its flags. The entry's extension must be empty.
+    let has_known_extensions = matches!(
+        rest.get(TRAILING_FIELDS_BYTES..)?,
         [0, 0, 0, 0, 0, 0, 0, 0] | [0, 0, 0, 1, _, _, _, _, 0, 0, 0, 0, 0, 0, 0, 0]
     );
-    (is_known && ledger > 0).then_some(Header {
-        number: ledger,
-        transactions: *record.get(68..)?.first_chunk()?,
+    if !has_known_extensions || number == 0 {
+        return None;
+    }
+
+    Some(Header {
+        number,
+        transactions: *record.get(TX_SET_HASH_OFFSET..)?.first_chunk()?,
         results: *results,
         bucket_list: *bucket_list,
     })
 }
 
-/// The header lies between its hash and the entry's empty extension.
-fn has_its_hash(record: &[u8]) -> bool {
-    let parts = record.strip_suffix(&[0; 4]).and_then(<[u8]>::split_first_chunk);
-    parts.is_some_and(|(hash, header): (&Hash, _)| *hash == sha256(header))
+fn skip_upgrades(bytes: &[u8]) -> Option<&[u8]> {
+    let (count, mut rest) = split_u32(bytes)?;
+    for _ in 0..count {
+        rest = skip_opaque(rest)?;
+    }
+    Some(rest)
+}
+
+/// Skips `StellarValue.ext`. Returns `None` for an unknown variant.
+fn skip_value_extension(bytes: &[u8]) -> Option<&[u8]> {
+    let (value_type, rest) = split_u32(bytes)?;
+    let signature_offset = match value_type {
+        STELLAR_VALUE_BASIC => return Some(rest),
+        STELLAR_VALUE_SIGNED => 0,
+        STELLAR_VALUE_EMPTY_TX_SET => DROPPED_PROPOSAL_BYTES,
+        STELLAR_VALUE_SIGNED_MS => CLOSE_TIME_MS_BYTES,
+        STELLAR_VALUE_EMPTY_TX_SET_MS => CLOSE_TIME_MS_BYTES + DROPPED_PROPOSAL_BYTES,
+        _ => return None,
+    };
+    skip_signature(rest.get(signature_offset..)?)
+}
+
+/// Skips a `LedgerCloseValueSignature`: the key type (0 for Ed25519), a 32-byte key and the signature.
+fn skip_signature(bytes: &[u8]) -> Option<&[u8]> {
+    skip_opaque(bytes.strip_prefix(&[0; 4])?.get(32..)?)
+}
+
+/// Skips variable-length XDR data, which has a length prefix and is padded to a multiple of four bytes.
+fn skip_opaque(bytes: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = split_u32(bytes)?;
+    rest.get(length.checked_next_multiple_of(4)? as usize..)
+}
+
+/// Returns the first record, without its length prefix, and the bytes after it.
+fn split_record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (mark, rest) = split_u32(bytes)?;
+    rest.split_at_checked(record_length(mark))
+}
+
+fn split_u32(bytes: &[u8]) -> Option<(u32, &[u8])> {
+    let (number, rest) = bytes.split_first_chunk()?;
+    Some((u32::from_be_bytes(*number), rest))
+}
+
+fn u64_at(bytes: &[u8], offset: usize) -> Option<u64> {
+    Some(u64::from_be_bytes(*bytes.get(offset..)?.first_chunk()?))
+}
+
+/// Returns `true` if the record consists of a hash, the header with that hash, and an empty extension.
+fn has_correct_hash(record: &[u8]) -> bool {
+    let Some(entry) = record.strip_suffix(&[0; 4]) else {
+        return false;
+    };
+    entry
+        .split_first_chunk::<32>()
+        .is_some_and(|(hash, header)| *hash == sha256(header))
 }

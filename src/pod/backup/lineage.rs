@@ -1,6 +1,13 @@
-//! Decides which history may write to a copy (rule R16).
+//! Ensures that a backup only ever contains one history (rule R16: never overwrite an unrecognised ledger).
 //!
-//! One conditional write, that of [`ORIGIN_FILE`], decides who begins the copy. That of its headers decides who adds a checkpoint.
+//! All validators write to the same backup, and after a fork they disagree about what it should contain. A writer must
+//! show that its volume has the backup's history ([`Backup::last_common_checkpoint`]). Races are then settled by
+//! conditional writes, called *claims*:
+//!
+//! - Whoever writes [`ORIGIN_FILE`] first may start an empty backup.
+//! - Whoever writes a checkpoint's ledger headers first may add that checkpoint.
+//!
+//! A claim that is not followed by a complete checkpoint expires, so that a crashed writer cannot block the backup.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,21 +17,25 @@ use tokio::time::{Instant, sleep};
 
 use super::archive::{Archive, FileStatus, Parsed, headers_path};
 use super::headers::Headers;
+use super::transfer::HeadersWrite;
 use super::{Backup, BackupError, none_if_damaged};
 use crate::ledger::{Ledger, to_text};
 use crate::pod::history::layout::MAX_STATE_BYTES;
 use crate::util::clock;
 
-/// The sides of a fork have different newest checkpoints, so they contend for this fixed name. Older copies lack it.
+/// The file that names the first checkpoint written to a backup. Backups started by older releases lack it.
+///
+/// The sides of a fork may be at different checkpoints, so only a fixed path makes them contend for the same file.
 pub(super) const ORIGIN_FILE: &str = ".well-known/stellar-backup.json";
-/// Age at which a claim without its checkpoint counts as abandoned. A writer uploads the buckets before it claims.
-const ABANDONED: Duration = Duration::from_secs(60);
-/// Time between two looks at the copy while another writer is at work.
-const PERIOD: Duration = Duration::from_secs(2);
+/// The age at which a claim expires. This can be short, because a writer uploads the large bucket files beforehand.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often the backup is polled while waiting for another writer.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The content of [`ORIGIN_FILE`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Origin {
-    /// The end of the checkpoint that was written first.
+    /// The last ledger of the checkpoint that was written first.
     pub(super) ledger: Ledger,
 }
 
@@ -35,145 +46,176 @@ impl Archive {
     }
 
     pub(super) async fn has_origin(&self, ledger: Ledger) -> Result<bool, BackupError> {
-        Ok(self
-            .origin()
-            .await?
-            .valid()
-            .is_some_and(|origin| origin.content.ledger == ledger))
+        let origin = self.origin().await?.valid();
+        Ok(origin.is_some_and(|origin| origin.content.ledger == ledger))
     }
 
-    /// Returns whether the origin is this ledger afterwards.
+    /// Writes the origin file and reads it back. Returns `false` if another history's write has won.
     pub(super) async fn set_origin(&self, ledger: Ledger, mode: PutMode) -> Result<bool, BackupError> {
         self.write(ORIGIN_FILE, to_text(&Origin { ledger }).into(), mode)
             .await?;
         self.has_origin(ledger).await
     }
 
-    /// Returns whether the checkpoint that ends at this ledger may begin the copy.
+    /// Claims the right to start the backup with the checkpoint that ends at `ledger`. Returns `true` on success.
+    ///
+    /// If another writer has a claim, this waits until that writer has finished or its claim has expired.
     pub(super) async fn claim_origin(&self, ledger: Ledger) -> Result<bool, BackupError> {
-        let (patience, mode) = match self.origin().await? {
+        let (timeout, mode) = match self.origin().await? {
             FileStatus::Missing => (Duration::ZERO, PutMode::Create),
-            FileStatus::Damaged => (ABANDONED, PutMode::Overwrite),
+            FileStatus::Damaged => (CLAIM_TIMEOUT, PutMode::Overwrite),
             FileStatus::Valid(origin) if origin.content.ledger == ledger => {
                 return Ok(self.newest_checkpoint().await?.is_none());
             }
-            FileStatus::Valid(origin) => {
-                let version = |e_tag| UpdateVersion {
-                    e_tag: Some(e_tag),
-                    version: None,
-                };
-                let patience = until_abandoned(origin.written_at());
-                (
-                    patience,
-                    origin
-                        .meta
-                        .e_tag
-                        .map(version)
-                        .map_or(PutMode::Overwrite, PutMode::Update),
-                )
-            }
+            FileStatus::Valid(origin) => (
+                time_until_expiry(origin.written_at()),
+                replace_if_unchanged(origin.meta.e_tag),
+            ),
         };
-        Ok(!self.wait_for_checkpoint(1, patience).await? && self.set_origin(ledger, mode).await?)
+
+        let has_any_checkpoint = self.wait_for_checkpoint(1, timeout).await?;
+        if has_any_checkpoint {
+            return Ok(false);
+        }
+        self.set_origin(ledger, mode).await
     }
 
-    /// Returns whether these headers, which follow the end of the copy, are the ones that it has afterwards.
-    pub(super) async fn claim_headers(&self, from: &Self, headers: &Parsed<Headers>) -> Result<bool, BackupError> {
-        let Some(written) = self.try_write_headers(headers).await? else {
+    /// Claims the backup's next checkpoint by writing its headers. Returns `false` if another history has won.
+    pub(super) async fn claim_headers(&self, source: &Self, headers: &Parsed<Headers>) -> Result<bool, BackupError> {
+        let HeadersWrite::Conflict { written_at: claimed_at } = self.try_write_headers(headers).await? else {
             return Ok(true);
         };
-        // A cluster was lost during this upload, or the other side of a fork is at it now.
-        let is_abandoned = !self
-            .wait_for_checkpoint(headers.content.last.number, until_abandoned(written))
-            .await?
-            && self.try_write_headers(headers).await?.is_none_or(|now| now == written);
-        if is_abandoned {
-            Box::pin(self.add_headers(from, headers)).await?;
+
+        // Either the other side of a fork is uploading right now, or a cluster was lost in the middle of an upload.
+        let number = headers.content.last.number;
+        if self.wait_for_checkpoint(number, time_until_expiry(claimed_at)).await? {
+            return Ok(false);
         }
-        Ok(is_abandoned)
+
+        // The claim has expired, but a third writer may have taken it over already.
+        if let HeadersWrite::Conflict { written_at } = self.try_write_headers(headers).await?
+            && written_at != claimed_at
+        {
+            return Ok(false);
+        }
+
+        Box::pin(self.add_headers(source, headers)).await?;
+        Ok(true)
     }
 
-    /// Whether other writers bring the copy to this ledger in time.
-    pub(super) async fn wait_for_checkpoint(&self, ledger: u32, patience: Duration) -> Result<bool, BackupError> {
-        let end = Instant::now() + patience;
+    /// Waits for other writers to complete a checkpoint at or after `ledger`. Returns `false` on timeout.
+    pub(super) async fn wait_for_checkpoint(&self, ledger: u32, timeout: Duration) -> Result<bool, BackupError> {
+        let deadline = Instant::now() + timeout;
         while self.newest_checkpoint().await? < Some(ledger) {
-            if Instant::now() >= end {
+            if Instant::now() >= deadline {
                 return Ok(false);
             }
-            sleep(PERIOD).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(true)
     }
 }
 
-fn until_abandoned(written: SystemTime) -> Duration {
-    ABANDONED.saturating_sub(
-        SystemTime::from(clock::now())
-            .duration_since(written)
-            .unwrap_or_default(),
-    )
+fn time_until_expiry(claimed_at: SystemTime) -> Duration {
+    let now = SystemTime::from(clock::now());
+    let age = now.duration_since(claimed_at).unwrap_or_default();
+    CLAIM_TIMEOUT.saturating_sub(age)
+}
+
+/// Returns the mode that replaces a file only if it still has `e_tag`, or unconditionally if the store has no ETags.
+fn replace_if_unchanged(e_tag: Option<String>) -> PutMode {
+    if e_tag.is_none() {
+        return PutMode::Overwrite;
+    }
+    PutMode::Update(UpdateVersion { e_tag, version: None })
 }
 
 impl Backup {
-    /// The headers of the last checkpoint that the volume and the copy share, by the numbers of their newest ones.
-    pub(super) async fn last_common_checkpoint(&self, own: u32, copied: u32) -> Result<Headers, BackupError> {
-        let (shorter, longer) = match own < copied {
-            true => (&self.volume, &self.remote),
-            false => (&self.remote, &self.volume),
+    /// Returns the headers of the last checkpoint that the volume and the backup share, given the newest of each.
+    ///
+    /// Fails with [`BackupError::Foreign`] if their histories differ, and with [`BackupError::Gap`] if they have no
+    /// ledger in common that could be compared.
+    pub(super) async fn last_common_checkpoint(
+        &self,
+        volume_end: u32,
+        backup_end: u32,
+    ) -> Result<Headers, BackupError> {
+        let volume_is_behind = volume_end < backup_end;
+        let (shorter, longer) = if volume_is_behind {
+            (&self.volume, &self.remote)
+        } else {
+            (&self.remote, &self.volume)
         };
-        let headers = match shorter.headers(own.min(copied)).await?.valid() {
+
+        let headers = match shorter.headers(volume_end.min(backup_end)).await?.valid() {
             Some(file) => file.content,
-            None if own < copied => return Err(BackupError::Gap),
+            None if volume_is_behind => return Err(BackupError::Gap),
             None => {
-                let proved = none_if_damaged(Box::pin(self.lost_headers(copied)).await)?.flatten();
-                return proved.ok_or_else(|| BackupError::Damaged(headers_path(copied)));
+                let replacement = none_if_damaged(Box::pin(self.find_replacement_headers(backup_end)).await)?;
+                return replacement
+                    .flatten()
+                    .ok_or_else(|| BackupError::Damaged(headers_path(backup_end)));
             }
         };
+
         match longer.contains_ledger(headers.last).await? {
             Some(true) => Ok(headers),
             Some(false) => Err(BackupError::Foreign),
-            None => {
-                let both = self
-                    .volume
-                    .state(own)
-                    .await?
-                    .valid()
-                    .zip(self.remote.state(copied).await?.valid());
-                let differ = both.is_some_and(|(own, copied)| {
-                    own.content
-                        .belongs_to_other_network(copied.content.passphrase.as_deref())
-                });
-                Err(if differ { BackupError::Foreign } else { BackupError::Gap })
-            }
+            None if self.passphrases_differ(volume_end, backup_end).await? => Err(BackupError::Foreign),
+            None => Err(BackupError::Gap),
         }
     }
 
-    /// The volume's headers in place of the copy's newest. They must lead back to its history, and fit each state on the way.
-    async fn lost_headers(&self, newest: u32) -> Result<Option<Headers>, BackupError> {
-        let mut own = self.volume.checkpoint(newest).await?;
-        let headers = own.headers.content.clone();
-        let last_state = match self.remote.state(newest).await?.valid() {
-            None => self.remote.root_state_at(newest).await?,
-            state => state,
+    async fn passphrases_differ(&self, volume_end: u32, backup_end: u32) -> Result<bool, BackupError> {
+        let on_volume = self.volume.state(volume_end).await?.valid();
+        let in_backup = self.remote.state(backup_end).await?.valid();
+        let (Some(on_volume), Some(in_backup)) = (on_volume, in_backup) else {
+            return Ok(false);
         };
-        let fits_the_end = last_state.map(|state| state.content.buckets == own.state.content.buckets);
-        if fits_the_end == Some(false) {
+
+        let backup_passphrase = in_backup.content.passphrase.as_deref();
+        Ok(on_volume.content.belongs_to_other_network(backup_passphrase))
+    }
+
+    /// Returns the volume's headers of checkpoint `backup_end`, if they can safely replace those that the backup has
+    /// lost.
+    ///
+    /// The volume's hash chain must lead back to a ledger that the backup still knows. Every state file that the backup
+    /// has along the way must list the same buckets as the volume's.
+    async fn find_replacement_headers(&self, backup_end: u32) -> Result<Option<Headers>, BackupError> {
+        let mut on_volume = self.volume.checkpoint(backup_end).await?;
+        let replacement = on_volume.headers.content.clone();
+
+        let newest_state = match self.remote.state(backup_end).await?.valid() {
+            Some(state) => Some(state),
+            None => self.remote.root_state_at(backup_end).await?,
+        };
+        let has_newest_state = newest_state.is_some();
+        if newest_state.is_some_and(|state| state.content.buckets != on_volume.state.content.buckets) {
             return Ok(None);
         }
+
         loop {
-            let state = self.remote.state(own.number()).await?.valid();
-            if state.is_some_and(|state| state.content.buckets != own.state.content.buckets) {
+            let state = self.remote.state(on_volume.number()).await?.valid();
+            if state.is_some_and(|state| state.content.buckets != on_volume.state.content.buckets) {
                 return Ok(None);
             }
-            let before = own.headers.content.previous_ledger();
-            if self.remote.has_origin(own.last_ledger()).await? {
-                return Ok(Some(headers));
+
+            if self.remote.has_origin(on_volume.last_ledger()).await? {
+                return Ok(Some(replacement));
             }
-            if let Some(is_linked) = self.remote.contains_ledger(before).await? {
-                return Ok(is_linked.then_some(headers));
+            let previous = on_volume.headers.content.previous_ledger();
+            match self.remote.contains_ledger(previous).await? {
+                Some(true) => return Ok(Some(replacement)),
+                Some(false) => return Ok(None),
+                None => {}
             }
-            own = self.volume.checkpoint(before.number).await?;
-            let may_go_on = fits_the_end == Some(true) || self.remote.has_state(before.number).await?;
-            if own.last_ledger() != before || !may_go_on {
+
+            // Go back one checkpoint. Unless the newest state has matched, the backup must have a state to compare
+            // there.
+            on_volume = self.volume.checkpoint(previous.number).await?;
+            let has_evidence = has_newest_state || self.remote.has_state(previous.number).await?;
+            if on_volume.last_ledger() != previous || !has_evidence {
                 return Ok(None);
             }
         }

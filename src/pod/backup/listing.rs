@@ -1,7 +1,7 @@
-//! Refuses an answer that is no listing of S3.
+//! Wraps the S3 client's HTTP connector to reject responses that are not real bucket listings.
 //!
-//! object_store takes any well-formed document for a listing without files: a login page, or the list of all buckets. A new
-//! network could begin on that "empty" backup.
+//! object_store accepts any well-formed document, such as a login page or the list of all buckets, as an empty listing.
+//! With a wrong endpoint, an existing backup would then look empty, and a new network could start from genesis.
 
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Limited};
@@ -10,16 +10,16 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
 };
 
-/// Maximum bytes of a listing. It has up to 1,000 keys of up to 1,024 bytes.
-const LARGEST: usize = 4 << 20;
-/// The root element of `ListObjectsV2`, and a field that identifies the answer under any other root.
-const ELEMENTS: [&str; 2] = ["<ListBucketResult", "<IsTruncated>"];
+/// The size limit of a listing, which has up to 1,000 keys of up to 1,024 bytes each.
+const MAX_LISTING_BYTES: usize = 4 << 20;
+/// A listing contains the root element of `ListObjectsV2` or, if the store uses another root, this typical field.
+const LISTING_ELEMENTS: [&str; 2] = ["<ListBucketResult", "<IsTruncated>"];
 
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the answer is no listing of a bucket: set AWS_ENDPOINT_URL to the store's S3 API, not to its console or website"
 )]
-struct NoListing;
+struct NotAListing;
 
 #[derive(Debug)]
 pub(super) struct CheckingConnector;
@@ -42,10 +42,11 @@ impl HttpService for CheckingClient {
         Self: 'call,
     {
         let query = request.uri().query().unwrap_or_default();
-        let asks_for_listing = query.split('&').any(|pair| pair == "list-type=2");
+        let is_list_request = query.split('&').any(|pair| pair == "list-type=2");
+
         Box::pin(async move {
             let response = self.0.execute(request).await?;
-            if asks_for_listing && response.status().is_success() {
+            if is_list_request && response.status().is_success() {
                 return require_listing(response).await;
             }
             Ok(response)
@@ -53,15 +54,17 @@ impl HttpService for CheckingClient {
     }
 }
 
+/// Buffers the response, and returns it unchanged if it is a listing.
 async fn require_listing(response: HttpResponse) -> Result<HttpResponse, HttpError> {
     let (head, body) = response.into_parts();
-    let body = match Limited::new(body, LARGEST).collect().await {
+    let body = match Limited::new(body, MAX_LISTING_BYTES).collect().await {
         Ok(body) => body.to_bytes(),
         Err(error) => return Err(HttpError::new_boxed(HttpErrorKind::Decode, error)),
     };
+
     let text = String::from_utf8_lossy(&body);
-    if !ELEMENTS.iter().any(|element| text.contains(element)) {
-        return Err(HttpError::new(HttpErrorKind::Decode, NoListing));
+    if !LISTING_ELEMENTS.iter().any(|element| text.contains(element)) {
+        return Err(HttpError::new(HttpErrorKind::Decode, NotAListing));
     }
     Ok(HttpResponse::from_parts(head, body.into()))
 }

@@ -1,22 +1,22 @@
-//! The copy of a private network's archive in an object store.
+//! Backs up the history archive of a private network to an object store, and restores from that backup.
 //!
-//! All validators write one copy, so each fills the holes of the others. A checkpoint is whole once its state is there,
-//! and no sound file of a whole checkpoint is ever replaced (rule R16). Nothing is deleted.
+//! All validators write to the same backup, so each can supply checkpoints that the others lack. A checkpoint is
+//! complete once its state file has been written. Nothing is ever deleted, and a valid file of a complete checkpoint is
+//! never replaced (rule R16).
 //!
-//! | module | runs in | what it is for |
+//! | module | used by | purpose |
 //! |---|---|---|
-//! | `upload` | `history` | keeps the volume's newest checkpoint safe in the copy |
-//! | `fill` | `history` | adds older checkpoints to the copy, and after a restore to the volume |
-//! | `restore` | `await-ledger` | reads the copy for a comparison, and fetches what a start needs |
-//! | `external` | `await-ledger` | reads an archive of the user's commands in place of the copy |
-//! | `verify` | `backup verify` | checks the copy |
-//! | `extract` | `backup copy` | writes one checkpoint to a new prefix |
-//! | `lineage` | | which history may write to the copy |
-//! | `transfer` | | writes to an archive, on the volume or in the store |
-//! | `archive` | | reads one |
-//! | `extent` | | where it begins and ends |
-//! | `content`, `headers`, `sets` | | the checks of a file |
-//! | `settings`, `listing` | | the variables of the Secret, and the client of the store |
+//! | `upload` | `history` | uploads new checkpoints from the volume |
+//! | `backfill` | `history` | uploads older checkpoints, and downloads them after a restore |
+//! | `restore` | `await-ledger` | compares the backup with the volume, and downloads what a restore needs |
+//! | `external` | `start`, `await-ledger` | lets an external archive stand in for the backup |
+//! | `verify` | `backup verify` | checks the backup |
+//! | `extract` | `backup copy` | copies one checkpoint to a new prefix |
+//! | `lineage` | | decides which side of a fork may write to the backup |
+//! | `archive`, `transfer` | | read and write an archive, on the volume or in the store |
+//! | `extent` | | finds the oldest and the newest checkpoint |
+//! | `content`, `headers`, `sets` | | check individual files |
+//! | `settings`, `listing` | | configure the S3 client |
 
 mod archive;
 mod backfill;
@@ -48,7 +48,7 @@ use settings::{SettingError, Settings};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BackupError {
-    // Not a source: each of its causes repeats the one below.
+    // This is not marked as a source, because each error in its chain repeats the text of the next.
     #[error("{}", with_innermost_cause(.0))]
     Store(Box<object_store::Error>),
     #[error(
@@ -77,7 +77,7 @@ pub(crate) enum BackupError {
     Occupied,
 }
 
-/// `None` in place of the error for a missing or damaged file.
+/// Turns the error for a missing or damaged file into `Ok(None)`, and passes on all other errors.
 fn none_if_damaged<T>(result: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
     match result {
         Err(BackupError::Damaged(_)) => Ok(None),
@@ -85,21 +85,31 @@ fn none_if_damaged<T>(result: Result<T, BackupError>) -> Result<Option<T>, Backu
     }
 }
 
-/// Time after an attempt that read so many bytes and failed. The next one may read the same large file, at a price.
-fn retry_delay(bytes: u64) -> Duration {
-    Duration::from_secs((bytes / 4_000_000).clamp(20, 300))
+/// Returns the delay after a failed attempt: one second for every 4 MB that it read, within fixed limits.
+///
+/// The next attempt may download the same large file again, and stores charge for the traffic.
+fn retry_delay(bytes_read: u64) -> Duration {
+    Duration::from_secs((bytes_read / 4_000_000).clamp(20, 300))
 }
 
-/// Only the innermost cause tells a closed port from an untrusted certificate.
+/// Formats an error with its innermost cause, which alone distinguishes a closed port from an untrusted certificate.
 fn with_innermost_cause(error: &object_store::Error) -> String {
+    let text = error.to_string();
     let causes = std::iter::successors(std::error::Error::source(error), |cause| (*cause).source());
-    match (error.to_string(), causes.last().map(ToString::to_string)) {
-        (text, Some(cause)) if !text.contains(&cause) => format!("{text}: {cause}"),
-        (text, _) => text,
+    match causes.last().map(ToString::to_string) {
+        Some(cause) if !text.contains(&cause) => format!("{text}: {cause}"),
+        _ => text,
     }
 }
 
+/// Removes the error that [`BackupError::record_in`] has recorded.
+fn clear_error(progress: &mut Progress) {
+    progress.obstacle = None;
+    progress.culprit = None;
+}
+
 impl BackupError {
+    /// Records this error in the progress report that the operator polls.
     fn record_in(&self, progress: &mut Progress) {
         progress.culprit = self.culprit();
         progress.obstacle = Some(match self {
@@ -111,7 +121,7 @@ impl BackupError {
         });
     }
 
-    /// The variable or the file that is at fault.
+    /// Returns the name of the environment variable or the path of the file that caused this error.
     fn culprit(&self) -> Option<Name> {
         match self {
             Self::Setting(SettingError { key: name, .. }) | Self::Damaged(name) | Self::Unreplayable(name) => {
@@ -132,15 +142,16 @@ impl From<object_store::Error> for BackupError {
 }
 
 fn is_unknown_authority(error: &(dyn std::error::Error + 'static)) -> bool {
-    // The source of an `io::Error` skips the error that it wraps.
+    // `io::Error::source` skips the wrapped error itself, so that error has to be unwrapped by hand.
     if let Some(wrapped) = error.downcast_ref().and_then(std::io::Error::get_ref) {
         return is_unknown_authority(wrapped);
     }
+
     let unknown = rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer);
     error.downcast_ref() == Some(&unknown) || error.source().is_some_and(is_unknown_authority)
 }
 
-/// The archive on a volume, and its copy.
+/// The archive on a validator's volume, together with its backup in the object store (`remote`).
 #[derive(Debug)]
 pub(super) struct Backup {
     volume: Archive,
@@ -148,7 +159,8 @@ pub(super) struct Backup {
 }
 
 impl Backup {
-    /// Sends no request. The variables `AWS_…` give credentials, region and endpoint.
+    /// Opens both archives without sending a request. The `AWS_…` variables supply the credentials, region and
+    /// endpoint.
     pub(super) fn open(url: &BackupUrl, directory: &Path) -> Result<Self, BackupError> {
         Ok(Self {
             remote: Archive::in_store(url, &Settings::from_env())?,
@@ -161,7 +173,8 @@ impl Backup {
     }
 }
 
-/// The [`Backup`] that the tasks of a sidecar share. It opens at its first use, because the directory may appear later.
+/// A [`Backup`] shared by the sidecar's tasks. It is opened on first use, because the directory may not exist at
+/// startup.
 #[derive(Debug)]
 pub(super) struct LazyBackup {
     url: BackupUrl,
@@ -176,7 +189,8 @@ impl LazyBackup {
     }
 
     pub(super) async fn get(&self) -> Result<&Backup, BackupError> {
-        let open = || std::future::ready(Backup::open(&self.url, &self.directory));
-        self.opened.get_or_try_init(open).await
+        self.opened
+            .get_or_try_init(|| std::future::ready(Backup::open(&self.url, &self.directory)))
+            .await
     }
 }

@@ -1,4 +1,12 @@
-//! Reads the copy for a comparison, and fetches what the start of a plan needs. Neither writes to the store.
+//! Restores a validator's history archive from the backup. Nothing here writes to the object store.
+//!
+//! 1. [`read`] compares the backup with the last ledger on the volume. The pod reports the result, and the operator
+//!    uses the reports of all validators to plan which ledger the network resumes from.
+//! 2. If the plan uses the backup, [`Backup::restore`] downloads the necessary files into the archive on the volume.
+//!    stellar-core later catches up from there.
+//!
+//! An empty volume normally needs only the newest checkpoint. A volume that already has a ledger must *replay* every
+//! later ledger, so it also needs the headers and transactions of all checkpoints in between.
 
 use std::collections::BTreeSet;
 use std::iter::StepBy;
@@ -14,196 +22,264 @@ use tokio::time::{sleep, timeout};
 
 use super::archive::{Archive, Checkpoint, MAX_CONCURRENT_REQUESTS, headers_path};
 use super::backfill::REFILL_MARKER;
-use super::extent::HEADERS_DIR;
-use super::headers::Headers;
+use super::extent::{HEADERS_DIR, block_containing};
+use super::headers::{Headers, checkpoint_containing};
 use super::sets::SetKind;
-use super::{Backup, BackupError, retry_delay};
+use super::{Backup, BackupError, clear_error, retry_delay};
 use crate::crd::BackupUrl;
 use crate::ledger::Ledger;
 use crate::ledger::backup::{BackupContents, Name, Progress};
 use crate::pod::history::layout::checkpoint_path;
 use crate::util::clock;
 
-/// Time for the store's first answers. A validator that joins a running network waits that long for one that hangs.
-const TO_ANSWER: Duration = Duration::from_secs(5);
-/// Time for the reading of the newest checkpoint.
-const TO_READ: Duration = Duration::from_secs(20);
-/// Time for a look at what a volume would replay, which can be years of history. The restore checks the rest.
-const TO_PREVIEW: Duration = Duration::from_secs(10);
-/// Time between two reports of a download.
-const PERIOD: Duration = Duration::from_secs(5);
+/// The time limit for finding the newest checkpoint. A hanging store delays a joining validator by this long.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time limit for reading the newest checkpoint and comparing it with the volume.
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The time spent checking the files to replay, which may span years. The restore itself checks the remainder.
+const PRECHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a download reports its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What the copy holds for a volume of this network with this ledger. A failure is printed, and its culprit returned.
+/// Compares the backup with the volume, and returns the result to report to the operator.
+///
+/// An error is logged and becomes part of the result. The second value names the variable or file that caused it.
 pub(crate) async fn read(
     url: &BackupUrl,
     directory: &Path,
     passphrase: Option<&str>,
-    own: Option<Ledger>,
+    volume_ledger: Option<Ledger>,
 ) -> (BackupContents, Option<Name>) {
-    let reading = async {
+    let result = Box::pin(async {
         let backup = Backup::open(url, directory)?;
-        backup.read(passphrase, own, clock::now().into()).await
-    };
-    let error = match Box::pin(reading).await {
-        Ok(reading) => return (reading, None),
+        backup.read(passphrase, volume_ledger, clock::now().into()).await
+    })
+    .await;
+    let error = match result {
+        Ok(contents) => return (contents, None),
         Err(error) => error,
     };
+
     println!("the backup {url} cannot be read: {error}");
-    let reading = match error {
+    let contents = match error {
         BackupError::Setting(_) => BackupContents::Misconfigured,
         BackupError::Unreplayable(_) => BackupContents::OutOfReach,
         _ => BackupContents::Unreadable,
     };
-    (reading, error.culprit())
+    (contents, error.culprit())
 }
 
-/// The reading of a copy that got its newest checkpoint at the time `written`.
-pub(super) fn describe_newest_checkpoint(newest: &Headers, written: SystemTime, now: SystemTime) -> BackupContents {
-    let age = now.duration_since(written).unwrap_or_default();
+/// Describes a usable backup: its last ledger, and the seconds until the next checkpoint is overdue (`rests_in`).
+///
+/// Until then, the validators that wrote the backup may still be running, so the operator does not restore from it.
+pub(super) fn describe_newest_checkpoint(newest: &Headers, written_at: SystemTime, now: SystemTime) -> BackupContents {
+    let age = now.duration_since(written_at).unwrap_or_default();
     BackupContents::Holds {
         ledger: newest.last,
         rests_in: newest.max_publish_interval().saturating_sub(age).as_secs(),
     }
 }
 
+/// How the backup's history relates to the volume's.
+#[derive(PartialEq)]
+enum Relation {
+    /// The histories agree, or the volume has nothing that contradicts the backup.
+    Compatible,
+    /// The backup belongs to another network, or to the other side of a fork.
+    Foreign,
+    /// The backup has no headers that reach back to the volume's ledger.
+    OutOfReach,
+}
+
+/// A file that is damaged in the backup, and whose repair a restore is waiting for.
+struct DamagedFile {
+    path: String,
+    /// The file's size on the volume when the download failed. Only valid files are written, so a change means a
+    /// repair.
+    size_on_volume: Option<u64>,
+}
+
 impl Backup {
+    /// Compares the backup with the volume. See the free function [`read`].
     pub(super) async fn read(
         &self,
         passphrase: Option<&str>,
-        own: Option<Ledger>,
+        volume_ledger: Option<Ledger>,
         now: SystemTime,
     ) -> Result<BackupContents, BackupError> {
-        let newest = timeout(TO_ANSWER, self.remote.newest_checkpoint()).await;
-        let Some(newest) = newest.map_err(|_| BackupError::Timeout)?? else {
+        let listing = timeout(LIST_TIMEOUT, self.remote.newest_checkpoint()).await;
+        let Some(number) = listing.map_err(|_| BackupError::Timeout)?? else {
             return Ok(BackupContents::Empty);
         };
-        let own = own.filter(|own| !own.is_genesis());
-        let comparing = timeout(TO_READ, Box::pin(self.compare(newest, passphrase, own)));
-        let (newest, is_one_history) = comparing.await.map_err(|_| BackupError::Timeout)??;
-        match is_one_history {
-            Some(true) => {}
-            Some(false) => return Ok(BackupContents::Foreign),
-            None => return Ok(BackupContents::OutOfReach),
+
+        // A volume at the genesis ledger counts as empty.
+        let volume_ledger = volume_ledger.filter(|ledger| !ledger.is_genesis());
+        let comparison = timeout(
+            COMPARE_TIMEOUT,
+            Box::pin(self.compare(number, passphrase, volume_ledger)),
+        );
+        let (newest, relation) = comparison.await.map_err(|_| BackupError::Timeout)??;
+        match relation {
+            Relation::Compatible => {}
+            Relation::Foreign => return Ok(BackupContents::Foreign),
+            Relation::OutOfReach => return Ok(BackupContents::OutOfReach),
         }
-        let end = &newest.headers.content;
-        if own.is_none_or(|own| own.number < end.last.number) {
-            timeout(TO_PREVIEW, Box::pin(self.preview(end, own)))
-                .await
-                .unwrap_or(Ok(()))?;
+
+        let headers = &newest.headers.content;
+        let backup_is_ahead = volume_ledger.is_none_or(|ledger| ledger.number < headers.last.number);
+        if backup_is_ahead {
+            // Running out of time is not an error.
+            let precheck = timeout(PRECHECK_TIMEOUT, Box::pin(self.precheck(headers, volume_ledger)));
+            precheck.await.unwrap_or(Ok(()))?;
         }
-        Ok(describe_newest_checkpoint(end, newest.state.written_at(), now))
+
+        Ok(describe_newest_checkpoint(headers, newest.state.written_at(), now))
     }
 
-    /// Fails if a restore would wait for headers or transactions, so that no plan offers it.
-    async fn preview(&self, end: &Headers, own: Option<Ledger>) -> Result<(), BackupError> {
-        for (path, found) in self.remote.check_files(end.set_files().into()).await? {
-            found.required(path)?;
+    /// Fails if a restore of `target` would lack headers or transactions, so that the operator does not plan it.
+    async fn precheck(&self, target: &Headers, volume_ledger: Option<Ledger>) -> Result<(), BackupError> {
+        for (path, status) in self.remote.check_files(target.set_files().into()).await? {
+            status.required(path)?;
         }
-        match self.remote.preview_replay(end, own).await {
-            Err(BackupError::Damaged(path)) if own.is_some() => Err(BackupError::Unreplayable(path)),
+
+        match self.remote.precheck_replay(target, volume_ledger).await {
+            Err(BackupError::Damaged(path)) if volume_ledger.is_some() => Err(BackupError::Unreplayable(path)),
             other => other,
         }
     }
 
-    /// The newest checkpoint of the copy, and whether it is of the volume's history; `None` if no headers tell.
+    /// Reads the backup's newest checkpoint, which is `number`, and compares its history with the volume's.
     async fn compare(
         &self,
-        newest: u32,
+        number: u32,
         passphrase: Option<&str>,
-        own: Option<Ledger>,
-    ) -> Result<(Box<Checkpoint>, Option<bool>), BackupError> {
-        let newest = self.remote.checkpoint(newest).await?;
-        let is_one_history = match own {
-            _ if newest.state.content.belongs_to_other_network(passphrase) => Some(false),
-            None => Some(true),
-            // stellar-core replays each ledger after its own.
-            Some(own) if own.number <= newest.number() => self.remote.contains_ledger(own).await?,
-            Some(_) => self.volume.contains_ledger(newest.last_ledger()).await?.or(Some(true)),
+        volume_ledger: Option<Ledger>,
+    ) -> Result<(Box<Checkpoint>, Relation), BackupError> {
+        let newest = self.remote.checkpoint(number).await?;
+        if newest.state.content.belongs_to_other_network(passphrase) {
+            return Ok((newest, Relation::Foreign));
+        }
+
+        let relation = match volume_ledger {
+            None => Relation::Compatible,
+            // stellar-core would replay from the volume's ledger, so the backup must contain that ledger.
+            Some(ledger) if ledger.number <= newest.number() => match self.remote.contains_ledger(ledger).await? {
+                Some(true) => Relation::Compatible,
+                Some(false) => Relation::Foreign,
+                None => Relation::OutOfReach,
+            },
+            // The volume is ahead and needs nothing from the backup, so only a contradiction matters.
+            Some(_) => match self.volume.contains_ledger(newest.last_ledger()).await? {
+                Some(false) => Relation::Foreign,
+                Some(true) | None => Relation::Compatible,
+            },
         };
-        if is_one_history == Some(true) {
+
+        if relation == Relation::Compatible {
             self.remote.check_files_exist(&newest).await?;
         }
-        Ok((newest, is_one_history))
+        Ok((newest, relation))
     }
 
-    /// Fails unless the copy still ends at this ledger. Damaged headers are left to [`Self::restore`].
+    /// Fails unless the backup still ends at `ledger`. Damaged headers are left for [`Self::restore`] to report.
     pub(crate) async fn ensure_ends_at(&self, ledger: Ledger) -> Result<(), BackupError> {
-        let is_same = self.remote.newest_checkpoint().await? == Some(ledger.number)
+        let is_unchanged = self.remote.newest_checkpoint().await? == Some(ledger.number)
             && self.remote.contains_ledger(ledger).await? != Some(false);
-        is_same.then_some(()).ok_or(BackupError::Changed)
+        if !is_unchanged {
+            return Err(BackupError::Changed);
+        }
+        Ok(())
     }
 
-    /// Fetches until the volume has what it needs. It names a damaged file, and waits for its repair.
+    /// Downloads everything that stellar-core needs to reach the `planned` ledger.
+    ///
+    /// A missing or damaged file is reported in `progress`, and retried until it has been repaired.
     pub(crate) async fn restore(
         &self,
         planned: Ledger,
-        own: Option<Ledger>,
+        volume_ledger: Option<Ledger>,
         progress: &watch::Sender<Progress>,
     ) -> Result<(), BackupError> {
-        let report_bytes = || progress.send_modify(|progress| progress.fetched = Some(self.remote.bytes_read()));
-        report_bytes();
-        // The damaged file, and its size on the volume then. Only a sound one arrives there.
-        let mut awaited = None::<(String, Option<u64>)>;
+        self.report_bytes_fetched(progress);
+
+        let mut damaged_file: Option<DamagedFile> = None;
         loop {
-            let (before, mut fetching) = (self.remote.bytes_read(), Box::pin(self.fetch(planned, own)));
-            let fetched = loop {
-                if let Ok(fetched) = timeout(PERIOD, &mut fetching).await {
-                    break fetched;
+            let bytes_before = self.remote.bytes_read();
+            let mut attempt = Box::pin(self.fetch(planned, volume_ledger));
+            let result = loop {
+                if let Ok(result) = timeout(PROGRESS_INTERVAL, &mut attempt).await {
+                    break result;
                 }
+
                 println!("{:.1} MB fetched", self.remote.bytes_read() as f64 / 1e6);
-                report_bytes();
-                if let Some((path, size)) = &awaited
-                    && self.volume.size(path).await? != *size
+                self.report_bytes_fetched(progress);
+                if let Some(file) = &damaged_file
+                    && self.volume.size(&file.path).await? != file.size_on_volume
                 {
-                    progress.send_modify(|progress| (progress.obstacle, progress.culprit) = (None, None));
+                    progress.send_modify(clear_error);
                 }
             };
-            let Err(error @ BackupError::Damaged(path)) = &fetched else {
-                return fetched;
+
+            let Err(error @ BackupError::Damaged(path)) = &result else {
+                return result;
             };
-            awaited = Some((path.clone(), self.volume.size(path).await?));
+            damaged_file = Some(DamagedFile {
+                path: path.clone(),
+                size_on_volume: self.volume.size(path).await?,
+            });
+
             println!("the restore waits for a repair of the backup: {error}");
             progress.send_modify(|progress| error.record_in(progress));
-            sleep(retry_delay(self.remote.bytes_read() - before)).await;
+            sleep(retry_delay(self.remote.bytes_read() - bytes_before)).await;
         }
     }
 
-    /// One attempt. It also checks the files that an earlier one left on the volume.
+    fn report_bytes_fetched(&self, progress: &watch::Sender<Progress>) {
+        progress.send_modify(|progress| progress.fetched = Some(self.remote.bytes_read()));
+    }
+
+    /// Makes one attempt at the download. Files left by an earlier attempt are checked and reused.
     ///
-    /// A state comes only after all that its restore needs. So a failed attempt leaves no checkpoint that the sidecar would
-    /// upload after the restore of an earlier ledger.
-    pub(super) async fn fetch(&self, planned: Ledger, own: Option<Ledger>) -> Result<(), BackupError> {
-        let Self { volume, remote: copy } = self;
-        let checkpoint = copy.checkpoint(planned.number).await?;
+    /// A checkpoint's state file is written only after everything needed to restore it. Otherwise, a failed attempt
+    /// could leave a complete checkpoint behind, which the sidecar would upload after the restore of an earlier ledger.
+    pub(super) async fn fetch(&self, planned: Ledger, volume_ledger: Option<Ledger>) -> Result<(), BackupError> {
+        let Self { volume, remote } = self;
+        let checkpoint = remote.checkpoint(planned.number).await?;
         if checkpoint.last_ledger() != planned {
             return Err(BackupError::Changed);
         }
+
         let headers = &checkpoint.headers.content;
-        Box::pin(volume.add_replayed(copy, headers, own.filter(|own| !own.is_genesis()))).await?;
-        volume.add_checkpoint(copy, &checkpoint).await?;
-        if let Err(error) = Box::pin(volume.add_previous(copy, headers)).await {
+        let volume_ledger = volume_ledger.filter(|ledger| !ledger.is_genesis());
+        Box::pin(volume.add_replayed(remote, headers, volume_ledger)).await?;
+        volume.add_checkpoint(remote, &checkpoint).await?;
+        if let Err(error) = Box::pin(volume.add_previous(remote, headers)).await {
             println!("Stellar RPC may start only at the next checkpoint: {error}");
         }
+
+        // The marker makes the `history` sidecar download the older checkpoints in the background.
         volume.write(REFILL_MARKER, Bytes::new(), PutMode::Overwrite).await?;
         volume.advance_root_state(&checkpoint).await
     }
 }
 
-/// The checkpoints that stellar-core replays before `end`, from the ledger of a used volume or on an empty one.
-fn replayed(end: &Headers, own: Option<Ledger>) -> StepBy<Range<u32>> {
-    let first = own.map_or(end.first_needed_checkpoint(), |own| {
-        own.number.saturating_add(1) | (end.length - 1)
-    });
-    (first..end.last.number).step_by(end.length as usize)
+/// Returns the checkpoints before `target` that stellar-core replays. `volume_ledger` is `None` for an empty volume.
+fn checkpoints_to_replay(target: &Headers, volume_ledger: Option<Ledger>) -> StepBy<Range<u32>> {
+    let first = match volume_ledger {
+        Some(ledger) => checkpoint_containing(ledger.number.saturating_add(1), target.length),
+        None => target.first_needed_checkpoint(),
+    };
+    (first..target.last.number).step_by(target.length as usize)
 }
 
-/// Fails unless these headers lead from the volume's ledger to `end`.
-async fn follow_chain(
-    own: Option<Ledger>,
+/// Consumes the headers in `between`, and fails unless they form a hash chain from the volume's ledger to `target`.
+async fn check_hash_chain(
+    volume_ledger: Option<Ledger>,
     between: impl Stream<Item = Result<Headers, BackupError>> + Unpin,
-    end: &Headers,
+    target: &Headers,
 ) -> Result<(), BackupError> {
-    let (mut chain, mut last) = (between.chain(stream::iter([Ok(end.clone())])), own);
+    let mut chain = between.chain(stream::iter([Ok(target.clone())]));
+    let mut last = volume_ledger;
     while let Some(headers) = chain.try_next().await? {
         if last.is_some_and(|last| headers.contains_ledger(last) == Some(false)) {
             return Err(BackupError::Damaged(headers_path(headers.last.number)));
@@ -214,73 +290,84 @@ async fn follow_chain(
 }
 
 impl Archive {
-    /// Fails where [`Self::add_replayed`] would, but reads no bucket file. Listings come first: they find a lost file fastest.
-    async fn preview_replay(&self, end: &Headers, own: Option<Ledger>) -> Result<(), BackupError> {
+    /// Checks the files that [`Self::add_replayed`] would copy from this archive, without downloading any bucket.
+    async fn precheck_replay(&self, target: &Headers, volume_ledger: Option<Ledger>) -> Result<(), BackupError> {
+        // Listings come first, because they are the fastest way to find a missing file.
         for category in [SetKind::Transactions.category(), HEADERS_DIR] {
             let mut listed = BTreeSet::new();
-            for number in replayed(end, own) {
+            for number in checkpoints_to_replay(target, volume_ledger) {
                 if !listed.contains(&number) {
-                    listed = self.list_block(category, number >> 16).await?;
+                    listed = self.list_block(category, block_containing(number)).await?;
                 }
                 if !listed.contains(&number) {
                     return Err(BackupError::Damaged(checkpoint_path(category, number)));
                 }
             }
         }
-        let check = |number: u32| async move {
-            let headers = self.headers(number).await?.required(headers_path(number))?.content;
-            let file = headers.set_file(SetKind::Transactions);
-            self.check_file(&file).await?.required(file.path)?;
-            if own.is_none() {
-                self.check_files_exist(&*self.checkpoint(number).await?).await?;
-            }
-            Ok(headers)
-        };
-        follow_chain(
-            own,
-            stream::iter(replayed(end, own))
-                .map(check)
-                .buffered(MAX_CONCURRENT_REQUESTS),
-            end,
-        )
-        .await
+
+        let checked = stream::iter(checkpoints_to_replay(target, volume_ledger))
+            .map(|number| self.precheck_replayed_checkpoint(number, volume_ledger.is_none()))
+            .buffered(MAX_CONCURRENT_REQUESTS);
+        check_hash_chain(volume_ledger, checked, target).await
     }
 
-    /// Adds what stellar-core replays before the checkpoint `end`.
+    async fn precheck_replayed_checkpoint(&self, number: u32, volume_is_empty: bool) -> Result<Headers, BackupError> {
+        let headers = self.headers(number).await?.required(headers_path(number))?.content;
+        let transactions = headers.set_file(SetKind::Transactions);
+        self.check_file(&transactions).await?.required(transactions.path)?;
+
+        if volume_is_empty {
+            let checkpoint = self.checkpoint(number).await?;
+            self.check_files_exist(&checkpoint).await?;
+        }
+        Ok(headers)
+    }
+
+    /// Copies from `source` the files that stellar-core replays before it reaches checkpoint `target`.
     pub(super) async fn add_replayed(
         &self,
-        from: &Self,
-        end: &Headers,
-        own: Option<Ledger>,
+        source: &Self,
+        target: &Headers,
+        volume_ledger: Option<Ledger>,
     ) -> Result<(), BackupError> {
-        let add = |number: u32| async move {
-            let headers = from.headers(number).await?.required(headers_path(number))?;
-            if own.is_some() {
-                self.add_headers(from, &headers).await?;
-                self.ensure_file(from, &headers.content.set_file(SetKind::Transactions))
-                    .await?;
-            } else {
-                self.add_checkpoint(from, &*from.checkpoint(number).await?).await?;
-            }
-            Ok::<_, BackupError>(headers.content)
-        };
-        let numbers = stream::iter(replayed(end, own));
-        // Whole checkpoints share their bucket files.
-        let added = numbers
-            .map(add)
-            .buffered(if own.is_some() { MAX_CONCURRENT_REQUESTS } else { 1 });
-        follow_chain(own, added, end).await
+        // An empty volume gets complete checkpoints. They share bucket files, so they are copied one at a time.
+        let volume_is_empty = volume_ledger.is_none();
+        let concurrency = if volume_is_empty { 1 } else { MAX_CONCURRENT_REQUESTS };
+
+        let copied = stream::iter(checkpoints_to_replay(target, volume_ledger))
+            .map(|number| self.add_replayed_checkpoint(source, number, volume_is_empty))
+            .buffered(concurrency);
+        check_hash_chain(volume_ledger, copied, target).await
     }
 
-    /// Adds the checkpoint before `end`. The captive core of Stellar RPC starts two ledgers before the newest one.
-    pub(super) async fn add_previous(&self, from: &Self, end: &Headers) -> Result<(), BackupError> {
-        let before = end.previous_ledger();
-        if before.number == 0 {
+    async fn add_replayed_checkpoint(
+        &self,
+        source: &Self,
+        number: u32,
+        volume_is_empty: bool,
+    ) -> Result<Headers, BackupError> {
+        let headers = source.headers(number).await?.required(headers_path(number))?;
+        if volume_is_empty {
+            self.copy_checkpoint(source, number).await?;
+        } else {
+            self.add_headers(source, &headers).await?;
+            let transactions = headers.content.set_file(SetKind::Transactions);
+            self.ensure_file(source, &transactions).await?;
+        }
+        Ok(headers.content)
+    }
+
+    /// Copies the checkpoint before `target`. Stellar RPC needs it, because its captive core starts two ledgers back.
+    pub(super) async fn add_previous(&self, source: &Self, target: &Headers) -> Result<(), BackupError> {
+        let previous_ledger = target.previous_ledger();
+        if previous_ledger.number == 0 {
             return Ok(());
         }
-        match from.checkpoint(before.number).await? {
-            previous if previous.last_ledger() == before => self.add_checkpoint(from, &previous).await,
-            _ => Err(BackupError::Damaged(headers_path(before.number))),
+
+        let previous = source.checkpoint(previous_ledger.number).await?;
+        if previous.last_ledger() != previous_ledger {
+            return Err(BackupError::Damaged(headers_path(previous_ledger.number)));
         }
+        self.add_checkpoint(source, &previous).await
     }
 }

@@ -1,13 +1,14 @@
-//! Checks the transactions or results of a checkpoint against its headers, in constant memory. Pure.
+//! Checks a checkpoint's transactions or results file against the hashes in its ledger headers, in constant memory.
 //!
-//! A record holds the set of one ledger, behind its length (RFC 5531). The hash of a set covers ranges of the record at fixed
-//! offsets, so no transaction is decoded (`Stellar-ledger.x`):
+//! The file has one length-prefixed XDR record for each ledger with transactions. The record contains that ledger's
+//! transaction set or result set. The hashed parts of a record are at fixed offsets (`Stellar-ledger.x`), so they can
+//! be hashed as they stream past, without decoding any transaction:
 //!
-//! | record | fields, with the hashed ones in brackets |
+//! | record | fields, with the hashed fields in parentheses |
 //! |---|---|
-//! | results | ledger, (count, results), 0 |
-//! | transactions before protocol 20 | ledger, (previous hash), count, (transactions), 0 |
-//! | transactions since | ledger, 32 zeros, 0, 1, (generalized set) |
+//! | results | ledger, (count, results), extension 0 |
+//! | transactions before protocol 20 | ledger, (previous ledger hash), count, (transactions), extension 0 |
+//! | transactions from protocol 20 on | ledger, 32 zero bytes, count 0, extension 1, (generalized set) |
 
 use std::collections::BTreeMap;
 
@@ -15,10 +16,14 @@ use ring::digest::{Context, SHA256};
 
 use crate::pod::history::layout::Hash;
 
-/// Bytes of a record's length, and of any other number.
-const WORD: usize = 4;
-/// Bytes at the start of a record that tell its layout.
-const HEAD: usize = 44;
+/// The size of a length prefix, ledger number, count or extension version.
+const WORD_BYTES: usize = 4;
+/// The offset of the count in a transactions record.
+const COUNT_OFFSET: usize = 36;
+/// The offset of the first transaction, or of the extension version if the count is zero.
+const AFTER_COUNT_OFFSET: usize = COUNT_OFFSET + WORD_BYTES;
+/// How much of a record is needed to tell its layout.
+const HEAD_BYTES: usize = AFTER_COUNT_OFFSET + WORD_BYTES;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SetKind {
@@ -27,6 +32,7 @@ pub(super) enum SetKind {
 }
 
 impl SetKind {
+    /// Returns the archive directory that contains this kind of file.
     pub(super) fn category(self) -> &'static str {
         match self {
             Self::Transactions => "transactions",
@@ -35,23 +41,28 @@ impl SetKind {
     }
 }
 
-/// What a header says of the set of its ledger.
+/// What a ledger's header requires of the ledger's record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ExpectedSet {
     pub(super) hash: Hash,
-    /// stellar-core writes no record for an idle ledger (`CheckpointBuilder::appendTransactionSet`).
+    /// Whether the record has yet to appear. A ledger without transactions needs none, because stellar-core omits it
+    /// (`CheckpointBuilder::appendTransactionSet`).
     pub(super) needs_record: bool,
 }
 
+/// The check of one file. Pass each decompressed chunk to [`Self::update`], then call [`Self::finish`].
 #[derive(Clone)]
 pub(super) struct SetCheck {
     kind: SetKind,
-    /// By ledger; `None` for a header with an unknown layout.
+    /// An entry for each ledger of the checkpoint. It is `None` if the ledger's header has an unknown layout.
     expected: BTreeMap<u32, Option<ExpectedSet>>,
+    /// The ledger of the last complete record.
     last_ledger: u32,
-    is_proved: bool,
-    /// The length and the head of the next record, as far as they have arrived.
-    start: Vec<u8>,
+    /// `false` if an unknown layout has prevented a comparison.
+    is_verified: bool,
+    /// The length prefix and the head of the next record, as far as they have arrived.
+    pending_prefix: Vec<u8>,
+    /// The record that is being hashed.
     record: Option<Box<Record>>,
 }
 
@@ -59,108 +70,139 @@ impl SetCheck {
     pub(super) fn new(kind: SetKind, expected: BTreeMap<u32, Option<ExpectedSet>>) -> Self {
         Self {
             kind,
-            is_proved: expected.values().all(Option::is_some),
+            is_verified: expected.values().all(Option::is_some),
             expected,
             last_ledger: 0,
-            start: Vec::new(),
+            pending_prefix: Vec::new(),
             record: None,
         }
     }
 
-    /// Takes the next unpacked bytes; `None` if the file is damaged.
+    /// Checks the next chunk. Returns `None` if the file is damaged.
     pub(super) fn update(&mut self, mut bytes: &[u8]) -> Option<()> {
         while !bytes.is_empty() {
-            if let Some(record) = &mut self.record {
-                bytes = record.consume(bytes)?;
-            } else {
-                self.start.push(*bytes.split_off_first()?);
-                if let Some(length) = number_at(&self.start, 0).map(|mark| (mark & 0x7fff_ffff) as usize)
-                    && self.start.len() == WORD + length.min(HEAD)
-                {
-                    self.record = Some(Box::new(Record::new(self.kind, length, &self.start[WORD..])?));
-                    self.start.clear();
-                }
+            match &mut self.record {
+                Some(record) => bytes = record.consume(bytes)?,
+                None => self.push_prefix_byte(*bytes.split_off_first()?)?,
             }
-            if let Some(record) = self.record.take_if(|record| record.left == 0) {
-                self.compare(*record)?;
+
+            if let Some(record) = self.record.take_if(|record| record.remaining_bytes == 0) {
+                self.compare_with_header(*record)?;
             }
         }
         Some(())
     }
 
-    fn compare(&mut self, record: Record) -> Option<()> {
-        // A replay reads forwards, and would miss this record.
+    /// Buffers a byte, and starts the next record once its layout can be told. Returns `None` if the file is damaged.
+    fn push_prefix_byte(&mut self, byte: u8) -> Option<()> {
+        self.pending_prefix.push(byte);
+
+        if let Some(length) = u32_at(&self.pending_prefix, 0).map(record_length)
+            && self.pending_prefix.len() == WORD_BYTES + length.min(HEAD_BYTES)
+        {
+            let head = &self.pending_prefix[WORD_BYTES..];
+            self.record = Some(Box::new(Record::new(self.kind, length, head)?));
+            self.pending_prefix.clear();
+        }
+        Some(())
+    }
+
+    /// Returns `None` if a complete record is out of order, belongs to another checkpoint or has the wrong hash.
+    fn compare_with_header(&mut self, record: Record) -> Option<()> {
+        // stellar-core only reads forwards during a replay, so it would miss a record that is out of order.
         if record.ledger < self.last_ledger {
             return None;
         }
         self.last_ledger = record.ledger;
+
         if let Some(expected) = self.expected.get_mut(&record.ledger)? {
             expected.needs_record = false;
-            match record.hash.map(Context::finish) {
+            match record.hasher.map(Context::finish) {
                 Some(hash) if hash.as_ref() != expected.hash => return None,
                 Some(_) => {}
-                None => self.is_proved = false,
+                None => self.is_verified = false,
             }
         }
         Some(())
     }
 
-    /// Whether the headers prove each set; `None` if the file is damaged.
+    /// Returns whether every set could be compared with its header, or `None` if the file is damaged.
     pub(super) fn finish(self) -> Option<bool> {
+        let is_truncated = !self.pending_prefix.is_empty() || self.record.is_some();
         let lacks_record = self.expected.values().flatten().any(|expected| expected.needs_record);
-        (self.start.is_empty() && self.record.is_none() && !lacks_record).then_some(self.is_proved)
+        if is_truncated || lacks_record {
+            return None;
+        }
+
+        Some(self.is_verified)
     }
 }
 
 #[derive(Clone)]
 struct Record {
     ledger: u32,
-    /// `None` for an unknown layout.
-    hash: Option<Context>,
-    /// Bytes that have not arrived yet.
-    left: usize,
-    /// Zero bytes at its end, which the hash does not cover.
-    trailer: usize,
+    /// `None` if the record has an unknown layout.
+    hasher: Option<Context>,
+    remaining_bytes: usize,
+    /// The number of bytes at the end of the record that must be zero and are not hashed.
+    trailer_bytes: usize,
 }
 
 impl Record {
+    /// Starts hashing a record of `length` bytes that begins with `head`. Returns `None` if the record is damaged.
     fn new(kind: SetKind, length: usize, head: &[u8]) -> Option<Self> {
-        let (ledger, mut hash) = (number_at(head, 0)?, Context::new(&SHA256));
-        let (hash, offset, trailer) = match kind {
-            SetKind::Results => (Some(hash), WORD, WORD),
-            // After an empty set of the old form comes the version of the extension.
-            SetKind::Transactions => match (number_at(head, 36)?, number_at(head, 40)?) {
-                (0, 1) => (Some(hash), HEAD, 0),
-                (0, 2..) => (None, HEAD, 0),
+        let ledger = u32_at(head, 0)?;
+
+        let mut hasher = Context::new(&SHA256);
+        let (hasher, body_offset, trailer_bytes) = match kind {
+            SetKind::Results => (Some(hasher), WORD_BYTES, WORD_BYTES),
+            SetKind::Transactions => match (u32_at(head, COUNT_OFFSET)?, u32_at(head, AFTER_COUNT_OFFSET)?) {
+                // A generalized set.
+                (0, 1) => (Some(hasher), HEAD_BYTES, 0),
+                // An extension from a future protocol.
+                (0, 2..) => (None, HEAD_BYTES, 0),
+                // A set from before protocol 20.
                 _ => {
-                    hash.update(&head[WORD..36]);
-                    (Some(hash), 40, WORD)
+                    let previous_ledger_hash = &head[WORD_BYTES..COUNT_OFFSET];
+                    hasher.update(previous_ledger_hash);
+                    (Some(hasher), AFTER_COUNT_OFFSET, WORD_BYTES)
                 }
             },
         };
-        let left = length - offset;
+
         let mut record = Self {
             ledger,
-            hash,
-            left,
-            trailer,
+            hasher,
+            remaining_bytes: length - body_offset,
+            trailer_bytes,
         };
-        record.consume(&head[offset..])?;
+        record.consume(&head[body_offset..])?;
         Some(record)
     }
 
-    /// Returns the bytes that follow this record; `None` if it is damaged.
+    /// Hashes the part of `bytes` that belongs to this record. Returns the rest, or `None` if the record is damaged.
     fn consume<'a>(&mut self, bytes: &'a [u8]) -> Option<&'a [u8]> {
-        let (own, rest) = bytes.split_at(bytes.len().min(self.left));
-        let (hashed, trailer) = own.split_at(own.len().min(self.left.saturating_sub(self.trailer)));
-        if let Some(hash) = &mut self.hash {
-            hash.update(hashed);
+        let (consumed, rest) = bytes.split_at(bytes.len().min(self.remaining_bytes));
+        let bytes_until_trailer = self.remaining_bytes.saturating_sub(self.trailer_bytes);
+        let (body, trailer) = consumed.split_at(consumed.len().min(bytes_until_trailer));
+
+        if let Some(hasher) = &mut self.hasher {
+            hasher.update(body);
         }
-        self.left -= own.len();
-        trailer.iter().all(|byte| *byte == 0).then_some(rest)
+        self.remaining_bytes -= consumed.len();
+
+        if trailer.iter().any(|byte| *byte != 0) {
+            return None;
+        }
+        Some(rest)
     }
 }
 
-fn number_at(bytes: &[u8], offset: usize) -> Option<u32> {
+/// Returns the length in a record's prefix, whose highest bit is a flag (RFC 5531, record marking).
+pub(super) fn record_length(mark: u32) -> usize {
+    (mark & 0x7fff_ffff) as usize
+}
+
+fn u32_at(bytes: &[u8], offset: usize) -> Option<u32> {
     Some(u32::from_be_bytes(*bytes.get(offset..)?.first_chunk()?))
 }

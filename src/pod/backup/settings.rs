@@ -1,6 +1,7 @@
-//! The variables of the backup's Secret, and the client that they configure.
+//! Builds the S3 client for a backup from environment variables, which a pod gets from the backup's Secret.
 //!
-//! object_store panics at its first request if a value does not fit into a URL or a header, so each is checked here.
+//! object_store panics on its first request if a value is not valid in a URL or a header. Every value is therefore
+//! validated here first, which also lets the error name the variable to fix.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,12 +13,12 @@ use object_store::{Certificate, ClientOptions, RetryConfig};
 use super::listing::CheckingConnector;
 use crate::ledger::backup::REGION_ENV;
 
-/// The variable with further certificate authorities, in PEM.
-const CERTIFICATES: &str = "CA_CERTIFICATES";
-const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
-const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
-/// Variables that the libraries of the program read by themselves.
-const OF_LIBRARIES: [&str; 7] = [
+/// The variable with additional certificate authorities, in PEM format.
+const CERTIFICATES_ENV: &str = "CA_CERTIFICATES";
+const KEY_ID_ENV: &str = "AWS_ACCESS_KEY_ID";
+const SECRET_KEY_ENV: &str = "AWS_SECRET_ACCESS_KEY";
+/// Variables that are read directly by this program's libraries.
+const LIBRARY_VARIABLES: [&str; 7] = [
     "HTTP_PROXY",
     "HTTPS_PROXY",
     "ALL_PROXY",
@@ -26,12 +27,11 @@ const OF_LIBRARIES: [&str; 7] = [
     "SSL_CERT_DIR",
     "RUST_LOG",
 ];
-/// Time for the upload of one part, and the longest pause in a download.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// Most bytes of a value that becomes part of a URL.
-const LONGEST_ADDRESS: usize = 2048;
+/// The time limit for uploading one part of a file, and for a stall in a download.
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
+const MAX_URL_BYTES: usize = 2048;
 
-/// It does not quote the value.
+/// A variable is invalid. The error never quotes the value, which may be secret.
 #[derive(Debug, thiserror::Error)]
 #[error("{key} is invalid: {fix}")]
 pub(crate) struct SettingError {
@@ -44,48 +44,58 @@ fn invalid(key: &str, fix: &'static str) -> SettingError {
     SettingError { key, fix }
 }
 
-/// Variables without the blanks around their values. An empty one counts as absent.
+fn invalid_certificates() -> SettingError {
+    invalid(CERTIFICATES_ENV, "give whole certificates in PEM")
+}
+
+/// Variables by name. Values are trimmed, and a variable with an empty value counts as unset.
 pub(crate) struct Settings(BTreeMap<String, String>);
 
 impl Settings {
     pub(crate) fn new(variables: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>) -> Self {
-        let trim = |text: &str| text.trim_start_matches('\u{feff}').trim().to_owned();
-        let trimmed = variables
+        let mut variables: BTreeMap<_, _> = variables
             .into_iter()
-            .map(|(key, value)| (trim(key.as_ref()), trim(value.as_ref())));
-        let mut all: BTreeMap<_, _> = trimmed.collect();
-        all.retain(|_, value| !value.is_empty());
-        if let Some(region) = all.remove(REGION_ENV) {
-            all.insert("AWS_REGION".to_owned(), region);
+            .map(|(name, value)| (trim(name.as_ref()), trim(value.as_ref())))
+            .collect();
+        variables.retain(|_, value| !value.is_empty());
+
+        // EKS sets `AWS_REGION` to the cluster's region, so the Secret's region is passed under another name.
+        if let Some(region) = variables.remove(REGION_ENV) {
+            variables.insert("AWS_REGION".to_owned(), region);
         }
-        Self(all)
+        Self(variables)
     }
 
     pub(crate) fn from_env() -> Self {
-        let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
-        Self::new(std::env::vars_os().map(|(key, value)| (text(key), text(value))))
+        let variables = std::env::vars_os().map(|(name, value)| {
+            (
+                name.to_string_lossy().into_owned(),
+                value.to_string_lossy().into_owned(),
+            )
+        });
+        Self::new(variables)
     }
 
-    /// Takes the certificate authorities of `other` unless it has its own. A PEM does not fit into an env file.
+    /// Uses the certificate authorities of `other` if none are set here. An env file cannot contain a multi-line PEM.
     pub(crate) fn with_fallback_certificates(mut self, mut other: Self) -> Self {
-        if let Some((key, pem)) = other.0.remove_entry(CERTIFICATES) {
+        if let Some((key, pem)) = other.0.remove_entry(CERTIFICATES_ENV) {
             self.0.entry(key).or_insert(pem);
         }
         self
     }
 
-    /// The names of the variables that have no effect.
+    /// Returns the names of the variables that have no effect.
     pub(crate) fn unused_variables(&self) -> impl Iterator<Item = &str> {
-        let is_read = |name: &str| {
-            name == CERTIFICATES || key_of_store(name).is_some() || OF_LIBRARIES.contains(&&*name.to_ascii_uppercase())
-        };
-        self.0.keys().map(String::as_str).filter(move |name| !is_read(name))
+        self.0
+            .keys()
+            .map(String::as_str)
+            .filter(|name| !is_known_variable(name))
     }
 
-    /// Whether it has a key, or the variables of a role.
+    /// Returns `true` if the settings have an access key, or the variables needed to assume a role.
     pub(crate) fn has_credentials(&self) -> bool {
         let sources: [&[&str]; 4] = [
-            &[KEY_ID],
+            &[KEY_ID_ENV],
             &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
             &[
                 "AWS_CONTAINER_CREDENTIALS_FULL_URI",
@@ -98,108 +108,141 @@ impl Settings {
             .any(|keys| keys.iter().all(|key| self.0.contains_key(*key)))
     }
 
-    /// Sends no request.
+    /// Validates the settings and builds a client, without sending a request.
     pub(crate) fn client(&self, bucket: &str) -> Result<AmazonS3, SettingError> {
-        for (name, key, value) in self.of_store() {
-            check(key, value).map_err(|fix| invalid(name, fix))?;
+        for (name, key, value) in self.s3_variables() {
+            validate(key, value).map_err(|fix| invalid(name, fix))?;
         }
-        for (given, other) in [(KEY_ID, SECRET_KEY), (SECRET_KEY, KEY_ID)] {
+        for (given, other) in [(KEY_ID_ENV, SECRET_KEY_ENV), (SECRET_KEY_ENV, KEY_ID_ENV)] {
             if self.0.contains_key(given) && !self.0.contains_key(other) {
                 return Err(invalid(other, "give both the ID of the key and its secret, or neither"));
             }
         }
-        // `check` also runs in programs that have installed no provider.
+
+        // The `check` command also gets here, possibly in a program that has not installed a crypto provider.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let bad_certificates = || invalid(CERTIFICATES, "give whole certificates in PEM");
+
         let base = AmazonS3Builder::new()
             .with_bucket_name(bucket)
             .with_http_connector(CheckingConnector)
-            .with_client_options(self.options().ok_or_else(bad_certificates)?)
+            .with_client_options(self.client_options().ok_or_else(invalid_certificates)?)
             .with_retry(RetryConfig {
                 max_retries: 3,
                 ..RetryConfig::default()
             });
-        let whole = self
-            .of_store()
-            .fold(base.clone(), |all, (_, key, value)| all.with_config(key, value));
-        whole.build().map_err(|_| match self.first_refused(base) {
+        let mut builder = base.clone();
+        for (_, key, value) in self.s3_variables() {
+            builder = builder.with_config(key, value);
+        }
+
+        // The builder's own error is not used, because it quotes the value and does not name the variable.
+        builder.build().map_err(|_| match self.find_rejected_variable(base) {
             Some(name) => invalid(name, "remove it, or give a value that docs/backup.md lists"),
-            None => bad_certificates(),
+            None => invalid_certificates(),
         })
     }
 
-    /// The builder's own error quotes the value, and names no variable. `None` if it fails without any.
-    fn first_refused(&self, base: AmazonS3Builder) -> Option<&str> {
+    /// Adds the variables one by one until the builder fails. Returns `None` if no variable is to blame.
+    fn find_rejected_variable(&self, base: AmazonS3Builder) -> Option<&str> {
         let mut builder = base.with_access_key_id("id").with_secret_access_key("secret");
         builder.clone().build().ok()?;
-        // Backwards, so that AWS_SERVER_SIDE_ENCRYPTION follows the AWS_SSE_… that it needs.
-        self.of_store().rev().find_map(|(name, key, value)| {
-            builder = builder.clone().with_config(key, value);
-            builder.clone().build().is_err().then_some(name)
-        })
+
+        // In reverse order, AWS_SERVER_SIDE_ENCRYPTION comes after the AWS_SSE_… variables that it depends on.
+        for (name, key, value) in self.s3_variables().rev() {
+            builder = builder.with_config(key, value);
+            if builder.clone().build().is_err() {
+                return Some(name);
+            }
+        }
+        None
     }
 
-    fn of_store(&self) -> impl DoubleEndedIterator<Item = (&str, Key, &str)> {
+    /// Returns the name, config key and value of each variable that configures the client, sorted by name.
+    fn s3_variables(&self) -> impl DoubleEndedIterator<Item = (&str, Key, &str)> {
         self.0
             .iter()
-            .filter_map(|(name, value)| Some((name.as_str(), key_of_store(name)?, value.as_str())))
+            .filter_map(|(name, value)| Some((name.as_str(), s3_config_key(name)?, value.as_str())))
     }
 
-    fn options(&self) -> Option<ClientOptions> {
-        let mut roots = match self.0.get(CERTIFICATES) {
-            Some(pem) => Certificate::from_pem_bundle(pem.as_bytes())
-                .ok()
-                .filter(|all| !all.is_empty())?,
-            None => Vec::new(),
-        };
-        let public = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter();
-        roots.extend(public.filter_map(|root| Certificate::from_der(root).ok()));
-        // Only an endpoint that begins with http:// goes without TLS.
-        let options = ClientOptions::new().with_allow_http(true);
-        let options = options.with_timeout_disabled().with_read_timeout(PATIENCE);
+    /// Returns the HTTP options, or `None` if the user's certificates are invalid.
+    fn client_options(&self) -> Option<ClientOptions> {
+        let mut roots = Vec::new();
+        if let Some(pem) = self.0.get(CERTIFICATES_ENV) {
+            roots = Certificate::from_pem_bundle(pem.as_bytes()).ok()?;
+            if roots.is_empty() {
+                return None;
+            }
+        }
+        let public_roots = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter();
+        roots.extend(public_roots.filter_map(|root| Certificate::from_der(root).ok()));
+
+        // Allowing HTTP affects only endpoints that explicitly begin with http://.
+        let options = ClientOptions::new()
+            .with_allow_http(true)
+            .with_timeout_disabled()
+            .with_read_timeout(READ_TIMEOUT);
         Some(roots.into_iter().fold(options, ClientOptions::with_root_certificate))
     }
 }
 
-fn key_of_store(name: &str) -> Option<Key> {
-    let key = name.to_ascii_lowercase().parse().ok()?;
-    (name.starts_with("AWS_") && !matches!(key, Key::Bucket | Key::Client(_))).then_some(key)
+/// Removes a byte order mark and surrounding whitespace.
+fn trim(text: &str) -> String {
+    text.trim_start_matches('\u{feff}').trim().to_owned()
 }
 
-/// The error is the fix.
-fn check(key: Key, value: &str) -> Result<(), &'static str> {
+fn is_known_variable(name: &str) -> bool {
+    name == CERTIFICATES_ENV
+        || s3_config_key(name).is_some()
+        || LIBRARY_VARIABLES.contains(&name.to_ascii_uppercase().as_str())
+}
+
+/// Returns the config key that an `AWS_…` variable sets. The bucket and the HTTP options cannot be overridden.
+fn s3_config_key(name: &str) -> Option<Key> {
+    if !name.starts_with("AWS_") {
+        return None;
+    }
+
+    match name.to_ascii_lowercase().parse().ok()? {
+        Key::Bucket | Key::Client(_) => None,
+        key => Some(key),
+    }
+}
+
+/// Checks a value. The error tells the user how to fix it.
+fn validate(key: Key, value: &str) -> Result<(), &'static str> {
     let (is_valid, fix) = match key {
         Key::Endpoint
         | Key::S3Endpoint
         | Key::StsEndpoint
         | Key::MetadataEndpoint
         | Key::ContainerCredentialsFullUri => (
-            is_address(value),
+            is_valid_url(value),
             "write https://HOST or http://HOST:PORT, without quotes or a password",
         ),
-        Key::Region | Key::DefaultRegion => (
-            value
-                .chars()
-                .all(|sign| sign.is_ascii_alphanumeric() || "-_.".contains(sign))
-                && is_address(&format!("https://s3.{value}.amazonaws.com")),
-            "write a name such as eu-west-1, without quotes",
-        ),
-        // It is only hashed, and some stores allow any password.
+        Key::Region | Key::DefaultRegion => (is_valid_region(value), "write a name such as eu-west-1, without quotes"),
+        // The secret is only hashed and never sent, and some stores allow any password.
         Key::SecretAccessKey => (!value.contains(char::is_control), "write it on one line"),
         _ => (
-            value.chars().all(|sign| matches!(sign, ' '..='~')) && !value.starts_with(['"', '\'']),
+            value.chars().all(|c| matches!(c, ' '..='~')) && !value.starts_with(['"', '\'']),
             "write it on one line of ASCII, without quotes",
         ),
     };
-    is_valid.then_some(()).ok_or(fix)
+
+    if is_valid { Ok(()) } else { Err(fix) }
 }
 
-/// object_store parses an address with both libraries.
-fn is_address(text: &str) -> bool {
-    let has_scheme = |uri: Uri| matches!(uri.scheme_str(), Some("http" | "https"));
-    text.len() <= LONGEST_ADDRESS
+fn is_valid_region(region: &str) -> bool {
+    region.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+        && is_valid_url(&format!("https://s3.{region}.amazonaws.com"))
+}
+
+/// Returns `true` for a plain HTTP or HTTPS URL that parses as both a `Uri` and a `Url`, as object_store requires.
+fn is_valid_url(text: &str) -> bool {
+    text.len() <= MAX_URL_BYTES
         && !text.contains(['@', '?', '#'])
-        && text.parse().is_ok_and(has_scheme)
+        && text
+            .parse::<Uri>()
+            .is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
         && reqwest::Url::parse(text).is_ok()
 }
 
@@ -209,7 +252,7 @@ mod tests {
 
     fn with(key: &str, value: &str) -> Settings {
         let endpoint = ("AWS_ENDPOINT_URL", "http://127.0.0.1:1");
-        Settings::new([(KEY_ID, "id"), (SECRET_KEY, "secret"), endpoint, (key, value)])
+        Settings::new([(KEY_ID_ENV, "id"), (SECRET_KEY_ENV, "secret"), endpoint, (key, value)])
     }
 
     #[test]
@@ -221,15 +264,15 @@ mod tests {
             ("AWS_ENDPOINT_URL", "http://a:hidden@localhost"),
             ("AWS_ENDPOINT_URL_S3", "http://hidden/a b"),
             ("AWS_REGION", "hidden # comment"),
-            (KEY_ID, "hidden\nline"),
-            (KEY_ID, " "),
-            (SECRET_KEY, "hidden\nline"),
+            (KEY_ID_ENV, "hidden\nline"),
+            (KEY_ID_ENV, " "),
+            (SECRET_KEY_ENV, "hidden\nline"),
             ("AWS_SESSION_TOKEN", "hidden\u{7f}"),
             ("AWS_CONDITIONAL_PUT", "hidden"),
             ("AWS_CHECKSUM_ALGORITHM", "hidden"),
-            (CERTIFICATES, "hidden"),
+            (CERTIFICATES_ENV, "hidden"),
             (
-                CERTIFICATES,
+                CERTIFICATES_ENV,
                 "-----BEGIN CERTIFICATE-----\nhiddenAA\n-----END CERTIFICATE-----",
             ),
         ] {
@@ -243,7 +286,7 @@ mod tests {
     fn blanks_and_line_ends_are_trimmed() {
         for (key, value) in [
             ("AWS_ENDPOINT_URL", "http://[::1]:1/"),
-            (KEY_ID, "id"),
+            (KEY_ID_ENV, "id"),
             ("AWS_REGION", "auto"),
         ] {
             let settings = with(key, &format!("\u{feff} {value}\t\r\n"));

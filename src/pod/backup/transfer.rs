@@ -1,6 +1,10 @@
-//! Writes the files of one archive to another. A file appears only after it has passed its check.
+//! Copies checkpoints from one history archive to another, for both uploads and restores.
 //!
-//! The caller has shown that the checkpoint belongs to the history of the archive that gets it.
+//! In every method, `self` is the destination. Files are checked as they are streamed, and appear at the destination
+//! only if they pass. Valid files that are already there are kept, so the same methods also resume and repair a copy.
+//!
+//! A checkpoint is written in a fixed order: buckets, ledger headers, the remaining files, and finally the state file,
+//! which marks it as complete. The caller must first show that the checkpoint belongs to the destination's history.
 
 use std::time::SystemTime;
 
@@ -15,90 +19,127 @@ use super::headers::Headers;
 use super::{BackupError, none_if_damaged};
 use crate::pod::history::layout::{ROOT_STATE, state_path};
 
-/// The smallest part of an upload that S3 accepts. A larger file moves in parts, so that it fits the container's 64Mi.
+/// The part size of multipart uploads. This is the minimum that S3 accepts, because the container has only 64 MiB.
 pub(super) const PART_BYTES: usize = 5 * 1024 * 1024;
-/// Files up to this size may move side by side.
-const SMALL: u64 = 512 * 1024;
+/// Files above this size are copied one at a time.
+const LARGE_FILE_BYTES: u64 = 512 * 1024;
+
+/// The outcome of [`Archive::try_write_headers`].
+#[derive(PartialEq)]
+pub(super) enum HeadersWrite {
+    /// The archive now has the given headers.
+    Stored,
+    /// The archive has valid headers of another history, which were left in place.
+    Conflict { written_at: SystemTime },
+}
 
 impl Archive {
-    /// Makes a checkpoint whole and sound here. It reads back the files that are here, and takes the others.
-    pub(super) async fn add_checkpoint(&self, from: &Self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
-        self.ensure_files(from, checkpoint.bucket_files()).await?;
-        Box::pin(self.add_headers(from, &checkpoint.headers)).await?;
-        Box::pin(self.complete_checkpoint(from, checkpoint)).await
+    /// Reads checkpoint `number` from `source`, and adds it to this archive.
+    pub(super) async fn copy_checkpoint(&self, source: &Self, number: u32) -> Result<(), BackupError> {
+        let checkpoint = source.checkpoint(number).await?;
+        self.add_checkpoint(source, &checkpoint).await
     }
 
-    /// Adds headers, also in place of half a checkpoint of another history.
-    pub(super) async fn add_headers(&self, from: &Self, headers: &Parsed<Headers>) -> Result<(), BackupError> {
+    /// Checks every file of the checkpoint in this archive, and copies the missing or damaged files from `source`.
+    pub(super) async fn add_checkpoint(&self, source: &Self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
+        self.ensure_files(source, checkpoint.bucket_files()).await?;
+        Box::pin(self.add_headers(source, &checkpoint.headers)).await?;
+        Box::pin(self.complete_checkpoint(source, checkpoint)).await
+    }
+
+    /// Adds a checkpoint's headers. They may replace an incomplete checkpoint of another history, but never a complete
+    /// one.
+    pub(super) async fn add_headers(&self, source: &Self, headers: &Parsed<Headers>) -> Result<(), BackupError> {
         let number = headers.content.last.number;
-        if self.try_write_headers(headers).await?.is_none() {
+        if self.try_write_headers(headers).await? == HeadersWrite::Stored {
             return Ok(());
         }
         if self.has_state(number).await? {
             return Err(BackupError::Foreign);
         }
-        // Headers vouch for the transactions beside them, so they come last.
+
+        // Headers vouch for the files beside them, so the other history's files are replaced first.
         for file in headers.content.set_files().into_iter().chain([scp_file(number)]) {
-            none_if_damaged(self.transfer(from, &file, PutMode::Overwrite).await)?;
+            none_if_damaged(self.transfer(source, &file, PutMode::Overwrite).await)?;
         }
         self.write(&headers_path(number), headers.bytes.clone(), PutMode::Overwrite)
             .await
     }
 
-    /// Adds headers unless sound ones are here. If those are of another history, it returns when they were written.
-    pub(super) async fn try_write_headers(&self, headers: &Parsed<Headers>) -> Result<Option<SystemTime>, BackupError> {
+    /// Writes a checkpoint's headers and reads them back, unless the archive already has valid headers for it.
+    pub(super) async fn try_write_headers(&self, headers: &Parsed<Headers>) -> Result<HeadersWrite, BackupError> {
         let number = headers.content.last.number;
-        let present = match self.headers(number).await? {
-            FileStatus::Valid(present) => present,
-            other => {
+        let stored = match self.headers(number).await? {
+            FileStatus::Valid(stored) => stored,
+            status => {
                 let path = headers_path(number);
-                self.write(&path, headers.bytes.clone(), mode_for(&other)).await?;
+                self.write(&path, headers.bytes.clone(), put_mode_for(&status)).await?;
                 self.headers(number).await?.required(path)?
             }
         };
-        Ok((present.content != headers.content).then(|| present.written_at()))
+
+        if stored.content == headers.content {
+            Ok(HeadersWrite::Stored)
+        } else {
+            Ok(HeadersWrite::Conflict {
+                written_at: stored.written_at(),
+            })
+        }
     }
 
-    /// Adds the sound transactions and results of a checkpoint that stays a hole. A used volume can then replay across it.
-    pub(super) async fn add_sets(&self, from: &Self, headers: &Headers) -> Result<(), BackupError> {
+    /// Adds the transactions and results of a checkpoint that cannot be completed, as far as they are undamaged.
+    ///
+    /// A volume that is at an earlier ledger can then still replay across this checkpoint.
+    pub(super) async fn add_sets(&self, source: &Self, headers: &Headers) -> Result<(), BackupError> {
         for file in &headers.set_files() {
-            none_if_damaged(self.ensure_file(from, file).await)?;
+            none_if_damaged(self.ensure_file(source, file).await)?;
         }
         Ok(())
     }
 
-    /// Adds the rest of a checkpoint whose buckets and headers are here. The state comes last, and makes it whole.
-    pub(super) async fn complete_checkpoint(&self, from: &Self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
-        let (number, sets) = (checkpoint.number(), checkpoint.headers.content.set_files());
-        none_if_damaged(self.ensure_file(from, &scp_file(number)).await)?;
-        let mode = match self.state(number).await? {
+    /// Adds the remaining files of a checkpoint whose buckets and headers are already in this archive.
+    pub(super) async fn complete_checkpoint(&self, source: &Self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
+        let number = checkpoint.number();
+        let set_files = checkpoint.headers.content.set_files();
+
+        // The SCP messages are optional.
+        none_if_damaged(self.ensure_file(source, &scp_file(number)).await)?;
+
+        let state_mode = match self.state(number).await? {
+            // The checkpoint is already complete, and at most needs a repair.
             FileStatus::Valid(state) if checkpoint.headers.content.allow_state(&state.content) => {
-                return self.ensure_files(from, sets).await;
+                return self.ensure_files(source, set_files).await;
             }
-            other => mode_for(&other),
+            status => put_mode_for(&status),
         };
-        for file in &sets {
-            // Without a state, a file that the headers do not prove may be left over from another history.
-            match self.check_file(file).await? {
-                FileStatus::Valid(here) if here.is_verified => {}
-                FileStatus::Valid(here)
-                    if from
-                        .check_file(file)
-                        .await?
-                        .valid()
-                        .is_some_and(|own| own.hash == here.hash) => {}
-                other => self.transfer(from, file, mode_for(&other)).await?,
+
+        for file in &set_files {
+            let status = self.check_file(file).await?;
+            let can_keep = match &status {
+                FileStatus::Valid(content) if content.is_verified => true,
+                // The headers cannot verify this file, and it may be left over from another history.
+                FileStatus::Valid(content) => {
+                    let original = source.check_file(file).await?.valid();
+                    original.is_some_and(|original| original.hash == content.hash)
+                }
+                FileStatus::Missing | FileStatus::Damaged => false,
+            };
+            if !can_keep {
+                self.transfer(source, file, put_mode_for(&status)).await?;
             }
         }
-        // Another history may have taken this upload for an abandoned one.
-        if self.try_write_headers(&checkpoint.headers).await?.is_some() {
+
+        // If this upload was slow, the other side of a fork may have considered it abandoned and replaced the headers.
+        if self.try_write_headers(&checkpoint.headers).await? != HeadersWrite::Stored {
             return Err(BackupError::Foreign);
         }
-        self.write(&state_path(number), checkpoint.state.bytes.clone(), mode)
+
+        self.write(&state_path(number), checkpoint.state.bytes.clone(), state_mode)
             .await
     }
 
-    /// Makes this checkpoint the one at which stellar-core and other readers begin, unless a later one is.
+    /// Points the root state, where readers look for the newest checkpoint, at `checkpoint` unless it names a later
+    /// one.
     pub(super) async fn advance_root_state(&self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
         if let FileStatus::Valid(Parsed { content: root, .. }) = self.root_state().await? {
             let is_current = root.ledger == checkpoint.number() && checkpoint.headers.content.allow_state(&root);
@@ -106,79 +147,93 @@ impl Archive {
                 return Ok(());
             }
         }
+
         self.write(ROOT_STATE, checkpoint.state.bytes.clone(), PutMode::Overwrite)
             .await
     }
 
+    /// Runs [`Self::ensure_file`] concurrently for all `files`.
     pub(super) async fn ensure_files(
         &self,
-        from: &Self,
+        source: &Self,
         files: impl IntoIterator<Item = GzipFile>,
     ) -> Result<(), BackupError> {
-        let take = |file: GzipFile| async move { self.ensure_file(from, &file).await };
-        let requests = files.into_iter().map(take).collect();
+        let requests = files
+            .into_iter()
+            .map(|file| async move { self.ensure_file(source, &file).await })
+            .collect();
         run_concurrently(requests).await.map(drop)
     }
 
-    /// Takes a packed file unless a sound one is here.
-    pub(super) async fn ensure_file(&self, from: &Self, file: &GzipFile) -> Result<(), BackupError> {
+    /// Copies a file from `source`, unless this archive already has a valid version of it.
+    pub(super) async fn ensure_file(&self, source: &Self, file: &GzipFile) -> Result<(), BackupError> {
         match self.check_file(file).await? {
             FileStatus::Valid(_) => {}
-            FileStatus::Missing => self.transfer(from, file, PutMode::Create).await?,
+            FileStatus::Missing => self.transfer(source, file, PutMode::Create).await?,
             FileStatus::Damaged => {
-                self.transfer(from, file, PutMode::Overwrite).await?;
+                self.transfer(source, file, PutMode::Overwrite).await?;
                 warn!(path = file.path, "a damaged file was replaced");
             }
         }
         Ok(())
     }
 
-    async fn transfer(&self, from: &Self, file: &GzipFile, mode: PutMode) -> Result<(), BackupError> {
+    /// Copies one file. Fails with [`BackupError::Damaged`] if it is missing or damaged in `source`.
+    async fn transfer(&self, source: &Self, file: &GzipFile, mode: PutMode) -> Result<(), BackupError> {
         let path = file.path.as_str();
-        let size = from
+        let size = source
             .size(path)
             .await?
             .ok_or_else(|| BackupError::Damaged(path.to_owned()))?;
-        let _alone = if size > SMALL {
+        let _large_transfer_guard = if size > LARGE_FILE_BYTES {
             Some(self.large_transfer_lock.lock().await)
         } else {
             None
         };
+
         let mut upload = None;
-        let streamed = Box::pin(self.stream(from, file, mode, &mut upload)).await;
-        match (&streamed, upload) {
-            (Ok(()), _) => self.cache_checked_bucket(path, size).await,
-            // A store charges for the parts of an open upload.
-            (Err(_), Some(mut upload)) => _ = upload.abort().await,
-            (Err(_), None) => {}
+        let result = Box::pin(self.stream(source, file, mode, &mut upload)).await;
+        if result.is_ok() {
+            self.cache_checked_bucket(path, size).await;
+        } else if let Some(mut upload) = upload {
+            // Stores charge for the parts of an unfinished upload.
+            let _ = upload.abort().await;
         }
-        streamed
+        result
     }
 
+    /// Streams a file through its check into this archive.
+    ///
+    /// A file larger than [`PART_BYTES`] needs a multipart upload, to which `mode` does not apply. That upload is left
+    /// in `upload`, so that the caller can abort it after an error.
     async fn stream(
         &self,
-        from: &Self,
-        packed: &GzipFile,
+        source: &Self,
+        file: &GzipFile,
         mode: PutMode,
         upload: &mut Option<Box<dyn MultipartUpload>>,
     ) -> Result<(), BackupError> {
-        let path = packed.path.as_str();
-        let damaged = || BackupError::Damaged(path.to_owned());
-        let file = from.open(path).await?.ok_or_else(damaged)?;
-        let mut part = Vec::with_capacity(file.meta.size.min(PART_BYTES as u64) as usize);
-        let (mut chunks, mut check) = (file.into_stream(), ContentCheck::new(packed));
+        let path = file.path.as_str();
+        let Some(object) = source.open(path).await? else {
+            return Err(BackupError::Damaged(path.to_owned()));
+        };
+
+        let mut part = Vec::with_capacity(object.meta.size.min(PART_BYTES as u64) as usize);
+        let mut chunks = object.into_stream();
+        let mut check = ContentCheck::new(file);
         while let Some(mut chunk) = chunks.try_next().await? {
-            from.count_bytes_read(&chunk);
+            source.count_bytes_read(&chunk);
             if !check.update(&chunk) {
-                return Err(damaged());
+                return Err(BackupError::Damaged(path.to_owned()));
             }
-            // R2 wants parts of one size.
+
+            // Cloudflare R2 requires all parts but the last to have the same size.
             while part.len() + chunk.len() > PART_BYTES {
                 part.extend_from_slice(&chunk.split_to(PART_BYTES - part.len()));
                 let upload = match upload {
                     Some(upload) => upload,
                     None => {
-                        self.sweep(path).await;
+                        self.remove_staging_files(path).await;
                         upload.insert(self.store.put_multipart(&path.into()).await?)
                     }
                 };
@@ -187,30 +242,43 @@ impl Archive {
             }
             part.extend_from_slice(&chunk);
         }
-        check.finish().ok_or_else(damaged)?;
+
+        if check.finish().is_none() {
+            return Err(BackupError::Damaged(path.to_owned()));
+        }
+
         let Some(upload) = upload else {
             return self.write(path, part.into(), mode).await;
         };
         upload.put_part(part.into()).await?;
-        Ok(upload.complete().await.map(drop)?)
+        upload.complete().await?;
+        Ok(())
     }
 
-    /// If the condition of `mode` fails, the file of the other writer stays.
+    /// Writes a file in one request. Losing a conditional write is not an error: the other writer's file is kept.
     pub(super) async fn write(&self, path: &str, bytes: Bytes, mode: PutMode) -> Result<(), BackupError> {
-        self.sweep(path).await;
+        self.remove_staging_files(path).await;
+
         let path = path.into();
         match self.store.put_opts(&path, bytes.clone().into(), mode.into()).await {
-            // S3 answers so also while the write of another validator may yet fail.
-            Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => self.store.head(&path).await.map(drop)?,
-            // With AWS_CONDITIONAL_PUT=disabled, for a store that refuses the condition.
-            Err(Error::NotImplemented { .. }) => self.store.put(&path, bytes.into()).await.map(drop)?,
-            written => written.map(drop)?,
+            Ok(_) => {}
+            // S3 also reports a conflict with a write that is still in progress and may fail, so check that the file
+            // exists.
+            Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
+                self.store.head(&path).await?;
+            }
+            // The user has set AWS_CONDITIONAL_PUT=disabled, because the store does not support conditional writes.
+            Err(Error::NotImplemented { .. }) => {
+                self.store.put(&path, bytes.into()).await?;
+            }
+            Err(error) => return Err(error.into()),
         }
         Ok(())
     }
 
-    /// Deletes what killed processes left of a file on the volume: object_store writes to `PATH#1`, `PATH#2` and so on.
-    async fn sweep(&self, path: &str) {
+    /// Deletes partial files that killed processes left on the volume. object_store names them `PATH#1`, `PATH#2` and
+    /// so on.
+    async fn remove_staging_files(&self, path: &str) {
         let Some(directory) = &self.directory else { return };
         for attempt in 1..=u32::MAX {
             let staged = directory.join(format!("{}#{attempt}", path.trim_start_matches('/')));
@@ -221,8 +289,8 @@ impl Archive {
     }
 }
 
-fn mode_for<T>(present: &FileStatus<T>) -> PutMode {
-    match present {
+fn put_mode_for<T>(existing: &FileStatus<T>) -> PutMode {
+    match existing {
         FileStatus::Missing => PutMode::Create,
         FileStatus::Damaged | FileStatus::Valid(_) => PutMode::Overwrite,
     }

@@ -1,4 +1,13 @@
-//! Keeps the newest checkpoint of a volume safe in the copy.
+//! Uploads new checkpoints from a validator's volume to the backup in the object store.
+//!
+//! Every validator's `history` sidecar runs an [`Uploader`] against the same backup. In each round, [`TipUploader`]
+//! brings the backup up to the volume's newest checkpoint, and [`Backfill`] then gets a time slice for older history.
+//!
+//! A checkpoint is *safe* once every file needed to restore it has been checked in the backup, whoever uploaded it.
+//! Damaged files are repaired from the volume along the way. The newest safe ledger is reported in [`Progress`].
+//!
+//! A checkpoint that is damaged on the volume becomes a *hole*: only its headers, transactions and results are
+//! uploaded, which keeps the hash chain intact. Another validator can complete it later.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,18 +22,18 @@ use super::archive::{Checkpoint, headers_path};
 use super::backfill::Backfill;
 use super::content::GzipFile;
 use super::headers::Headers;
-use super::{Backup, BackupError, LazyBackup, none_if_damaged, retry_delay};
+use super::{Backup, BackupError, LazyBackup, clear_error, none_if_damaged, retry_delay};
 use crate::ledger::Ledger;
 use crate::ledger::backup::Progress;
 
-/// Time between two looks at the volume.
-const PERIOD: Duration = Duration::from_secs(3);
-/// Time after which the bucket files of the newest checkpoint are read back again.
+/// How often the volume is checked for a new checkpoint.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// How often the bucket files of the newest checkpoint are downloaded and checked again.
 pub(super) const READ_BACK_INTERVAL: Duration = Duration::from_secs(23 * 3600);
-/// Time for the other validators to add a checkpoint that is damaged on this volume, before it becomes a hole.
-const BEFORE_HOLE: Duration = Duration::from_secs(20);
+/// How long other validators get to upload a checkpoint that is damaged on this volume, before it becomes a hole.
+const HOLE_DELAY: Duration = Duration::from_secs(20);
 
-/// Copies until it is dropped. No failure ends it: a sidecar that ends would make its validator not Ready.
+/// Keeps the backup current. Every error is retried, because the validator's pod is not Ready if the sidecar exits.
 pub(in crate::pod) async fn run(
     shared: Arc<LazyBackup>,
     kept_ledgers: Option<u32>,
@@ -34,213 +43,233 @@ pub(in crate::pod) async fn run(
     let backup = loop {
         match shared.get().await {
             Ok(backup) => break backup,
-            Err(error) => report(&error, &progress),
+            Err(error) => report_error(&error, &progress),
         }
         sleep(retry_delay(0)).await;
     };
+
     let mut uploader = Uploader::new(backup, kept_ledgers, &progress);
     loop {
-        sleep(attempt(backup, &progress, Box::pin(uploader.run_round())).await).await;
+        let delay = attempt(backup, &progress, Box::pin(uploader.run_round())).await;
+        sleep(delay).await;
     }
 }
 
-/// Reports a failure of the work, and returns the pause before the next attempt.
+/// Runs `work` and reports its error, if any. Returns how long to wait before the next attempt.
 async fn attempt(
     backup: &Backup,
     progress: &watch::Sender<Progress>,
     work: impl Future<Output = Result<(), BackupError>>,
 ) -> Duration {
-    let before = backup.bytes_read();
+    let bytes_before = backup.bytes_read();
     let Err(error) = work.await else { return Duration::ZERO };
-    report(&error, progress);
-    retry_delay(backup.bytes_read() - before)
+
+    report_error(&error, progress);
+    retry_delay(backup.bytes_read() - bytes_before)
 }
 
-fn report(error: &BackupError, progress: &watch::Sender<Progress>) {
+fn report_error(error: &BackupError, progress: &watch::Sender<Progress>) {
     warn!(%error, "the backup is not current");
     progress.send_modify(|progress| error.record_in(progress));
 }
 
 pub(super) struct Uploader<'a> {
-    tip: Tip<'a>,
-    fill: Backfill<'a>,
+    tip: TipUploader<'a>,
+    backfill: Backfill<'a>,
 }
 
 impl<'a> Uploader<'a> {
     pub(super) fn new(backup: &'a Backup, kept_ledgers: Option<u32>, progress: &'a watch::Sender<Progress>) -> Self {
         Self {
-            tip: Tip {
+            tip: TipUploader {
                 backup,
                 progress,
                 safe: None,
-                read_back: Instant::now(),
+                last_read_back: Instant::now(),
             },
-            fill: Backfill::new(backup, kept_ledgers, progress),
+            backfill: Backfill::new(backup, kept_ledgers, progress),
         }
     }
 
-    /// Makes the newest checkpoint safe, and spends one period on older ones. At rest it sends no request.
+    /// Makes the newest checkpoint safe, then spends one [`POLL_INTERVAL`] on older checkpoints.
+    ///
+    /// A round with nothing to do sends no request to the object store.
     pub(super) async fn run_round(&mut self) -> Result<(), BackupError> {
         self.tip.advance().await?;
-        let end = Instant::now() + PERIOD;
+
+        let deadline = Instant::now() + POLL_INTERVAL;
         if let Some(safe) = self.tip.safe.clone() {
-            // The next upload clears the obstacle.
-            Box::pin(self.fill_until(&safe, end))
-                .await
-                .inspect_err(|_| self.tip.safe = None)?;
+            let result = Box::pin(self.backfill_until(&safe, deadline)).await;
+            if result.is_err() {
+                // Only a successful upload clears a reported error, so make the next round repeat the upload.
+                self.tip.safe = None;
+                return result;
+            }
         }
-        sleep_until(end).await;
+
+        sleep_until(deadline).await;
         Ok(())
     }
 
-    /// An old file that is large or hangs can take far beyond `end`, so new checkpoints are uploaded meanwhile. Neither part
-    /// cancels the other, because that would leave an upload open.
-    async fn fill_until(&mut self, safe: &Headers, end: Instant) -> Result<(), BackupError> {
-        let (Self { tip, fill }, ended) = (self, Notify::new());
-        let older = fill.run_until(safe, end).inspect(|_| ended.notify_one());
-        let newer = async {
-            let mut pause = PERIOD;
-            while timeout(pause, ended.notified()).await.is_err() {
-                pause = attempt(tip.backup, tip.progress, tip.advance()).await.max(PERIOD);
+    /// Runs the backfill, and keeps uploading new checkpoints if a large or stalled file makes it overrun `deadline`.
+    async fn backfill_until(&mut self, safe: &Headers, deadline: Instant) -> Result<(), BackupError> {
+        let Self { tip, backfill } = self;
+        let backfill_ended = Notify::new();
+
+        let copy_old = backfill
+            .run_until(safe, deadline)
+            .inspect(|_| backfill_ended.notify_one());
+        let upload_new = async {
+            let mut delay = POLL_INTERVAL;
+            while timeout(delay, backfill_ended.notified()).await.is_err() {
+                delay = attempt(tip.backup, tip.progress, tip.advance())
+                    .await
+                    .max(POLL_INTERVAL);
             }
         };
-        tokio::join!(older, newer).0
+
+        // Cancelling either future could leave a multipart upload open, so both run to completion.
+        let (result, ()) = tokio::join!(copy_old, upload_new);
+        result
     }
 }
 
-/// The newest end of the copy.
-struct Tip<'a> {
+/// Maintains the newest end of the backup. In its methods, `volume_end` is the newest checkpoint on the volume.
+struct TipUploader<'a> {
     backup: &'a Backup,
     progress: &'a watch::Sender<Progress>,
     /// The volume's newest checkpoint, once it is safe.
     safe: Option<Headers>,
-    read_back: Instant,
+    last_read_back: Instant,
 }
 
-impl Tip<'_> {
+impl TipUploader<'_> {
+    /// Makes the volume's newest checkpoint safe, unless it is already known to be.
     async fn advance(&mut self) -> Result<(), BackupError> {
-        if self.read_back.elapsed() >= READ_BACK_INTERVAL {
+        if self.last_read_back.elapsed() >= READ_BACK_INTERVAL {
             self.backup.remote.clear_check_cache().await;
-            (self.safe, self.read_back) = (None, Instant::now());
+            self.safe = None;
+            self.last_read_back = Instant::now();
         }
+
+        // After an error, `self.safe` stays `None`, so that the next round checks the backup again.
         let safe = self.safe.take();
         self.safe = match self.backup.volume.newest_state(u32::MAX).await? {
-            Some(newest) if safe.as_ref().is_none_or(|safe| safe.last.number != newest) => {
-                Box::pin(self.upload(newest)).await?
+            Some(volume_end) if safe.as_ref().is_none_or(|safe| safe.last.number != volume_end) => {
+                Box::pin(self.upload(volume_end)).await?
             }
             _ => safe,
         };
         Ok(())
     }
 
-    /// Returns the headers of that checkpoint; `None` if another writer came first, so that the next round decides again.
-    async fn upload(&self, newest: u32) -> Result<Option<Headers>, BackupError> {
-        let copied = match self.backup.remote.newest_checkpoint().await? {
-            None => {
-                self.progress
-                    .send_modify(|progress| (progress.ledger, progress.first) = (0, None));
-                Box::pin(self.backup.begin(newest)).await?
-            }
-            copied => copied,
-        };
-        let Some(copied) = copied else { return Ok(None) };
-        let common = self.backup.last_common_checkpoint(newest, copied).await;
-        let mut end = common.inspect_err(|error| self.doubt(error))?;
-        self.progress
-            .send_modify(|progress| progress.is_stale = end.is_far_behind(newest));
-        // Also before new checkpoints, which share its buckets. Its damage must not stop them.
-        let mut secured = Box::pin(self.secure(&end, newest)).await;
-        if end.last.number < newest {
-            let appended = Box::pin(self.append_all(&mut end, newest)).await;
-            if end.last.number > copied {
-                secured = Box::pin(self.secure(&end, newest)).await;
-            }
-            appended?;
+    /// Uploads everything up to `volume_end`, and returns that checkpoint's headers.
+    ///
+    /// Returns `None` if another writer came first. The next round then compares the volume with the backup again.
+    async fn upload(&self, volume_end: u32) -> Result<Option<Headers>, BackupError> {
+        let mut backup_end = self.backup.remote.newest_checkpoint().await?;
+        if backup_end.is_none() {
+            self.progress.send_modify(|progress| {
+                progress.ledger = 0;
+                progress.first = None;
+            });
+            backup_end = Box::pin(self.backup.upload_first_checkpoint(volume_end)).await?;
         }
-        secured?;
+        let Some(backup_end) = backup_end else { return Ok(None) };
+
+        let common = self.backup.last_common_checkpoint(volume_end, backup_end).await;
+        let mut tip = common.inspect_err(|error| self.reset_safe_ledger_if_damaged(error))?;
         self.progress
-            .send_modify(|progress| (progress.obstacle, progress.culprit) = (None, None));
-        Ok(Some(end).filter(|end| end.last.number == newest))
+            .send_modify(|progress| progress.is_stale = tip.is_far_behind(volume_end));
+
+        // Repair the current tip first, because new checkpoints share its buckets. A failure must not hold them up,
+        // so the error is deferred, and it no longer matters once there is a newer tip.
+        let mut repair_result = Box::pin(self.make_safe(&tip, volume_end)).await;
+        if tip.last.number < volume_end {
+            let append_result = Box::pin(self.append_all(&mut tip, volume_end)).await;
+            if tip.last.number > backup_end {
+                repair_result = Box::pin(self.make_safe(&tip, volume_end)).await;
+            }
+            append_result?;
+        }
+        repair_result?;
+
+        self.progress.send_modify(clear_error);
+        if tip.last.number != volume_end {
+            return Ok(None);
+        }
+        Ok(Some(tip))
     }
 
-    /// Adds the checkpoints after `end` in their order, and moves it along. It never jumps: a used volume needs each ledger
-    /// since its own, and the sidecar of an earlier release prunes all below the copy's end.
-    async fn append_all(&self, end: &mut Headers, newest: u32) -> Result<(), BackupError> {
-        let Backup { volume, remote: copy } = self.backup;
-        let (mut last, mut holes, mut damaged) = (end.last, Vec::new(), None::<String>);
-        while last.number < newest {
-            let number = last.number.saturating_add(end.length);
+    /// Uploads the checkpoints after `tip` in order, moving `tip` along. Stops early if another writer comes first.
+    ///
+    /// It never skips ahead. A volume at an earlier ledger needs every later ledger to be restored, and the sidecar of
+    /// an earlier release prunes everything below the end of the backup.
+    async fn append_all(&self, tip: &mut Headers, volume_end: u32) -> Result<(), BackupError> {
+        let Backup { volume, remote } = self.backup;
+        let mut previous = tip.last;
+        // The damaged checkpoints since `tip`, and the file that the last of them failed on.
+        let mut holes = Vec::new();
+        let mut damaged_file: Option<String> = None;
+
+        while previous.number < volume_end {
+            let number = previous.number.saturating_add(tip.length);
             let headers = volume.headers(number).await?.valid().ok_or(BackupError::Gap)?.content;
-            if headers.previous_ledger() != last {
+            if headers.previous_ledger() != previous {
                 return Err(BackupError::Foreign);
             }
-            last = headers.last;
-            let append = async {
-                let checkpoint = volume.checkpoint(number).await?;
-                match damaged
-                    .as_ref()
-                    .filter(|path| checkpoint.bucket_files().iter().any(|file| file.path == **path))
-                {
-                    Some(path) => Err(BackupError::Damaged(path.clone())),
-                    None => self.backup.append(&checkpoint, &holes).await,
-                }
-            };
-            match Box::pin(append).await {
+            previous = headers.last;
+
+            let result = Box::pin(self.backup.append(number, &holes, damaged_file.as_deref())).await;
+            match result {
                 Ok(false) => return Ok(()),
                 Ok(true) => {
                     debug!(ledger = number, "checkpoint copied");
-                    if headers.first_needed_checkpoint() == number {
-                        self.report_safe(&headers, newest);
+                    let is_restorable_alone = headers.first_needed_checkpoint() == number;
+                    if is_restorable_alone {
+                        self.report_safe(&headers, volume_end);
                     }
-                    (*end, holes, damaged) = (headers, Vec::new(), None);
+                    *tip = headers;
+                    holes.clear();
+                    damaged_file = None;
                 }
                 Err(BackupError::Damaged(path)) => {
-                    if holes.is_empty() && copy.wait_for_checkpoint(number, BEFORE_HOLE).await? {
+                    if holes.is_empty() && remote.wait_for_checkpoint(number, HOLE_DELAY).await? {
                         return Ok(());
                     }
                     holes.push(number);
-                    damaged = Some(path);
+                    damaged_file = Some(path);
                 }
                 Err(error) => return Err(error),
             }
         }
-        damaged.map_or(Ok(()), |path| Err(BackupError::Damaged(path)))
+
+        match damaged_file {
+            Some(path) => Err(BackupError::Damaged(path)),
+            None => Ok(()),
+        }
     }
 
-    /// Reads back what a restore of this checkpoint fetches, and repairs it from the volume.
-    async fn secure(&self, end: &Headers, newest: u32) -> Result<(), BackupError> {
-        let needed = async {
-            let checkpoint = self.backup.checkpoint_at(end.last).await?;
-            none_if_damaged(self.backup.remote.check_files_exist(&checkpoint).await)?;
-            let mut before = self.backup.repair(&checkpoint).await?;
-            while before.number >= end.first_needed_checkpoint() {
-                before = self.backup.repair(&*self.backup.checkpoint_at(before).await?).await?;
-            }
-            self.backup.remote.advance_root_state(&checkpoint).await?;
-            Ok(before)
-        };
-        let before = needed.await.inspect_err(|error| self.doubt(error))?;
-        // Stellar RPC begins in the checkpoint before. A validator that has just joined lacks it.
-        let previous = async {
-            let Backup { volume, remote: copy } = self.backup;
-            if before.number > 0 && (volume.has_state(before.number).await? || copy.has_state(before.number).await?) {
-                self.backup.repair(&*self.backup.checkpoint_at(before).await?).await?;
-            }
-            Ok(())
-        };
-        let repaired = previous.await;
-        self.report_safe(end, newest);
-        repaired
+    /// Checks and repairs everything that a restore of `tip` would download, then reports the checkpoint as safe.
+    async fn make_safe(&self, tip: &Headers, volume_end: u32) -> Result<(), BackupError> {
+        let required_result = self.backup.repair_required_checkpoints(tip).await;
+        let previous = required_result.inspect_err(|error| self.reset_safe_ledger_if_damaged(error))?;
+
+        // Only Stellar RPC needs the previous checkpoint, so `tip` is safe even if this repair fails.
+        let previous_result = self.backup.repair_if_present(previous).await;
+        self.report_safe(tip, volume_end);
+        previous_result
     }
 
-    fn report_safe(&self, end: &Headers, newest: u32) {
+    fn report_safe(&self, checkpoint: &Headers, volume_end: u32) {
         self.progress.send_modify(|progress| {
-            (progress.ledger, progress.is_stale) = (end.last.number, end.is_far_behind(newest));
+            progress.ledger = checkpoint.last.number;
+            progress.is_stale = checkpoint.is_far_behind(volume_end);
         });
     }
 
-    /// Any older checkpoint may need a damaged file too, so no ledger is known to be safe.
-    fn doubt(&self, error: &BackupError) {
+    /// Stops reporting any ledger as safe if a file is damaged, because older checkpoints may need the same file.
+    fn reset_safe_ledger_if_damaged(&self, error: &BackupError) {
         if matches!(error, BackupError::Damaged(_)) {
             self.progress.send_modify(|progress| progress.ledger = 0);
         }
@@ -248,106 +277,161 @@ impl Tip<'_> {
 }
 
 impl Backup {
-    /// Writes the first checkpoint of an empty copy, and returns its number; `None` if another writer came first.
-    async fn begin(&self, newest: u32) -> Result<Option<u32>, BackupError> {
-        let mut first = self.volume.checkpoint(newest).await?;
+    /// Starts an empty backup. Returns the number of its first checkpoint, or `None` if another writer came first.
+    async fn upload_first_checkpoint(&self, volume_end: u32) -> Result<Option<u32>, BackupError> {
+        let mut first = self.volume.checkpoint(volume_end).await?;
         let number = first.headers.content.first_needed_checkpoint();
-        if number < newest {
+        if number < volume_end {
             first = none_if_damaged(self.volume.checkpoint(number).await)?.ok_or(BackupError::Gap)?;
         }
+
         self.remote.clear_check_cache().await;
         self.remote.ensure_files(&self.volume, first.bucket_files()).await?;
+
+        // Claiming the headers may take so long that the claim on the origin expires, so the origin is checked again.
         let has_won = self.remote.claim_origin(first.last_ledger()).await?
             && self.remote.claim_headers(&self.volume, &first.headers).await?
-            // The wait for the headers may have cost the origin.
             && self.remote.has_origin(first.last_ledger()).await?;
-        if has_won {
-            self.remote.complete_checkpoint(&self.volume, &first).await?;
+        if !has_won {
+            return Ok(None);
         }
-        Ok(has_won.then_some(number))
+
+        self.remote.complete_checkpoint(&self.volume, &first).await?;
+        Ok(Some(number))
     }
 
-    /// Adds a checkpoint, and the holes that link it to the copy. Returns false if another history came first.
-    async fn append(&self, checkpoint: &Checkpoint, holes: &[u32]) -> Result<bool, BackupError> {
-        self.remote
-            .ensure_files(&self.volume, checkpoint.bucket_files())
-            .await?;
-        for number in [holes, &[checkpoint.number()]].concat() {
-            let headers = self.volume.headers(number).await?.valid().ok_or(BackupError::Gap)?;
+    /// Uploads a checkpoint and the `holes` that link it to the backup. Returns `false` if another history came first.
+    ///
+    /// Fails at once if the checkpoint needs `damaged_file`, which saves reading the same bad bucket again.
+    async fn append(&self, number: u32, holes: &[u32], damaged_file: Option<&str>) -> Result<bool, BackupError> {
+        let checkpoint = self.volume.checkpoint(number).await?;
+        let buckets = checkpoint.bucket_files();
+        if let Some(path) = damaged_file
+            && buckets.iter().any(|file| file.path == path)
+        {
+            return Err(BackupError::Damaged(path.to_owned()));
+        }
+        self.remote.ensure_files(&self.volume, buckets).await?;
+
+        for claimed in [holes, &[number]].concat() {
+            let headers = self.volume.headers(claimed).await?.valid().ok_or(BackupError::Gap)?;
             if !self.remote.claim_headers(&self.volume, &headers).await? {
                 return Ok(false);
             }
-            if holes.contains(&number) {
+            if holes.contains(&claimed) {
                 self.remote.add_sets(&self.volume, &headers.content).await?;
             }
         }
-        self.remote.complete_checkpoint(&self.volume, checkpoint).await?;
+
+        self.remote.complete_checkpoint(&self.volume, &checkpoint).await?;
         Ok(true)
     }
 
-    /// The checkpoint that ends at a ledger of the copy's history, from the copy or else from the volume.
-    async fn checkpoint_at(&self, ledger: Ledger) -> Result<Box<Checkpoint>, BackupError> {
-        let found = match self.remote.checkpoint(ledger.number).await {
-            Err(error @ BackupError::Damaged(_)) => {
-                none_if_damaged(self.volume.checkpoint(ledger.number).await)?.ok_or(error)?
-            }
-            found => found?,
-        };
-        let is_linked = found.last_ledger() == ledger;
-        is_linked
-            .then_some(found)
-            .ok_or_else(|| BackupError::Damaged(headers_path(ledger.number)))
+    /// Repairs all checkpoints that a validator needs to restore `tip`. Returns the ledger before the oldest of them.
+    async fn repair_required_checkpoints(&self, tip: &Headers) -> Result<Ledger, BackupError> {
+        let checkpoint = self.checkpoint_ending_at(tip.last).await?;
+        // This drops deleted or resized buckets from the check cache, so that the repair notices them.
+        none_if_damaged(self.remote.check_files_exist(&checkpoint).await)?;
+        self.remote.add_checkpoint(&self.volume, &checkpoint).await?;
+
+        let mut previous = checkpoint.headers.content.previous_ledger();
+        while previous.number >= tip.first_needed_checkpoint() {
+            previous = self.repair(previous).await?;
+        }
+
+        self.remote.advance_root_state(&checkpoint).await?;
+        Ok(previous)
     }
 
-    /// Returns the ledger before the checkpoint.
-    async fn repair(&self, checkpoint: &Checkpoint) -> Result<Ledger, BackupError> {
-        self.remote.add_checkpoint(&self.volume, checkpoint).await?;
+    /// Repairs the checkpoint that ends at `ledger`, if either side has it. A validator that has just joined may not.
+    async fn repair_if_present(&self, ledger: Ledger) -> Result<(), BackupError> {
+        let number = ledger.number;
+        if number > 0 && (self.volume.has_state(number).await? || self.remote.has_state(number).await?) {
+            self.repair(ledger).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks and repairs the backup of the checkpoint that ends at `ledger`. Returns the ledger before that
+    /// checkpoint.
+    async fn repair(&self, ledger: Ledger) -> Result<Ledger, BackupError> {
+        let checkpoint = self.checkpoint_ending_at(ledger).await?;
+        self.remote.add_checkpoint(&self.volume, &checkpoint).await?;
         Ok(checkpoint.headers.content.previous_ledger())
     }
 
-    /// Whether the copy has this checkpoint of the volume. It reads the files back, and repairs them while it still can.
-    pub(crate) async fn is_backed_up(&self, number: u32) -> Result<bool, BackupError> {
-        let compared = async {
-            let Some(own) = self.volume.headers(number).await?.valid() else {
-                return self.holds_remains(number).await;
-            };
-            if self.remote.contains_ledger(own.content.last).await? != Some(true) {
-                return Ok(false);
+    /// Reads a checkpoint from the backup, or else from the volume. `ledger` must belong to the backup's history.
+    async fn checkpoint_ending_at(&self, ledger: Ledger) -> Result<Box<Checkpoint>, BackupError> {
+        let checkpoint = match self.remote.checkpoint(ledger.number).await {
+            Err(error @ BackupError::Damaged(_)) => {
+                none_if_damaged(self.volume.checkpoint(ledger.number).await)?.ok_or(error)?
             }
-            self.repair(&*self.checkpoint_at(own.content.last).await?).await?;
-            self.holds_files(&own.content.set_files()).await
+            result => result?,
         };
-        Ok(self.remote.has_state(number).await? && none_if_damaged(Box::pin(compared).await)? == Some(true))
+
+        if checkpoint.last_ledger() != ledger {
+            return Err(BackupError::Damaged(headers_path(ledger.number)));
+        }
+        Ok(checkpoint)
     }
 
-    /// An interrupted pruning leaves a state without headers. Nothing links its files to the copy, so they repair nothing,
-    /// and the copy's headers do not speak for them.
-    async fn holds_remains(&self, number: u32) -> Result<bool, BackupError> {
-        let copied = self.remote.checkpoint(number).await?;
-        let own = self.volume.state(number).await?.valid();
-        let unlinked = copied.headers.content.set_files().map(|file| GzipFile::new(file.path));
-        Ok(
-            own.is_some_and(|own| own.content.buckets == copied.state.content.buckets)
-                && !copied.uses_root_state
-                && self.holds_files(&copied.required_files()).await?
-                && self.holds_files(&unlinked).await?,
-        )
+    /// Returns `true` if the backup has a valid copy of a checkpoint, so that it can be pruned from the volume.
+    ///
+    /// The backup's files are read back, and repaired while the volume still has them.
+    pub(crate) async fn is_backed_up(&self, number: u32) -> Result<bool, BackupError> {
+        if !self.remote.has_state(number).await? {
+            return Ok(false);
+        }
+
+        let result = Box::pin(self.repair_and_compare(number)).await;
+        Ok(none_if_damaged(result)? == Some(true))
     }
 
-    /// Whether the copy has each file with proved content, or else with that of the volume.
-    async fn holds_files(&self, files: &[GzipFile]) -> Result<bool, BackupError> {
+    async fn repair_and_compare(&self, number: u32) -> Result<bool, BackupError> {
+        let Some(headers) = self.volume.headers(number).await?.valid() else {
+            return self.are_leftovers_backed_up(number).await;
+        };
+        if self.remote.contains_ledger(headers.content.last).await? != Some(true) {
+            return Ok(false);
+        }
+
+        self.repair(headers.content.last).await?;
+        self.are_files_backed_up(&headers.content.set_files()).await
+    }
+
+    /// Checks a checkpoint that has a state but no headers on the volume, as after an interrupted pruning.
+    ///
+    /// Nothing proves that the remaining files belong to the backup's history, so they are not used for repairs.
+    async fn are_leftovers_backed_up(&self, number: u32) -> Result<bool, BackupError> {
+        let in_backup = self.remote.checkpoint(number).await?;
+        let volume_state = self.volume.state(number).await?.valid();
+        let has_same_buckets =
+            volume_state.is_some_and(|state| state.content.buckets == in_backup.state.content.buckets);
+        if !has_same_buckets || in_backup.uses_root_state {
+            return Ok(false);
+        }
+        if !self.are_files_backed_up(&in_backup.required_files()).await? {
+            return Ok(false);
+        }
+
+        // The backup's headers say nothing about the volume's files. Dropping their check forces a direct comparison.
+        let set_files = in_backup.headers.content.set_files();
+        self.are_files_backed_up(&set_files.map(|file| GzipFile::new(file.path)))
+            .await
+    }
+
+    /// Returns `true` if each file in the backup is valid, and is either verified or does not differ from the volume's.
+    async fn are_files_backed_up(&self, files: &[GzipFile]) -> Result<bool, BackupError> {
         for file in files {
-            let Some(copied) = self.remote.check_file(file).await?.valid() else {
+            let Some(in_backup) = self.remote.check_file(file).await?.valid() else {
                 return Ok(false);
             };
-            if !copied.is_verified
-                && self
-                    .volume
-                    .check_file(file)
-                    .await?
-                    .valid()
-                    .is_some_and(|own| own.hash != copied.hash)
-            {
+            if in_backup.is_verified {
+                continue;
+            }
+
+            let on_volume = self.volume.check_file(file).await?.valid();
+            if on_volume.is_some_and(|content| content.hash != in_backup.hash) {
                 warn!(
                     path = file.path,
                     "the backup has other content, so this checkpoint is not pruned"

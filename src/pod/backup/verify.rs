@@ -1,4 +1,7 @@
-//! Checks a copy as a restore would. It only reads.
+//! Implements `backup verify`, which finds the newest ledger that can be restored from a backup. It never writes.
+//!
+//! The check walks backwards from the newest checkpoint, and applies the same checks as a restore. The ledger headers
+//! must form a hash chain, and the state file, buckets, transactions and results must match them.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
@@ -10,162 +13,213 @@ use super::{BackupError, none_if_damaged};
 use crate::ledger::Ledger;
 use crate::pod::history::layout::{ROOT_STATE, state_path};
 
-/// A checkpoint from which a network can go on.
+/// A checkpoint from which a network can be restored.
 #[derive(Debug)]
 pub(crate) struct Restorable {
     pub(crate) ledger: Ledger,
     pub(crate) closed_at: Option<SystemTime>,
 }
 
+/// The result of verifying a backup.
 #[derive(Debug, Default)]
 pub(crate) struct Verdict {
     pub(crate) passphrase: Option<String>,
-    /// The last checkpoint that was whole, which `recover` would restore.
+    /// The newest checkpoint that was ever complete. This is the checkpoint that `recover` would try to restore.
     pub(crate) end: u32,
     /// The oldest checkpoint that was checked.
     pub(crate) oldest: u32,
+    /// The newest checkpoint that can be restored. It is older than `end` if that checkpoint is damaged.
     pub(crate) restorable: Option<Restorable>,
     /// The paths of missing and damaged files.
     pub(crate) damaged_files: BTreeSet<String>,
-    /// The paths of files with an unknown layout, or with such headers. Their hashes were not compared.
+    /// The paths of files whose hashes were not compared, because they or their headers have an unknown layout.
     pub(crate) unverified_files: BTreeSet<String>,
 }
 
+/// The result of checking one checkpoint.
+struct CheckpointStatus {
+    /// `None` if the headers or the state are unusable.
+    headers: Option<Headers>,
+    /// Whether the checkpoint has all the files that a restore needs from it.
+    is_intact: bool,
+}
+
+impl CheckpointStatus {
+    const UNREADABLE: Self = Self {
+        headers: None,
+        is_intact: false,
+    };
+}
+
 impl Archive {
-    /// Goes back to the newest checkpoint that can be restored, and to the one before it; with `all`, to the oldest.
-    pub(crate) async fn verify(&self, all: bool, visit: impl Fn(u32)) -> Result<Verdict, BackupError> {
+    /// Verifies the backup, calling `on_checkpoint` before each checkpoint is checked.
+    ///
+    /// Unless `check_all` is set, the walk stops one checkpoint after it has found a restorable ledger. That extra
+    /// checkpoint is where Stellar RPC would start.
+    pub(crate) async fn verify(&self, check_all: bool, on_checkpoint: impl Fn(u32)) -> Result<Verdict, BackupError> {
         let end = self.newest_checkpoint().await?.ok_or(BackupError::Empty)?;
         let mut oldest = self.oldest_state().await?.unwrap_or(end);
-        if all {
-            oldest = Box::pin(self.oldest_due(oldest)).await?;
+        if check_all {
+            oldest = Box::pin(self.oldest_expected_state(oldest)).await?;
         }
+
         let mut verdict = Verdict {
             end,
             ..Verdict::default()
         };
-        if Box::pin(self.has_damaged_root(oldest < end)).await? {
+        // The root state is written after the first checkpoint, so it must exist once there are two.
+        if Box::pin(self.has_damaged_root_state(oldest < end)).await? {
             verdict.damaged_files.insert(ROOT_STATE.to_owned());
         }
-        let (mut number, mut link, mut length) = (end, None, None);
-        // A sound checkpoint that needs those below it.
+
+        let mut number = end;
+        let mut expected_ledger = None;
+        let mut checkpoint_length = None;
+        // An intact checkpoint that is restorable if the earlier checkpoints that it needs are intact too.
         let mut candidate: Option<Headers> = None;
+
         while number > 0 && (number >= oldest || candidate.is_some()) {
-            visit(number);
-            let (headers, is_sound) = Box::pin(self.examine(number, link, all, &mut verdict)).await?;
+            on_checkpoint(number);
+            let status = Box::pin(self.verify_checkpoint(number, expected_ledger, check_all, &mut verdict)).await?;
             verdict.oldest = number;
-            if verdict.restorable.is_some() && !all {
+            if verdict.restorable.is_some() && !check_all {
                 break;
             }
-            link = headers.as_ref().map(Headers::previous_ledger);
-            length = length.or(headers.as_ref().map(|headers| headers.length));
-            candidate = candidate
-                .or(headers)
-                .filter(|_| is_sound && verdict.restorable.is_none());
-            if let Some(Headers {
-                last,
-                closed_at: closed,
-                ..
-            }) = candidate.take_if(|headers| headers.first_needed_checkpoint() >= number)
-            {
+
+            expected_ledger = status.headers.as_ref().map(Headers::previous_ledger);
+            if let Some(headers) = &status.headers {
+                checkpoint_length.get_or_insert(headers.length);
+            }
+
+            if !status.is_intact || verdict.restorable.is_some() {
+                candidate = None;
+            } else if candidate.is_none() {
+                candidate = status.headers;
+            }
+            if let Some(headers) = candidate.take_if(|headers| headers.first_needed_checkpoint() >= number) {
                 verdict.restorable = Some(Restorable {
-                    ledger: last,
-                    closed_at: closed,
+                    ledger: headers.last,
+                    closed_at: headers.closed_at,
                 });
             }
-            number = match length {
+
+            number = match checkpoint_length {
                 Some(length) => number.saturating_sub(length),
                 None => self.newest_state(number - 1).await?.unwrap_or(0),
             };
         }
+
         Ok(verdict)
     }
 
-    /// The oldest checkpoint that should have a state. The copy grows backwards from its origin, one checkpoint at a time, so
-    /// only the oldest headers can be an interrupted upload.
-    async fn oldest_due(&self, listed: u32) -> Result<u32, BackupError> {
-        let origin = self.origin().await?.valid();
-        let mut oldest = origin.map_or(listed, |origin| listed.min(origin.content.ledger.number));
-        while let Some(before) = self
-            .headers(oldest)
-            .await?
-            .valid()
-            .map(|file| file.content.previous_ledger().number)
-            && self.links_to_previous_headers(before).await?
-        {
-            oldest = before;
+    /// Returns the oldest checkpoint that should have a state file, so that lost states cannot hide old checkpoints.
+    ///
+    /// A backup grows backwards from its first checkpoint (its origin), one checkpoint at a time. Only the very oldest
+    /// headers can therefore belong to an interrupted upload.
+    async fn oldest_expected_state(&self, oldest_listed: u32) -> Result<u32, BackupError> {
+        let mut oldest = oldest_listed;
+        if let Some(origin) = self.origin().await?.valid() {
+            oldest = oldest.min(origin.content.ledger.number);
+        }
+
+        while let Some(headers) = self.headers(oldest).await?.valid() {
+            let previous = headers.content.previous_ledger().number;
+            if !self.links_to_previous_headers(previous).await? {
+                break;
+            }
+            oldest = previous;
         }
         Ok(oldest)
     }
 
-    /// The root state follows the first checkpoint, so it is due once there are two.
-    async fn has_damaged_root(&self, is_due: bool) -> Result<bool, BackupError> {
-        Ok(match self.root_state().await? {
-            FileStatus::Missing => is_due,
-            FileStatus::Damaged => true,
+    async fn has_damaged_root_state(&self, must_exist: bool) -> Result<bool, BackupError> {
+        match self.root_state().await? {
+            FileStatus::Missing => Ok(must_exist),
+            FileStatus::Damaged => Ok(true),
             FileStatus::Valid(root) => {
                 let headers = self.headers(root.content.ledger).await?.valid();
-                headers.is_some_and(|headers| !headers.content.allow_state(&root.content))
+                Ok(headers.is_some_and(|headers| !headers.content.allow_state(&root.content)))
             }
-        })
+        }
     }
 
-    /// Returns the headers of a checkpoint, and whether it is sound. `link` is its end, as the next checkpoint names it.
-    async fn examine(
+    /// Checks one checkpoint, and records its problems in `verdict`.
+    ///
+    /// `expected_ledger` is the ledger that the checkpoint must end with, according to the following checkpoint's
+    /// headers.
+    async fn verify_checkpoint(
         &self,
         number: u32,
-        link: Option<Ledger>,
-        all: bool,
+        expected_ledger: Option<Ledger>,
+        check_all: bool,
         verdict: &mut Verdict,
-    ) -> Result<(Option<Headers>, bool), BackupError> {
-        let headers = self.headers(number).await?.valid();
-        let Some(headers) = headers.filter(|file| link.is_none_or(|link| link == file.content.last)) else {
-            verdict.damaged_files.insert(headers_path(number));
-            return Ok((None, false));
+    ) -> Result<CheckpointStatus, BackupError> {
+        let headers = match self.headers(number).await? {
+            FileStatus::Valid(file) if expected_ledger.is_none_or(|ledger| ledger == file.content.last) => file,
+            _ => {
+                verdict.damaged_files.insert(headers_path(number));
+                return Ok(CheckpointStatus::UNREADABLE);
+            }
         };
-        let sets = headers.content.set_files();
+
+        let set_files = headers.content.set_files();
         let Some(checkpoint) = none_if_damaged(self.checkpoint_from_headers(headers).await)? else {
             verdict.damaged_files.insert(state_path(number));
-            // A used volume replays them without the state.
-            self.examine_files(sets.into(), verdict).await?;
-            return Ok((None, false));
+            // The transactions still matter, because a volume at an earlier ledger can replay them without the state.
+            self.verify_files(set_files.into(), verdict).await?;
+            return Ok(CheckpointStatus::UNREADABLE);
         };
         if checkpoint.uses_root_state {
             verdict.damaged_files.insert(state_path(number));
         }
-        let files = checkpoint.required_files().into_iter();
-        let (known, others): (Vec<_>, Vec<_>) = files.partition(|file| verdict.damaged_files.contains(&file.path));
-        let mut is_sound = known.is_empty();
-        // Months of checkpoints can share a damaged bucket file.
-        if is_sound || all {
-            is_sound &= self.examine_files(others, verdict).await?;
+
+        // Months of checkpoints can share one damaged bucket. A quick check passes over them without reading more
+        // files.
+        let (known_damaged, unchecked): (Vec<_>, Vec<_>) = checkpoint
+            .required_files()
+            .into_iter()
+            .partition(|file| verdict.damaged_files.contains(&file.path));
+        let mut is_intact = known_damaged.is_empty();
+        if is_intact || check_all {
+            is_intact &= self.verify_files(unchecked, verdict).await?;
         }
-        if all && matches!(self.check_file(&scp_file(number)).await?, FileStatus::Damaged) {
+        if check_all && matches!(self.check_file(&scp_file(number)).await?, FileStatus::Damaged) {
             verdict.damaged_files.insert(scp_file(number).path);
         }
-        let (headers, state) = (checkpoint.headers.content, checkpoint.state.content);
+
+        let headers = checkpoint.headers.content;
+        let state = checkpoint.state.content;
         if !headers.are_decoded() {
             verdict.unverified_files.insert(headers_path(number));
         }
         if !headers.prove_state(&state) {
             verdict.unverified_files.insert(state_path(number));
         }
-        verdict.passphrase = verdict.passphrase.take().or(state.passphrase);
-        Ok((Some(headers), is_sound))
+        if verdict.passphrase.is_none() {
+            verdict.passphrase = state.passphrase;
+        }
+
+        Ok(CheckpointStatus {
+            headers: Some(headers),
+            is_intact,
+        })
     }
 
-    /// Returns whether all are sound.
-    async fn examine_files(&self, files: Vec<GzipFile>, verdict: &mut Verdict) -> Result<bool, BackupError> {
-        let mut are_sound = true;
-        for (path, found) in self.check_files(files).await? {
-            match found {
+    /// Checks files, and records their problems in `verdict`. Returns `true` if none is missing or damaged.
+    async fn verify_files(&self, files: Vec<GzipFile>, verdict: &mut Verdict) -> Result<bool, BackupError> {
+        let mut all_valid = true;
+        for (path, status) in self.check_files(files).await? {
+            match status {
                 FileStatus::Valid(content) if content.is_verified => {}
-                FileStatus::Valid(_) => _ = verdict.unverified_files.insert(path),
+                FileStatus::Valid(_) => {
+                    verdict.unverified_files.insert(path);
+                }
                 FileStatus::Missing | FileStatus::Damaged => {
-                    are_sound = false;
+                    all_valid = false;
                     verdict.damaged_files.insert(path);
                 }
             }
         }
-        Ok(are_sound)
+        Ok(all_valid)
     }
 }

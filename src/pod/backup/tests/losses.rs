@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// The main history up to 95, where the fork has its first checkpoint, without the files whose paths have one of these parts.
+/// The main history up to 95, where the fork has its first checkpoint, without the files whose paths have one of these
+/// parts.
 async fn without(parts: &[&str]) -> Store {
     let (copy, mut files) = (Store::new(), MAIN.files(7..=95));
     files.retain(|path, _| !parts.iter().any(|part| path.contains(part)));
