@@ -1,8 +1,14 @@
-//! The subcommand `await-ledger`: holds a validator of a private network until its volume was compared with the others.
+//! The `await-ledger` subcommand, which keeps a validator with an unverified volume from starting on its own.
 //!
-//! It runs in two init containers after `new-db`. A volume whose marker admits it passes both at once. For
-//! any other the first reports what it holds, and the second waits for the operator's order. The core container does what
-//! needs stellar-core.
+//! On a private network, starting from an empty or outdated volume could fork the history. A [`Marker`] file records
+//! that a volume has been verified, in which case this command exits at once. Otherwise, it works in two init
+//! containers:
+//!
+//! 1. `--step report` puts the volume's last ledger and the state of the backup into its termination message.
+//! 2. `--step wait` waits until the operator has compared the reports and annotated the pod with a [`StartPermit`]. It
+//!    then downloads the backup and adjusts the config as the permit requires, and writes the marker.
+//!
+//! Work that needs the stellar-core binary is left to the main container, as [`Task`]s in the [`Handover`] file.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -30,12 +36,11 @@ use crate::ledger::{Ledger, from_text, to_text};
 use crate::peers::{NodeId, PeerList, REPORT_LIMIT, Report};
 use crate::util::error_chain::on_one_line;
 
-/// Interval between two looks at the pod's annotations.
-const PERIOD: Duration = Duration::from_millis(100);
+const PERMIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// File beside the config that tells the next run without `--step` that the report is made.
+/// A file next to the config that tells the second run without `--step` that the first run has made the report.
 const HAS_REPORTED: &str = "ledger-reported";
-/// File beside the marker, where a reboot leaves it. It names the pod, and the end of the backup when its order came.
+/// A file that records which pod has begun to restore which ledger. It is on the volume, so that it survives a reboot.
 const RESTORE_BEGUN: &str = ".restore-begun";
 
 /// Hold a validator until the ledger on its volume was compared with those of its network.
@@ -98,7 +103,7 @@ enum Step {
     Hold,
 }
 
-/// The validator cannot start. No variant quotes the config, which has the seed.
+/// The validator cannot start. No message quotes the config, because it contains the seed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AwaitError {
     #[error("{} cannot be read or written: make room on the volume, or correct its permissions", path.display())]
@@ -119,8 +124,17 @@ pub(crate) enum AwaitError {
     Signal(#[source] io::Error),
 }
 
+/// What the earlier init containers and earlier pods have left behind.
+struct PodState {
+    handover: Handover,
+    config: RenderedConfig,
+    public_key: String,
+    /// The marker on the volume. A marker that cannot be parsed counts as absent, so that the volume is verified again.
+    marker: Option<Marker>,
+}
+
 impl AwaitLedger {
-    /// Succeeds once the validator may start. An error is the report as well, as for `render-config`.
+    /// Runs the step until it is done or the pod is deleted. An error also becomes the termination message.
     pub(crate) async fn run(&self) -> Result<ExitCode, AwaitError> {
         let mut terminate = signal(SignalKind::terminate()).map_err(AwaitError::Signal)?;
         if self.step == Some(Step::Hold) {
@@ -129,9 +143,10 @@ impl AwaitLedger {
                 self.node
             );
             terminate.recv().await;
-            // No later container can start anything: this pod has no config.
+            // Succeeding is safe here. This pod has no config, so no later container can start stellar-core.
             return Ok(ExitCode::SUCCESS);
         }
+
         let result = tokio::select! {
             result = self.run_step() => result,
             // Success would let the kubelet start the next container.
@@ -144,83 +159,129 @@ impl AwaitLedger {
     }
 
     pub(super) async fn run_step(&self) -> Result<ExitCode, AwaitError> {
-        let has_reported = remove(&self.beside(HAS_REPORTED))?;
-        let mut handover = self.read_handover()?;
-        let config = RenderedConfig::parse(&fs::read_to_string(&self.config).map_err(failed(&self.config))?)?;
-        let key = config.seed()?.public_key().to_owned();
-        let (before, ledger, archives) = (self.read_marker()?, handover.ledger, handover.archives());
-        let offered = handover.longest.as_ref().and_then(|longest| longest.reading);
+        let has_reported = remove(&self.beside_config(HAS_REPORTED))?;
+        let mut pod = self.read_pod_state()?;
 
-        let is_behind = ledger
-            .zip(archives)
-            .is_some_and(|(own, archives)| own.number < archives.checkpoint);
-        let admitted = before
-            .as_ref()
-            .filter(|_| !is_behind)
-            .and_then(|one| one.admit(&self.volume, ledger));
-        let report = async {
-            let held = ledger.map_or_else(|| "no ledger that can be read".to_owned(), |held| held.to_string());
-            println!("{}: its volume holds {held}; it reports that, and waits", self.node);
-            let volume = Marker::report(before.as_ref(), ledger, &key);
-            let (backup, culprit) = match &self.backup {
-                Some(url) => {
-                    let (reading, culprit) = restore::read(url, &self.archive(), config.passphrase(), ledger).await;
-                    (Some(reading), culprit.map(Box::new))
-                }
-                None => (offered, None),
-            };
-            self.report(&to_text(&VolumeReport {
-                archives,
-                backup,
-                culprit,
-                ..volume
-            }))
-        };
-        let (mut marker, mut started) = match (self.step, admitted) {
-            (Some(Step::Report), Some(_)) => return Ok(ExitCode::SUCCESS),
-            (Some(Step::Report), None) => return report.await.map(|()| ExitCode::SUCCESS),
-            (None, None) if !has_reported => {
-                write(&self.beside(HAS_REPORTED), "")?;
-                return report.await.map(|()| ExitCode::from(REPORTED_EXIT_CODE));
+        if let Some(marker) = self.verified_marker(&pod) {
+            if self.step != Some(Step::Report) {
+                self.finish(&pod, marker, Started::default())?;
             }
-            (_, Some(marker)) => (marker, Started::default()),
-            (_, None) => {
-                let order = self.order(ledger).await;
-                let mut marker = Marker::from_permit(before.clone(), &self.volume, &order);
-                let mut tasks = VecDeque::new();
-                if let Role::Restore(checkpoint) = order.role {
-                    tasks.push_back(Box::pin(self.restore(checkpoint, &handover, &config)).await?);
-                }
-                let started = self.obey(&order, config.clone(), &key, &mut tasks)?;
-                // The script of a stored template would never clear it.
-                marker.unfinished = !tasks.is_empty() && self.offline_info.is_none();
-                handover.tasks = tasks;
-                self.write_handover(&handover)?;
-                (marker, started)
-            }
-        };
-        started.has_new_seed = marker.record_key(&key);
-        started.earlier_keys = marker.earlier_keys(&key);
-        if before.as_ref() != Some(&marker) {
-            write(&self.marker, &to_text(&marker))?;
+            return Ok(ExitCode::SUCCESS);
         }
-        self.report(&to_text(&started))?;
+
+        if self.step == Some(Step::Report) {
+            self.report_volume(&pod).await?;
+            return Ok(ExitCode::SUCCESS);
+        }
+
+        // Older pod templates have one container for both steps. It fails after the report, and the kubelet restarts
+        // it.
+        if self.step.is_none() && !has_reported {
+            write(&self.beside_config(HAS_REPORTED), "")?;
+            self.report_volume(&pod).await?;
+            return Ok(ExitCode::from(REPORTED_EXIT_CODE));
+        }
+
+        let permit = self.wait_for_permit(pod.handover.ledger).await;
+        self.carry_out_permit(&permit, &mut pod).await?;
         Ok(ExitCode::SUCCESS)
     }
 
-    /// A marker that cannot be parsed counts as absent: the volume is compared again.
-    fn read_marker(&self) -> Result<Option<Marker>, AwaitError> {
-        Ok(read(&self.marker)?.as_deref().and_then(from_text))
+    fn read_pod_state(&self) -> Result<PodState, AwaitError> {
+        let handover = self.read_handover()?;
+        let config_text = fs::read_to_string(&self.config).map_err(file_error(&self.config))?;
+        let config = RenderedConfig::parse(&config_text)?;
+        let public_key = config.seed()?.public_key().to_owned();
+        let marker = read(&self.marker)?.as_deref().and_then(from_text);
+
+        Ok(PodState {
+            handover,
+            config,
+            public_key,
+            marker,
+        })
     }
 
-    /// What `new-db` has found.
+    /// Returns the marker to keep if the validator may start without a permit.
+    fn verified_marker(&self, pod: &PodState) -> Option<Marker> {
+        // Whatever the marker says, a volume that is behind an external archive needs the operator's decision.
+        if let Some(ledger) = pod.handover.ledger
+            && let Some(archives) = pod.handover.archives()
+            && ledger.number < archives.checkpoint
+        {
+            return None;
+        }
+
+        pod.marker.as_ref()?.admit(&self.volume, pod.handover.ledger)
+    }
+
+    /// Reports the contents of the volume, the external archives and the backup to the operator.
+    async fn report_volume(&self, pod: &PodState) -> Result<(), AwaitError> {
+        let ledger = pod.handover.ledger;
+        let description = match ledger {
+            Some(ledger) => ledger.to_string(),
+            None => "no ledger that can be read".to_owned(),
+        };
+        println!(
+            "{}: its volume holds {description}; it reports that, and waits",
+            self.node
+        );
+
+        let mut report = VolumeReport {
+            archives: pod.handover.archives(),
+            ..Marker::report(pod.marker.as_ref(), ledger, &pod.public_key)
+        };
+        if let Some(url) = &self.backup {
+            let (contents, culprit) = restore::read(url, &self.archive_dir(), pod.config.passphrase(), ledger).await;
+            report.backup = Some(contents);
+            report.culprit = culprit.map(Box::new);
+        } else if let Some(archive) = &pod.handover.longest {
+            // Without a backup, an external archive can be the source of a restore.
+            report.backup = archive.contents;
+        }
+
+        self.write_termination_message(&to_text(&report))
+    }
+
+    async fn carry_out_permit(&self, permit: &StartPermit, pod: &mut PodState) -> Result<(), AwaitError> {
+        let mut tasks = VecDeque::new();
+        if let Role::Restore(checkpoint) = permit.role {
+            tasks.push_back(Box::pin(self.prepare_restore(checkpoint, pod)).await?);
+        }
+        let started = self.write_configs(permit, pod.config.clone(), &pod.public_key, &mut tasks)?;
+
+        // The main container clears `unfinished` after the tasks. The shell script of an older pod template never
+        // would.
+        let uses_scripts = self.offline_info.is_some();
+        let mut marker = Marker::from_permit(pod.marker.clone(), &self.volume, permit);
+        marker.unfinished = !tasks.is_empty() && !uses_scripts;
+
+        pod.handover.tasks = tasks;
+        self.write_handover(&pod.handover)?;
+        self.finish(pod, marker, started)
+    }
+
+    /// Saves the marker with the validator's current key, and reports to the operator how the validator is starting.
+    fn finish(&self, pod: &PodState, mut marker: Marker, mut started: Started) -> Result<(), AwaitError> {
+        started.has_new_seed = marker.record_key(&pod.public_key);
+        started.earlier_keys = marker.earlier_keys(&pod.public_key);
+        if pod.marker.as_ref() != Some(&marker) {
+            write(&self.marker, &to_text(&marker))?;
+        }
+
+        self.write_termination_message(&to_text(&started))
+    }
+
+    /// Reads the findings of the `new-db` container. In a pod with shell scripts, this also removes leftover task
+    /// files.
     fn read_handover(&self) -> Result<Handover, AwaitError> {
         if let Some(offline_info) = &self.offline_info {
             for left_over in script_files::TASK_FILES {
-                remove(&self.beside(left_over))?;
+                remove(&self.beside_config(left_over))?;
             }
-            return script_files::read(offline_info).map_err(failed(offline_info));
+            return script_files::read(offline_info).map_err(file_error(offline_info));
         }
+
         read(&self.handover)?
             .as_deref()
             .and_then(from_text)
@@ -229,32 +290,39 @@ impl AwaitLedger {
 
     fn write_handover(&self, handover: &Handover) -> Result<(), AwaitError> {
         match self.offline_info {
-            Some(_) => script_files::write(handover, &self.config).map_err(failed(&self.config)),
-            None => write_atomically(&self.handover, &to_text(handover), 0o666).map_err(failed(&self.handover)),
+            Some(_) => script_files::write(handover, &self.config).map_err(file_error(&self.config)),
+            None => write_atomically(&self.handover, &to_text(handover), 0o666).map_err(file_error(&self.handover)),
         }
     }
 
-    async fn order(&self, ledger: Option<Ledger>) -> StartPermit {
+    /// Polls the mounted annotation until it contains a permit for this pod and the ledger that it reported.
+    async fn wait_for_permit(&self, ledger: Option<Ledger>) -> StartPermit {
         println!("{}: waits for the operator; its condition Ledger says why", self.node);
         loop {
             let text = fs::read_to_string(self.order_dir.join(pod_paths::PERMIT_FILE)).unwrap_or_default();
-            if let Some(order) = from_text(&text).filter(|order: &StartPermit| order.is_for(&self.pod_uid, ledger)) {
-                return order;
+            if let Some(permit) = from_text::<StartPermit>(&text)
+                && permit.is_for(&self.pod_uid, ledger)
+            {
+                return permit;
             }
-            tokio::time::sleep(PERIOD).await;
+            tokio::time::sleep(PERMIT_POLL_INTERVAL).await;
         }
     }
 
-    /// Prepares the catch-up of the core container.
-    async fn restore(&self, checkpoint: Ledger, found: &Handover, config: &RenderedConfig) -> Result<Task, AwaitError> {
-        let (target, restoring) = if let Some(url) = &self.backup {
-            self.fetch(url, checkpoint, found.ledger).await?;
-            config.restore_from_volume(checkpoint.number)
+    /// Downloads the backup, if there is one, and writes the config with which the main container restores
+    /// `checkpoint`.
+    async fn prepare_restore(&self, checkpoint: Ledger, pod: &PodState) -> Result<Task, AwaitError> {
+        let (target, restore_config) = if let Some(url) = &self.backup {
+            self.download_backup(url, checkpoint, pod.handover.ledger).await?;
+            pod.config.restore_from_volume(checkpoint.number)
         } else {
-            let (longest, own) = found.longest.as_ref().zip(found.ledger).ok_or(AwaitError::NoBackup)?;
-            config.restore_from_external(&longest.archive, own.number, checkpoint.number)
+            let source = pod.handover.longest.as_ref().ok_or(AwaitError::NoBackup)?;
+            let volume_ledger = pod.handover.ledger.ok_or(AwaitError::NoBackup)?;
+            pod.config
+                .restore_from_external(&source.archive, volume_ledger.number, checkpoint.number)
         };
-        write(&self.beside(pod_paths::CATCHUP_CONFIG), &restoring.text())?;
+
+        write(&self.beside_config(pod_paths::CATCHUP_CONFIG), &restore_config.text())?;
         Ok(Task::Restore {
             target,
             ledger: checkpoint,
@@ -262,23 +330,32 @@ impl AwaitLedger {
         })
     }
 
-    async fn fetch(&self, url: &BackupUrl, checkpoint: Ledger, own: Option<Ledger>) -> Result<(), AwaitError> {
-        let backup = Backup::open(url, &self.archive())?;
-        self.expect_once(&backup, checkpoint).await?;
+    async fn download_backup(
+        &self,
+        url: &BackupUrl,
+        checkpoint: Ledger,
+        volume_ledger: Option<Ledger>,
+    ) -> Result<(), AwaitError> {
+        let backup = Backup::open(url, &self.archive_dir())?;
+        self.check_backup_unchanged_once(&backup, checkpoint).await?;
         println!("{}: fetches {checkpoint} from {url}", self.node);
+
         let progress = watch::Sender::default();
         if let Some(address) = self.listen {
-            let told = progress.subscribe();
+            let receiver = progress.subscribe();
             tokio::spawn(init_diagnostics::serve(address, move || Diagnostics {
-                backup: Some(*told.borrow()),
+                backup: Some(*receiver.borrow()),
                 ..Diagnostics::default()
             }));
         }
-        Ok(backup.restore(checkpoint, own, &progress).await?)
+
+        Ok(backup.restore(checkpoint, volume_ledger, &progress).await?)
     }
 
-    /// Before a second attempt of this pod, the restored validators may have added to the backup.
-    async fn expect_once(&self, backup: &Backup, checkpoint: Ledger) -> Result<(), AwaitError> {
+    /// Fails if the backup no longer ends at `checkpoint`, but only on this pod's first attempt at the restore.
+    ///
+    /// By the time of a second attempt, the other restored validators may legitimately have added to the backup.
+    async fn check_backup_unchanged_once(&self, backup: &Backup, checkpoint: Ledger) -> Result<(), AwaitError> {
         let begun = self.marker.with_file_name(RESTORE_BEGUN);
         let attempt = format!("{} {}", self.pod_uid, String::from(checkpoint));
         if read(&begun)?.as_ref() != Some(&attempt) {
@@ -288,36 +365,42 @@ impl AwaitLedger {
         Ok(())
     }
 
-    fn archive(&self) -> PathBuf {
+    fn archive_dir(&self) -> PathBuf {
         self.marker.with_file_name(pod_paths::HISTORY_SUBDIR)
     }
 
-    /// Writes the configs for an order, and adds their tasks.
-    fn obey(
+    /// Applies the permit to the main config, and adds the tasks that it requires, each with its own config.
+    fn write_configs(
         &self,
-        order: &StartPermit,
+        permit: &StartPermit,
         mut config: RenderedConfig,
-        key: &str,
+        public_key: &str,
         tasks: &mut VecDeque<Task>,
     ) -> Result<Started, AwaitError> {
         let mut started = Started {
-            ledger: order.ledger,
+            ledger: permit.ledger,
             ..Started::default()
         };
+
+        // The permit can come with a peer list, because the list that `render-config` loaded may be outdated by now.
         let peers = fs::read_to_string(self.order_dir.join(pod_paths::PERMIT_PEERS_FILE)).unwrap_or_default();
         if let Ok(list) = PeerList::parse(&peers) {
             config.add_peers(&list, &self.node, self.peers_as);
-            started.loaded = Some(loaded(&list, &self.node, key));
+            started.loaded = Some(loaded_peers_report(&list, &self.node, public_key));
         }
-        match &order.role {
+
+        match &permit.role {
             Role::Start => println!("{}: starts", self.node),
             Role::Resume | Role::Restore(_) => {
                 println!(
                     "{}: goes on from the newest ledger, and votes anew on the next one",
                     self.node
                 );
-                let forgetting = config.for_forgetting_vote(&Seed::random()?, &Seed::random()?);
-                write(&self.beside(pod_paths::FORGET_VOTE_CONFIG), &forgetting.text())?;
+                let forget_vote_config = config.for_forgetting_vote(&Seed::random()?, &Seed::random()?);
+                write(
+                    &self.beside_config(pod_paths::FORGET_VOTE_CONFIG),
+                    &forget_vote_config.text(),
+                )?;
                 tasks.push_back(Task::ForgetVote);
             }
             Role::Follow(source) => {
@@ -326,62 +409,65 @@ impl AwaitLedger {
                 started.follows = Some(source.key.clone());
             }
         }
-        if let Some((target, catching_up)) = config.catchup(order, &self.cluster_domain) {
-            write(&self.beside(pod_paths::CATCHUP_CONFIG), &catching_up.text())?;
+
+        if let Some((target, catchup_config)) = config.catchup(permit, &self.cluster_domain) {
+            write(&self.beside_config(pod_paths::CATCHUP_CONFIG), &catchup_config.text())?;
             tasks.push_front(Task::CatchUp { target });
         }
+
         write(&self.config, &config.text())?;
         Ok(started)
     }
 
-    fn beside(&self, name: &str) -> PathBuf {
+    fn beside_config(&self, name: &str) -> PathBuf {
         self.config.with_file_name(name)
     }
 
-    /// The kubelet mounts this file alone, so it cannot be replaced.
-    fn report(&self, text: &str) -> Result<(), AwaitError> {
-        fs::write(&self.report, text).map_err(failed(&self.report))
+    /// Writes the file in place. The kubelet bind-mounts it, so it cannot be replaced atomically.
+    fn write_termination_message(&self, text: &str) -> Result<(), AwaitError> {
+        fs::write(&self.report, text).map_err(file_error(&self.report))
     }
 }
 
-/// The report of these peers. It leaves room for the rest of the termination message.
-fn loaded(list: &PeerList, node: &NodeId, key: &str) -> String {
-    let whole = Report::of_list(list, node).to_message(key);
-    let without_peers = || Report::Loaded {
+/// Returns the report of the loaded peer list, shortened if necessary to leave room in the termination message.
+fn loaded_peers_report(list: &PeerList, node: &NodeId, public_key: &str) -> String {
+    let full_report = Report::of_list(list, node).to_message(public_key);
+    if full_report.len() <= REPORT_LIMIT * 2 / 3 {
+        return full_report;
+    }
+
+    let without_peers = Report::Loaded {
         view: list.view_of(node),
         version: Some(list.version),
         peers: None,
     };
-    match whole.len() <= REPORT_LIMIT * 2 / 3 {
-        true => whole,
-        false => without_peers().to_message(key),
-    }
+    without_peers.to_message(public_key)
 }
 
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> AwaitError {
+fn file_error(path: &Path) -> impl FnOnce(io::Error) -> AwaitError {
     let path = path.to_owned();
     move |source| AwaitError::File { path, source }
 }
 
-/// `None` for a file that is absent.
+/// Reads a file. Returns `None` if it does not exist.
 fn read(path: &Path) -> Result<Option<String>, AwaitError> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(failed(path)(error)),
+        Err(error) => Err(file_error(path)(error)),
     }
 }
 
 fn write(path: &Path, text: &str) -> Result<(), AwaitError> {
-    write_private(path, text).map_err(failed(path))
+    write_private(path, text).map_err(file_error(path))
 }
 
-/// Returns whether the file was there.
+/// Removes a file. Returns `true` if it existed.
 fn remove(path: &Path) -> Result<bool, AwaitError> {
     match fs::remove_file(path) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(failed(path)(error)),
+        Err(error) => Err(file_error(path)(error)),
     }
 }
 

@@ -58,8 +58,8 @@ impl Pod {
         Some(Ledger { number, hash: 0 })
     }
 
-    fn order(&self, pod: &str, ledger: Option<Ledger>, role: Role) {
-        let order = StartPermit {
+    fn permit(&self, pod: &str, ledger: Option<Ledger>, role: Role) {
+        let permit = StartPermit {
             pod: pod.to_owned(),
             ledger,
             claim: Some("claim".to_owned()),
@@ -67,7 +67,7 @@ impl Pod {
             request: None,
             reached: None,
         };
-        fs::write(self.dir.path().join(pod_paths::PERMIT_FILE), to_text(&order)).unwrap();
+        fs::write(self.dir.path().join(pod_paths::PERMIT_FILE), to_text(&permit)).unwrap();
     }
 
     /// The exit code of one run; `None` if it waits.
@@ -95,12 +95,12 @@ async fn a_volume_waits_once_and_its_copy_waits_again() {
     let mut pod = Pod::new();
     let ledger = pod.holds(27);
     for (addressee, of) in [("a pod from a backup", ledger), ("pod", None)] {
-        pod.order(addressee, of, Role::Start);
+        pod.permit(addressee, of, Role::Start);
         assert_eq!(pod.reports().ledger, ledger);
         assert_eq!(pod.run(), None, "{addressee}");
     }
     pod.reports();
-    pod.order("pod", ledger, Role::Start);
+    pod.permit("pod", ledger, Role::Start);
     assert_eq!(pod.starts().ledger, ledger);
 
     pod.command.pod_uid = "after a power cut".to_owned();
@@ -122,7 +122,7 @@ async fn in_two_steps_a_volume_reports_and_waits_without_a_failure() {
     assert_eq!(code, Some(ExitCode::SUCCESS));
     assert_eq!(from_text::<VolumeReport>(&report).unwrap().ledger, ledger);
     assert_eq!(step(&mut pod, Step::Wait).0, None);
-    pod.order("pod", ledger, Role::Start);
+    pod.permit("pod", ledger, Role::Start);
     assert_eq!(pod.starts().ledger, ledger);
 
     pod.command.pod_uid = "after a power cut".to_owned();
@@ -147,7 +147,7 @@ async fn a_follower_has_its_own_set_only_after_a_new_ledger() {
         history: Some(11629),
         restored: false,
     };
-    pod.order("pod", pod.holds(1), Role::Follow(newest));
+    pod.permit("pod", pod.holds(1), Role::Follow(newest));
     pod.reports();
     assert_eq!(pod.starts().follows.as_deref(), Some("GNEWEST"));
     assert!(
@@ -184,8 +184,8 @@ async fn a_validator_far_behind_a_running_network_fetches_its_last_checkpoint_fi
             setting.to_owned() + &pod.read("stellar-core.cfg").unwrap(),
         )
         .unwrap();
-        let order = json!({ "pod": "pod", "ledger": pod.holds(own), "role": "start", "reached": reached });
-        fs::write(pod.dir.path().join(pod_paths::PERMIT_FILE), order.to_string()).unwrap();
+        let permit = json!({ "pod": "pod", "ledger": pod.holds(own), "role": "start", "reached": reached });
+        fs::write(pod.dir.path().join(pod_paths::PERMIT_FILE), permit.to_string()).unwrap();
         pod.starts();
         assert_eq!(
             pod.read(script_files::CATCHUP_TARGET).as_deref(),
@@ -198,7 +198,7 @@ async fn a_validator_far_behind_a_running_network_fetches_its_last_checkpoint_fi
 #[tokio::test]
 async fn a_vote_is_forgotten_once_and_a_new_seed_is_told() {
     let pod = Pod::new();
-    pod.order("pod", pod.holds(27), Role::Resume);
+    pod.permit("pod", pod.holds(27), Role::Resume);
     pod.reports();
     assert!(!pod.starts().has_new_seed);
     assert!(pod.read(pod_paths::FORGET_VOTE_CONFIG).is_some());
@@ -215,7 +215,7 @@ async fn a_volume_behind_its_archives_reports_them_in_spite_of_its_marker() {
     let pod = Pod::new();
     let ledger = pod.holds(63);
     assert_eq!(pod.reports().archives, None);
-    pod.order("pod", ledger, Role::Start);
+    pod.permit("pod", ledger, Role::Start);
     pod.starts();
     let file = pod.dir.path().join(script_files::CHECKPOINTS);
     fs::write(&file, "63\nunknown\n").unwrap();
@@ -229,7 +229,7 @@ async fn a_volume_behind_its_archives_reports_them_in_spite_of_its_marker() {
 async fn a_restore_reaches_the_core_container_of_a_new_template_and_of_a_stored_one() {
     let (mut pod, ledger) = (Pod::new(), Ledger { number: 127, hash: 10 });
     pod.command.step = Some(Step::Wait);
-    pod.order("pod", pod.holds(1), Role::Restore(ledger));
+    pod.permit("pod", pod.holds(1), Role::Restore(ledger));
     fs::create_dir(pod.dir.path().join("archive-excerpt")).unwrap();
     fs::write(pod.dir.path().join("archive-excerpt/end"), "127 far away").unwrap();
     pod.starts();
@@ -258,9 +258,12 @@ async fn a_restore_reaches_the_core_container_of_a_new_template_and_of_a_stored_
 async fn a_restore_goes_on_after_a_reboot_although_the_backup_has_grown() {
     let (mut pod, memory) = (Pod::new(), TempDir::new().unwrap());
     let ((backup, planned), (grown, _)) = (main_backup(119).await, main_backup(127).await);
-    pod.command.expect_once(&backup, planned).await.unwrap();
+    pod.command.check_backup_unchanged_once(&backup, planned).await.unwrap();
     pod.command.config = memory.path().join("stellar-core.cfg");
-    pod.command.expect_once(&grown, planned).await.unwrap();
+    pod.command.check_backup_unchanged_once(&grown, planned).await.unwrap();
     pod.command.pod_uid = "another".to_owned();
-    pod.command.expect_once(&grown, planned).await.unwrap_err();
+    pod.command
+        .check_backup_unchanged_once(&grown, planned)
+        .await
+        .unwrap_err();
 }

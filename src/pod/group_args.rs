@@ -1,4 +1,4 @@
-//! The flags by which a container in a validator's pod finds the other members of its group.
+//! The command-line flags that tell the `health` and `history` sidecars how to find the other members of their group.
 
 use std::path::PathBuf;
 

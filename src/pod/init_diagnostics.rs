@@ -1,4 +1,8 @@
-//! Answers the operator from an init container, in place of the `health` container, which starts later.
+//! Serves the pod's diagnostics from an init container.
+//!
+//! The operator normally polls the `health` sidecar for them, but that container starts later. An init container that
+//! may run for a long time, such as during a restore, serves the same endpoint so that its progress appears in the
+//! status.
 
 use std::net::SocketAddr;
 
@@ -9,11 +13,14 @@ use crate::ledger::diagnostics::{self, Diagnostics};
 use crate::ledger::to_text;
 use crate::util::http::{self, PlainLimits};
 
-/// The start goes on if this fails.
-pub(super) async fn serve(address: SocketAddr, checkup: impl Fn() -> Diagnostics + Clone + Send + Sync + 'static) {
-    let app = Router::new().route(diagnostics::PATH, get(move || std::future::ready(to_text(&checkup()))));
-    let (handle, limits) = (axum_server::Handle::new(), PlainLimits::default());
-    let serving = async { http::serve_within(http::listen(address)?, app, handle, limits).await };
+/// Responds to every request with the result of `current`. An error is only logged, so that it cannot block the start.
+pub(super) async fn serve(address: SocketAddr, current: impl Fn() -> Diagnostics + Clone + Send + Sync + 'static) {
+    let app = Router::new().route(diagnostics::PATH, get(move || std::future::ready(to_text(&current()))));
+
+    let serving = async {
+        let listener = http::listen(address)?;
+        http::serve_within(listener, app, axum_server::Handle::new(), PlainLimits::default()).await
+    };
     if let Err(error) = serving.await {
         println!("the progress cannot be reported at {address}: {error}");
     }

@@ -1,13 +1,17 @@
-//! The programs that run in the pod of a node. They have no rights at the API server, and an old version of them may run
-//! for months beside a new operator.
+//! The subcommands that run inside a node's pod.
 //!
-//! | subcommand | runs as | does |
+//! They have no access to the Kubernetes API. They report to the operator through termination messages and HTTP, and
+//! receive its instructions as mounted files. A pod may keep running an old version for months after the operator has
+//! been upgraded, so those formats must stay compatible.
+//!
+//! | subcommand | runs as | purpose |
 //! |---|---|---|
 //! | `render-config` | init container | writes `stellar-core.cfg`, and copies this program into the pod |
-//! | `start` | init container and core container | creates database and archives; carries out an order, and becomes stellar-core |
-//! | `await-ledger` | two init containers | reports a doubted volume, and holds its validator until the operator lets it start |
-//! | `health` | sidecar | says whether stellar-core votes; tells it of peers and upgrades |
-//! | `history` | sidecar | serves the archive on the volume, and those of the other members; keeps its backup |
+//! | `start prepare` | init container | creates or checks the database and the history archives |
+//! | `await-ledger` | two init containers | reports an unverified volume, and waits for a start permit |
+//! | `start exec` | main container | carries out the start permit, and runs stellar-core |
+//! | `health` | sidecar | reports whether stellar-core is voting, and passes it new peers and upgrades |
+//! | `history` | sidecar | serves and backs up the archive on the volume, and proxies the other members' archives |
 
 pub(crate) mod await_ledger;
 pub(crate) mod backup;

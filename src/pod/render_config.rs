@@ -1,13 +1,15 @@
-//! The subcommand `render-config`: reads base config, peers and seed, writes `stellar-core.cfg`, and reports the loaded
-//! list.
+//! The `render-config` subcommand, which writes `stellar-core.cfg` in a pod's first init container.
 //!
-//! It runs as an init container. Every path comes from an argument or an environment variable. The seed goes only into
-//! the config file, never into an error, the output or the report.
+//! The operator never reads a validator's seed, so it cannot produce the complete config. This command combines the
+//! operator's base config with the seed and the current peer list. Its termination message then tells the operator
+//! which peers were loaded and what the validator's public key is ([`Report`]).
+//!
+//! The seed is written only to the config file, and never to an error, the log or the report.
 
 use std::env::VarError;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -23,8 +25,8 @@ use crate::util::error_chain::on_one_line;
 use crate::util::postgres;
 use crate::util::text::bare_value;
 
-/// Most dropped list entries that are named in warnings; the others are counted.
-const MOST_WARNINGS: usize = 10;
+/// How many invalid entries of the peer list are logged individually. The rest are only counted.
+const MAX_WARNINGS: usize = 10;
 
 /// Write a validator's stellar-core.cfg from base config, seed and peers.
 #[derive(Debug, clap::Args)]
@@ -46,7 +48,7 @@ pub struct RenderConfig {
     seed_file: Option<PathBuf>,
     /// The pod's own IP, to keep the validator out of its own list of peers.
     #[arg(long, env = pod_paths::POD_IP_ENV)]
-    pod_ip: Option<std::net::IpAddr>,
+    pod_ip: Option<IpAddr>,
     /// The pod's own name. All pods of a StatefulSet have the same seed, so only the first one may start. Without a
     /// name, nothing is checked.
     #[arg(long, env = pod_paths::POD_NAME_ENV)]
@@ -117,7 +119,7 @@ pub enum RenderError {
     Seed(ConfigError),
     #[error("the env {} is not UTF-8", pod_paths::DATABASE_ENV)]
     Database,
-    /// The kubelet mounted the ConfigMap before it read its last change.
+    /// The kubelet has mounted an outdated version of the ConfigMap.
     #[error("the base config has an older quorum set than this pod was made for; it is read again in a few seconds")]
     OlderQuorumSet,
     /// stellar-core would refuse the resulting config.
@@ -141,8 +143,8 @@ impl RenderError {
     }
 }
 
-/// Name and text of the file by which `new-db` finds this `DATABASE`.
-fn for_new_db(database: &str) -> Option<(&'static str, String)> {
+/// Returns the name and content of the file that tells the `new-db` container how to reach `database`.
+fn database_connection_file(database: &str) -> Option<(&'static str, String)> {
     match database.split_once("://")? {
         ("sqlite3", path) => Some((pod_paths::SQLITE_PATH, format!("{path}\n"))),
         (_, rest) => {
@@ -156,30 +158,63 @@ fn for_new_db(database: &str) -> Option<(&'static str, String)> {
 enum Peers {
     Listed(PeerList),
     Absent,
-    /// The list of another network. Networks never mix, so it counts as absent.
+    /// The list belongs to another network, and is treated as absent.
     Foreign,
     Unreadable,
 }
 
-impl RenderConfig {
-    /// Writes the config file, then the report. Where that fails, the error is the report: the kubelet takes it into
-    /// the status of the pod, and the operator from there into that of the StellarNode. Fails if stellar-core would
-    /// refuse the config, or a file cannot be read or written.
-    pub fn run(&self) -> Result<ExitCode, RenderError> {
-        let result = match self.only_report_key {
-            true if self.succeed => self.report_key().map(|()| ExitCode::SUCCESS),
-            true => self.report_key().map(|()| ExitCode::from(pod_paths::KEY_REPORTED)),
-            false => self.write().map(|()| ExitCode::SUCCESS),
-        };
-        if let Err(error) = &result {
-            // The error itself goes to the log.
-            let _ = fs::write(&self.report, on_one_line(error));
+impl Peers {
+    fn list(&self) -> Option<&PeerList> {
+        match self {
+            Self::Listed(list) => Some(list),
+            Self::Absent | Self::Foreign | Self::Unreadable => None,
         }
-        result
     }
 
-    fn write(&self) -> Result<(), RenderError> {
+    fn report(&self, node: &NodeId) -> Report {
+        match self {
+            Self::Listed(list) => Report::of_list(list, node),
+            Self::Absent | Self::Foreign => Report::of_nothing(),
+            Self::Unreadable => Report::Unreadable,
+        }
+    }
+
+    fn describe(&self) -> String {
+        match self {
+            Self::Listed(list) => format!("list of {} with {} members", list.version, list.members.len()),
+            Self::Absent => "no list yet".to_owned(),
+            Self::Foreign => "list of another network".to_owned(),
+            Self::Unreadable => "list unreadable".to_owned(),
+        }
+    }
+}
+
+impl RenderConfig {
+    /// Writes the config file, then the report.
+    ///
+    /// Fails if stellar-core would refuse the config, or if a file cannot be read or written. The error then replaces
+    /// the report as the termination message, from which the operator copies it into the StellarNode's status.
+    pub fn run(&self) -> Result<ExitCode, RenderError> {
+        let result = if self.only_report_key {
+            self.report_key()
+        } else {
+            self.write_config()
+        };
+        if let Err(error) = result {
+            // If this write fails too, the caller still logs the error.
+            let _ = fs::write(&self.report, on_one_line(&error));
+            return Err(error);
+        }
+
+        if self.only_report_key && !self.succeed {
+            return Ok(ExitCode::from(pod_paths::KEY_REPORTED));
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn write_config(&self) -> Result<(), RenderError> {
         self.check_ordinal()?;
+
         let seed = self.read_seed()?;
         let base = fs::read_to_string(&self.base).map_err(RenderError::reading("base config", &self.base))?;
         if self.quorum_set.is_some() && self.quorum_set != quorum_set_fingerprint(&base) {
@@ -187,59 +222,52 @@ impl RenderConfig {
         }
         let own_peers = self.read_own_peers()?;
         let peers = self.read_peers(network_passphrase(&base).as_deref());
-        let (list, report, source) = match &peers {
-            Peers::Listed(list) => {
-                let source = format!("list of {} with {} members", list.version, list.members.len());
-                (Some(list), Report::of_list(list, &self.node), source)
-            }
-            Peers::Absent => (None, Report::of_nothing(), "no list yet".to_owned()),
-            Peers::Foreign => (None, Report::of_nothing(), "list of another network".to_owned()),
-            Peers::Unreadable => (None, Report::Unreadable, "list unreadable".to_owned()),
-        };
-        let pod_ip: Option<Ipv4Addr> = self.pod_ip.and_then(|ip| match ip.to_canonical() {
-            std::net::IpAddr::V4(ip) => Some(ip),
-            std::net::IpAddr::V6(_) => None,
-        });
         let database = read_database()?;
+
         let sources = Sources {
             base: &base,
             node: &self.node,
             own_peers: &own_peers,
-            list,
-            pod_ip,
+            list: peers.list(),
+            pod_ip: self.pod_ipv4(),
             peers_as: self.peers_as,
             database: database.as_deref().map_or(Database::OnVolume, Database::Given),
             keys: self.core_version.as_deref().map_or(Keys::Listed, Keys::of),
             archives: self.archives(),
         };
-        let members = match self.peers_archive {
-            true => PeerArchives::BySidecar,
-            false => PeerArchives::Listed(&self.node, list),
+        let peer_archives = if self.peers_archive {
+            PeerArchives::BySidecar
+        } else {
+            PeerArchives::Listed(&self.node, peers.list())
         };
-        let config = render_with(&sources, members, &seed).map_err(|source| RenderError::Config {
+        let config = render_with(&sources, peer_archives, &seed).map_err(|source| RenderError::Config {
             node: self.node.clone(),
             source,
         })?;
+
         write_private(&self.out, &config).map_err(RenderError::writing("config", &self.out))?;
-        if let Some((name, text)) = database.as_deref().and_then(for_new_db) {
+        if let Some((name, text)) = database.as_deref().and_then(database_connection_file) {
             let file = self.out.with_file_name(name);
             write_private(&file, &text).map_err(RenderError::writing("database's address", &file))?;
         }
         if let Some(directory) = &self.copy_to {
             program::copy_to(directory).map_err(RenderError::writing("copy of this program in", directory))?;
         }
-        fs::write(&self.report, report.to_message(seed.public_key()))
-            .map_err(RenderError::writing("report", &self.report))?;
+
+        let message = peers.report(&self.node).to_message(seed.public_key());
+        fs::write(&self.report, message).map_err(RenderError::writing("report", &self.report))?;
         println!(
-            "{}: wrote {}, public key {}, {} own peers, {source}",
+            "{}: wrote {}, public key {}, {} own peers, {}",
             self.node,
             self.out.display(),
             seed.public_key(),
             own_peers.len(),
+            peers.describe(),
         );
         Ok(())
     }
 
+    /// Reports only the public key. The operator needs the keys of a new group before it can generate their quorum set.
     fn report_key(&self) -> Result<(), RenderError> {
         let seed = self.read_seed()?;
         let message = Report::of_nothing().to_message(seed.public_key());
@@ -252,7 +280,7 @@ impl RenderConfig {
         Ok(())
     }
 
-    /// Refuses every pod but the first: a StatefulSet numbers its pods from 0.
+    /// Fails unless this is pod 0 of its StatefulSet. Any further replica would vote with the same seed.
     fn check_ordinal(&self) -> Result<(), RenderError> {
         let name = self.pod_name.as_deref().unwrap_or_default();
         let ordinal = name
@@ -261,6 +289,13 @@ impl RenderConfig {
         match ordinal {
             None | Some(0) => Ok(()),
             Some(_) => Err(RenderError::SecondPod(name.to_owned())),
+        }
+    }
+
+    fn pod_ipv4(&self) -> Option<Ipv4Addr> {
+        match self.pod_ip?.to_canonical() {
+            IpAddr::V4(ip) => Some(ip),
+            IpAddr::V6(_) => None,
         }
     }
 
@@ -279,6 +314,7 @@ impl RenderConfig {
         Seed::parse(&text).map_err(RenderError::Seed)
     }
 
+    /// Reads the peers that the user has configured in addition to the discovered peers.
     fn read_own_peers(&self) -> Result<Vec<String>, RenderError> {
         let Some(file) = &self.own_peers else {
             return Ok(Vec::new());
@@ -288,39 +324,43 @@ impl RenderConfig {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(RenderError::reading("own peers", file)(error)),
         };
+
         let lines = text.lines().map(str::trim);
         Ok(lines.filter(|line| !line.is_empty()).map(str::to_owned).collect())
     }
 
-    /// An unusable list does not stop the validator: it starts with the user's own peers and reports this. One bad
-    /// entry is dropped without the others.
+    /// Reads the discovered peers, dropping invalid entries.
+    ///
+    /// An unusable list is not an error. The validator starts with only the user-supplied peers, and reports that.
     fn read_peers(&self, network: Option<&str>) -> Peers {
         let text = match fs::read_to_string(&self.peers) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Peers::Absent,
-            Err(error) => return self.unreadable(&error.to_string()),
+            Err(error) => return self.warn_unreadable(&error.to_string()),
         };
-        let (list, left_out) = match PeerList::parse_noting(&text) {
-            Err(error) => return self.unreadable(&on_one_line(&error)),
+        let (list, dropped) = match PeerList::parse_noting(&text) {
+            Err(error) => return self.warn_unreadable(&on_one_line(&error)),
             Ok(read) => read,
         };
         if let Some(problem) = network_mismatch(&list, network) {
             eprintln!("warning: {} {problem}", self.peers.display());
             return Peers::Foreign;
         }
-        for what in left_out.iter().take(MOST_WARNINGS) {
+
+        for what in dropped.iter().take(MAX_WARNINGS) {
             eprintln!(
                 "warning: {}: {what} is left out: not what the operator writes",
                 self.peers.display()
             );
         }
-        if let Some(more) = left_out.len().checked_sub(MOST_WARNINGS + 1) {
-            eprintln!("warning: {}: {} more are left out", self.peers.display(), more + 1);
+        if dropped.len() > MAX_WARNINGS {
+            let remaining = dropped.len() - MAX_WARNINGS;
+            eprintln!("warning: {}: {remaining} more are left out", self.peers.display());
         }
         Peers::Listed(list)
     }
 
-    fn unreadable(&self, reason: &str) -> Peers {
+    fn warn_unreadable(&self, reason: &str) -> Peers {
         eprintln!(
             "warning: {} is unreadable, so only the user's own peers are used: {reason}",
             self.peers.display()
@@ -352,32 +392,34 @@ pub(super) fn write_private(path: &Path, text: &str) -> io::Result<()> {
     write_atomically(path, text, 0o600)
 }
 
-/// Writes a file atomically, with this mode less the umask.
+/// Writes a file atomically and durably. Its permissions are `mode`, restricted by the umask.
 pub(super) fn write_atomically(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
     name.push(".new");
-    let new = path.with_file_name(name);
-    // A file left by an interrupted run may have another mode.
-    match fs::remove_file(&new) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
+    let temporary = path.with_file_name(name);
+
+    // A file left by an interrupted run may have other permissions, so it is not reused.
+    if let Err(error) = fs::remove_file(&temporary)
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        return Err(error);
     }
-    let written = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&new)
-        .and_then(|mut file| {
-            file.write_all(text.as_bytes())?;
-            file.sync_all()
-        })
-        .and_then(|()| fs::rename(&new, path));
-    if written.is_err() {
-        // A partial file may hold the seed, so it must go. The first error is the one to report.
-        let _ = fs::remove_file(&new);
-    } else if let Some(directory) = path.parent() {
-        // A power cut could undo the rename. Not every file system can sync a directory.
+
+    if let Err(error) = create_synced(&temporary, text, mode).and_then(|()| fs::rename(&temporary, path)) {
+        // The partial file may contain the seed.
+        let _ = fs::remove_file(&temporary);
+        return Err(error);
+    }
+
+    // Syncing the directory makes the rename survive a power cut. Not every file system supports that.
+    if let Some(directory) = path.parent() {
         let _ = fs::File::open(directory).and_then(|directory| directory.sync_all());
     }
-    written
+    Ok(())
+}
+
+fn create_synced(path: &Path, text: &str, mode: u32) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
 }

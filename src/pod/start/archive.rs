@@ -1,4 +1,8 @@
-//! The state of an archive, and the user's commands that reach an external one.
+//! Reads and writes files in an external history archive, using the commands that the user has configured.
+//!
+//! stellar-core reaches an archive only through `get`, `put` and `mkdir` command templates, such as
+//! `aws s3 cp {0} {1}`. Running the same commands in the same way lets the pod inspect the archive before stellar-core
+//! publishes to it.
 
 use std::io;
 use std::path::Path;
@@ -15,12 +19,13 @@ use crate::pod::history::layout::{ROOT_STATE, State};
 use crate::util::digest;
 use crate::util::text::bare_value;
 
-/// The state of ledger 0, which only `new-hist` writes.
+/// The state file of ledger 0. Only `stellar-core new-hist` writes it, so it shows that an archive was initialised.
 pub(super) const INITIAL_STATE: &str = "history/00/00/00/history-00000000.json";
-/// Time for one command. Its files are small, and a store that hangs must not keep a validator from its network.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The time limit for one command. The files are small, and a hanging store must not keep a validator from starting.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Absent for a text that never was a state, such as a server's page for a missing file.
+/// Parses an archive's state file. Text that does not resemble one, such as a web server's error page, counts as
+/// absent.
 pub(super) fn parse_state(bytes: &[u8]) -> Observation<State> {
     let text = String::from_utf8_lossy(bytes);
     match State::parse(bare_value(&text).as_bytes()) {
@@ -32,7 +37,7 @@ pub(super) fn parse_state(bytes: &[u8]) -> Observation<State> {
     }
 }
 
-/// An archive outside of the volume, to which the validator publishes.
+/// A history archive outside the volume that the validator publishes to.
 pub(super) struct Archive {
     pub(super) name: String,
     commands: HistoryCommands,
@@ -45,18 +50,21 @@ impl Archive {
             .map(|(name, commands)| Self { name, commands })
     }
 
-    /// The field of the spec with its commands.
+    /// Returns the field of the StellarNode spec that configures this archive, for use in error messages.
     pub(super) fn spec_field(&self) -> &'static str {
-        match self.name == COMMANDS_ARCHIVE {
-            true => "validatorConfig.history.commands",
-            false => "validatorConfig.coreConfig",
+        if self.name == COMMANDS_ARCHIVE {
+            "validatorConfig.history.commands"
+        } else {
+            "validatorConfig.coreConfig"
         }
     }
 
-    /// The file on the volume which records that this place was initialised, and read.
+    /// Returns the path of the marker file which records that the archive has been checked for use with this volume.
+    ///
+    /// The path depends on the commands, so pointing the validator at another location causes a new check.
     pub(super) fn marker(&self) -> String {
-        // Volumes of earlier releases have a marker with this digest.
-        let place = format!(
+        // This text must not change, because existing volumes have markers with its digest.
+        let identity = format!(
             "{:?} {:?} {:?}",
             self.name,
             Some(&self.commands.get),
@@ -64,59 +72,75 @@ impl Archive {
         );
         format!(
             "{DATA_DIR}/.history-created-{}",
-            digest::short_hex(place.as_bytes(), 10)
+            digest::short_hex(identity.as_bytes(), 10)
         )
     }
 
-    /// The file which records that its initialisation has begun.
+    /// Returns the path of the marker file which records that this validator has begun to initialise the archive.
     pub(super) fn begun_marker(&self) -> String {
         self.marker() + ".begun"
     }
 
-    /// Absent if the command fails. Its exit code does not tell a missing file from a store that is down.
+    /// Downloads a file.
+    ///
+    /// `Absent` only means that the command failed. Its exit code does not distinguish a missing file from an outage.
     pub(super) fn get(&self, host: &Host, file: &str) -> Observation<Vec<u8>> {
-        let copy = format!("{PROGRAM_DIR}/received");
-        if let Err(hold) = host.remove(&copy) {
-            return Observation::Unknown(hold.to_string());
+        let local_file = format!("{PROGRAM_DIR}/received");
+        if let Err(error) = host.remove(&local_file) {
+            return Observation::Unknown(error.to_string());
         }
-        match run(
-            host,
-            Operation::Read,
-            &self.commands.get,
-            [file, &host.path(&copy).to_string_lossy()],
-        ) {
-            Ok(true) => host.read_bytes(copy),
+
+        let local_path = host.path(&local_file);
+        let paths = [file, &local_path.to_string_lossy()];
+        match run_command(host, Operation::Read, &self.commands.get, paths) {
+            Ok(true) => host.read_bytes(local_file),
             Ok(false) => Observation::Absent,
             Err(error) => Observation::Unknown(format!("get gives no answer: {error}")),
         }
     }
 
+    /// Downloads and parses a state file.
     pub(super) fn state(&self, host: &Host, file: &str) -> Observation<State> {
         self.get(host, file).and_then(|bytes| parse_state(&bytes))
     }
 
-    /// Returns whether the commands succeed.
+    /// Uploads `text` as `file`, after creating its directory. Returns `true` on success.
     pub(super) fn put(&self, host: &Host, file: &str, text: &str) -> bool {
-        let original = format!("{PROGRAM_DIR}/sent");
+        let local_file = format!("{PROGRAM_DIR}/sent");
+        if host.write(&local_file, text).is_err() {
+            return false;
+        }
+
         let directory = Path::new(file).parent().and_then(Path::to_str).unwrap_or_default();
-        let succeeds = |command: &str, files: [&str; 2]| run(host, Operation::Write, command, files).unwrap_or(false);
-        host.write(&original, text).is_ok()
-            && succeeds(self.commands.mkdir.as_deref().unwrap_or_default(), [directory, ""])
-            && succeeds(&self.commands.put, [&host.path(original).to_string_lossy(), file])
+        if let Some(mkdir) = &self.commands.mkdir
+            && !run_command(host, Operation::Write, mkdir, [directory, ""]).unwrap_or(false)
+        {
+            return false;
+        }
+
+        let local_path = host.path(local_file);
+        run_command(
+            host,
+            Operation::Write,
+            &self.commands.put,
+            [&local_path.to_string_lossy(), file],
+        )
+        .unwrap_or(false)
     }
 }
 
-/// stellar-core splits a command at blanks, and knows no quotes (`ProcessManagerImpl.cpp`, `split`).
-fn run(host: &Host, call: Operation, command: &str, files: [&str; 2]) -> io::Result<bool> {
-    let mut words = command
+/// Runs a command template with `paths` in place of `{0}` and `{1}`. Returns `true` if it succeeds or is empty.
+///
+/// Like stellar-core, this splits the command at whitespace and ignores quotes (`split` in `ProcessManagerImpl.cpp`).
+fn run_command(host: &Host, operation: Operation, template: &str, paths: [&str; 2]) -> io::Result<bool> {
+    let mut words = template
         .split_ascii_whitespace()
-        .map(|word| substitute_files(word, files));
+        .map(|word| substitute_files(word, paths));
     let Some(program) = words.next() else { return Ok(true) };
-    let ended = process::run(
-        host,
-        call,
-        host.command(&program).args(words),
-        &Until::Timeout(PATIENCE),
-    );
-    Ok(ended.inspect_err(|error| eprintln!("{program}: {error}"))?.is_success)
+
+    let mut command = host.command(&program);
+    command.args(words);
+    let output = process::run(host, operation, &mut command, &Until::Timeout(COMMAND_TIMEOUT))
+        .inspect_err(|error| eprintln!("{program}: {error}"))?;
+    Ok(output.is_success)
 }

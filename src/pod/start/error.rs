@@ -1,4 +1,7 @@
-//! Why a start does not go on. No message quotes the config or a command, which may hold a secret.
+//! The errors that keep a validator's pod from starting stellar-core.
+//!
+//! Each error becomes the container's termination message, which the operator copies into the `PodBlocked` condition.
+//! Messages must therefore never quote the config or an archive command, which may contain secrets.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,6 +10,7 @@ use crate::core_config::ConfigError;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StartError {
+    /// A fact that a decision depends on could not be determined. The text gives the cause.
     #[error("{0}")]
     Unknown(String),
     #[error("{} cannot be changed: make room on the volume, or correct its permissions", .0.display())]
@@ -17,9 +21,10 @@ pub(super) enum StartError {
     Config(#[from] ConfigError),
     #[error("stellar-core cannot be run: check spec.image")]
     CannotRun(#[source] io::Error),
-    #[error("stellar-core {command} fails: {said}")]
-    Failed { command: String, said: String },
+    #[error("stellar-core {command} fails: {reason}")]
+    Failed { command: String, reason: String },
 
+    // The volume has an SQLite ledger that is incomplete or in the wrong place. `found` lists where its files are.
     #[error("its volume has {found} without {}, and nothing was deleted. {layout}, or give it an empty volume", .layout.main)]
     NoDatabase { found: String, layout: Layout },
     #[error("its volume has {found} from a database that was moved. {layout}")]
@@ -29,6 +34,7 @@ pub(super) enum StartError {
     #[error("stellar-core cannot open {}, and {} is missing. {layout}", .layout.main, .layout.misc)]
     NoMisc { layout: Layout },
 
+    // The PostgreSQL database does not match the volume.
     #[error("its PostgreSQL database cannot be read: check validatorConfig.database, and the log of container new-db")]
     PostgresUnreadable,
     #[error(
@@ -36,9 +42,13 @@ pub(super) enum StartError {
          validatorConfig.database, or give it an empty volume"
     )]
     PostgresEmpty(String),
-    #[error("{doubt}. To delete any ledger in it: {command}")]
-    Unconfirmed { doubt: ConfirmationReason, command: String },
+    #[error("{reason}. To delete any ledger in it: {command}")]
+    Unconfirmed {
+        reason: ConfirmationReason,
+        command: String,
+    },
 
+    // Publishing to an archive could overwrite another history. `field` is the part of the spec that configures it.
     #[error("history/ on its volume is the archive of another network: move it away, or correct spec.network")]
     ForeignVolumeArchive,
     #[error(
@@ -46,20 +56,21 @@ pub(super) enum StartError {
     )]
     ForeignArchive { name: String, field: &'static str },
     #[error(
-        "archive {name} goes up to ledger {checkpoint}, and its volume only to {own}, so another validator wrote it. Give \
+        "archive {name} goes up to ledger {checkpoint}, and its volume only to {volume_ledger}, so another validator wrote it. Give \
          it a new path in {field}"
     )]
     ArchiveAhead {
         name: String,
         field: &'static str,
         checkpoint: u32,
-        own: u32,
+        volume_ledger: u32,
     },
     #[error("archive {name} is not initialised: {cause}")]
     ArchiveUnreadable { name: String, cause: String },
     #[error("stellar-core cannot read its volume: see the log of container new-db")]
     VolumeUnreadable,
 
+    // The operator's start permit cannot be carried out.
     #[error("its archive cannot be read, so the restore waits: see the log of container stellar-core")]
     RestoreArchiveUnreadable,
     #[error("another validator has published to its archive while it waited: stop that one, and delete this pod")]
@@ -68,7 +79,7 @@ pub(super) enum StartError {
     NotRestored(#[source] Option<Box<Self>>),
 }
 
-/// Why only a person can let a PostgreSQL database be emptied.
+/// The reason why a PostgreSQL database may be emptied only after the user has confirmed it.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConfirmationReason {
     #[error(
@@ -84,7 +95,7 @@ pub(super) enum ConfirmationReason {
     ForeignTables(u32),
 }
 
-/// The names of the two SQLite files.
+/// The names of stellar-core's two SQLite files. It is displayed as advice on where to put an existing ledger.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("Put the database into {main} and {misc}, each with its -wal file, and the buckets into buckets/")]
 pub(super) struct Layout {

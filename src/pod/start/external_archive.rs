@@ -1,4 +1,16 @@
-//! Initialises an external archive, and keeps the validator from one that another ledger has written (rule R16).
+//! Checks an external history archive before the validator publishes to it, and initialises it if it is empty.
+//!
+//! An external archive lives outside the volume, for example in S3, and is reached through the user's `get` and `put`
+//! commands. Its *root state* file names its network and its newest checkpoint. stellar-core can destroy existing
+//! history there in two ways, and this module prevents both (rule R16):
+//!
+//! - `new-hist` mistakes a single failed download for an empty archive, and resets it to ledger 0
+//!   (`initializeHistoryArchive`). [`read_root_state`] demands much stronger evidence.
+//! - Publishing overwrites whatever is there. [`next_action`] refuses an archive that belongs to another network or, on
+//!   a private network, is ahead of the volume.
+//!
+//! An *unverified* volume (one that is new, restored or resumed) may legitimately be behind its archive. Its pod waits
+//! for a start permit anyway, so the findings are recorded in the [`Handover`] and the operator decides.
 
 use super::archive::{Archive, INITIAL_STATE};
 use super::error::StartError;
@@ -12,56 +24,56 @@ use crate::pod::backup::external;
 use crate::pod::history::layout::{ROOT_STATE, State, checkpoint_path};
 use crate::util::clock;
 
-/// How often `get` must fail for a state that counts as missing.
-const ATTEMPTS: u32 = 3;
+/// How many more times the root state must fail to download before the archive counts as empty.
+const MAX_RETRIES: u32 = 3;
 
 struct Facts {
-    /// Whether this volume has read the archive before.
-    is_known: bool,
-    /// Whether the operator compares the archive with the network.
-    is_doubted: bool,
-    state: Observation<State>,
-    /// The ledger on the volume; `None` before [`Action::ReadLedger`].
-    own: Option<Observation<Ledger>>,
+    /// Whether the archive has passed this check with this volume before.
+    was_checked_before: bool,
+    volume_is_unverified: bool,
+    root_state: Observation<State>,
+    /// The last ledger on the volume. Reading it is slow, so this is `None` until [`Action::ReadLedger`] has run.
+    volume_ledger: Option<Observation<Ledger>>,
 }
 
 enum Action {
-    /// Write the first state, and decide again.
+    /// Initialise the empty archive, then decide again.
     Initialise,
-    /// Ask stellar-core, and decide again.
+    /// Read the last ledger on the volume, then decide again.
     ReadLedger,
-    Accept {
-        checkpoint: u32,
-    },
-    /// A store that is down keeps no validator from its network.
-    Skip {
-        cause: String,
-    },
+    /// Use the archive. `checkpoint` is its newest checkpoint, or 0 if it has none.
+    Accept { checkpoint: u32 },
+    /// Continue without reading the archive. An outage of a known archive must not keep the validator from starting.
+    Skip { cause: String },
 }
 
-/// A volume that is not doubted reads only an archive that is new to it.
+/// Checks or initialises `archive`, and records its newest checkpoint in `handover`.
+///
+/// A marker file on the volume records success, so that an ordinary restart does not read the archive again.
 pub(super) fn prepare(
     host: &Host,
     archive: &Archive,
     network: &Network,
     handover: &mut Handover,
 ) -> Result<(), StartError> {
-    let (is_known, is_doubted) = (host.entry(archive.marker()).exists()?, handover.is_doubted);
-    if is_known && !is_doubted {
+    let was_checked_before = host.entry(archive.marker()).exists()?;
+    let volume_is_unverified = handover.is_unverified;
+    if was_checked_before && !volume_is_unverified {
         return Ok(());
     }
+
     let mut facts = Facts {
-        is_known,
-        is_doubted,
-        state: observe(host, archive),
-        own: None,
+        was_checked_before,
+        volume_is_unverified,
+        root_state: read_root_state(host, archive),
+        volume_ledger: None,
     };
     let checkpoint = loop {
-        match decide(&facts, archive, network)? {
-            Action::Initialise => facts.state = initialise(host, archive),
-            Action::ReadLedger => facts.own = Some(stellar_core::last_ledger(host)),
+        match next_action(&facts, archive, network)? {
+            Action::Initialise => facts.root_state = initialise(host, archive),
+            Action::ReadLedger => facts.volume_ledger = Some(stellar_core::last_ledger(host)),
             Action::Accept { checkpoint } => {
-                offer(host, archive, checkpoint, handover);
+                offer_for_restore(host, archive, checkpoint, handover);
                 host.write(archive.marker(), "")?;
                 host.remove(archive.begun_marker())?;
                 break Some(checkpoint);
@@ -72,96 +84,125 @@ pub(super) fn prepare(
             }
         }
     };
+
     handover.checkpoints.insert(archive.name.clone(), checkpoint);
     Ok(())
 }
 
-/// stellar-core takes one failed download for an empty archive, and resets it to ledger 0 (`initializeHistoryArchive`). So
-/// the state counts as absent only if `get` keeps failing for it and for that of ledger 0, while it returns a file that
-/// `put` has just written. That file has a new name each time, which no cache can hold.
-fn observe(host: &Host, archive: &Archive) -> Observation<State> {
+/// Downloads the root state. Returns `Absent` only if there is good evidence that the archive is empty.
+///
+/// `get` fails in the same way for a missing file as for an outage. To tell them apart, this uploads a probe file. The
+/// archive counts as empty if its state files repeatedly fail to download while the probe can be read back.
+fn read_root_state(host: &Host, archive: &Archive) -> Observation<State> {
     if let state @ Observation::Present(_) = archive.state(host, ROOT_STATE) {
         return state;
     }
+
+    // The probe has a new name each time, so that no cache can serve it. Its content is its own path.
     let probe = format!(".well-known/write-test-{}", clock::now().as_nanosecond());
     if !archive.put(host, &probe, &probe) {
         return Observation::Unknown("mkdir or put fails: check them, and the credentials".to_owned());
     }
-    let is_ours = host.entry(archive.begun_marker()) == Observation::Present(());
-    for attempt in 1..=ATTEMPTS {
-        std::thread::sleep(host.retry_delay * attempt);
-        let mut state = archive.state(host, ROOT_STATE);
-        if state == Observation::Absent && !is_ours {
-            let lost = |_| {
-                Observation::Unknown(format!(
-                    "it has history, and get fails for {ROOT_STATE}: restore that file"
-                ))
-            };
-            state = archive.state(host, INITIAL_STATE).and_then(lost);
-        }
+
+    let initialisation_was_interrupted = host.entry(archive.begun_marker()) == Observation::Present(());
+    for retry in 1..=MAX_RETRIES {
+        std::thread::sleep(host.retry_delay * retry);
+
+        let state = archive.state(host, ROOT_STATE);
         if state != Observation::Absent {
             return state;
         }
-        // A server's page for a missing file may quote its name.
-        if archive
-            .get(host, &probe)
-            .present()
-            .is_none_or(|got| got.trim_ascii() != probe.as_bytes())
-        {
+
+        // The state of ledger 0 reveals an archive that has lost its root state, unless this validator left it there.
+        if !initialisation_was_interrupted {
+            match archive.state(host, INITIAL_STATE) {
+                Observation::Present(_) => {
+                    return Observation::Unknown(format!(
+                        "it has history, and get fails for {ROOT_STATE}: restore that file"
+                    ));
+                }
+                Observation::Unknown(cause) => return Observation::Unknown(cause),
+                Observation::Absent => {}
+            }
+        }
+
+        if !can_read_probe(host, archive, &probe) {
             return Observation::Unknown("get does not return what put wrote: both must reach one place".to_owned());
         }
     }
+
     Observation::Absent
 }
 
-/// Pure.
-fn decide(facts: &Facts, archive: &Archive, network: &Network) -> Result<Action, StartError> {
-    let (name, field) = (archive.name.clone(), archive.spec_field());
-    let checkpoint = match facts.state.as_ref() {
+fn can_read_probe(host: &Host, archive: &Archive, probe: &str) -> bool {
+    // The whole content must match, because a web server's error page may quote the requested path.
+    let content = archive.get(host, probe).present();
+    content.is_some_and(|content| content.trim_ascii() == probe.as_bytes())
+}
+
+/// Decides what to do next, without any I/O. An error keeps the validator from starting.
+fn next_action(facts: &Facts, archive: &Archive, network: &Network) -> Result<Action, StartError> {
+    let name = archive.name.clone();
+    let field = archive.spec_field();
+
+    let state = match facts.root_state.as_ref() {
+        Observation::Present(state) => state,
         Observation::Absent => return Ok(Action::Initialise),
-        Observation::Unknown(cause) if facts.is_known => return Ok(Action::Skip { cause }),
+        Observation::Unknown(cause) if facts.was_checked_before => return Ok(Action::Skip { cause }),
         Observation::Unknown(cause) => return Err(StartError::ArchiveUnreadable { name, cause }),
-        Observation::Present(state) if state.belongs_to_other_network(Some(network.passphrase())) => {
-            return Err(StartError::ForeignArchive { name, field });
-        }
-        Observation::Present(state) => state.ledger,
     };
-    // This validator starts without an order, and nothing that it has published is ahead of its volume.
-    if network.is_private() && !facts.is_doubted && checkpoint > 0 {
-        let Some(own) = facts.own.clone() else {
+    if state.belongs_to_other_network(Some(network.passphrase())) {
+        return Err(StartError::ForeignArchive { name, field });
+    }
+
+    // A verified volume starts without consulting the operator, so the comparison has to happen here. A validator never
+    // publishes beyond its own last ledger, so a later checkpoint must have come from another validator.
+    let checkpoint = state.ledger;
+    if network.is_private() && !facts.volume_is_unverified && checkpoint > 0 {
+        let Some(observation) = facts.volume_ledger.clone() else {
             return Ok(Action::ReadLedger);
         };
-        let own = own.known()?.ok_or(StartError::VolumeUnreadable)?.number;
-        if checkpoint > own {
+        let volume_ledger = observation.known()?.ok_or(StartError::VolumeUnreadable)?.number;
+        if checkpoint > volume_ledger {
             return Err(StartError::ArchiveAhead {
                 name,
                 field,
                 checkpoint,
-                own,
+                volume_ledger,
             });
         }
     }
+
     Ok(Action::Accept { checkpoint })
 }
 
+/// Runs `stellar-core new-hist`, and returns the archive's new root state, which is at ledger 0.
 fn initialise(host: &Host, archive: &Archive) -> Observation<State> {
-    let begun = host.write(archive.begun_marker(), "");
-    match begun.and_then(|()| stellar_core::run(host, &["new-hist", &archive.name])) {
+    let result = host
+        .write(archive.begun_marker(), "")
+        .and_then(|()| stellar_core::run(host, &["new-hist", &archive.name]));
+    match result {
         Ok(()) => Observation::Present(State::default()),
-        Err(hold) => Observation::Unknown(hold.to_string()),
+        Err(error) => Observation::Unknown(error.to_string()),
     }
 }
 
-/// Offers the longest archive for a restore, if that is ahead of a doubted volume.
-fn offer(host: &Host, archive: &Archive, checkpoint: u32, handover: &mut Handover) {
-    let mut others = handover.checkpoints.values().flatten();
-    if let Some(own) = handover.ledger.filter(|own| own.number < checkpoint)
-        && others.all(|other| *other < checkpoint)
-    {
-        let headers = |ledger| archive.get(host, &checkpoint_path("ledger", ledger)).present();
-        handover.longest = Some(LongestArchive {
-            archive: archive.name.clone(),
-            reading: external::compare_with_volume(checkpoint, own, clock::now().into(), headers),
-        });
+/// Records `archive` as the source for a restore, if it is ahead of the volume and of all archives checked so far.
+fn offer_for_restore(host: &Host, archive: &Archive, checkpoint: u32, handover: &mut Handover) {
+    // The handover has a ledger only if the volume is unverified.
+    let Some(volume_ledger) = handover.ledger else {
+        return;
+    };
+    let is_longest = handover.checkpoints.values().flatten().all(|other| *other < checkpoint);
+    if checkpoint <= volume_ledger.number || !is_longest {
+        return;
     }
+
+    let contents = external::compare_with_volume(checkpoint, volume_ledger, clock::now().into(), |number| {
+        archive.get(host, &checkpoint_path("ledger", number)).present()
+    });
+    handover.longest = Some(LongestArchive {
+        archive: archive.name.clone(),
+        contents,
+    });
 }

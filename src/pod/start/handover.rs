@@ -1,7 +1,10 @@
-//! The document that the containers of one pod pass on. It holds no secret, and ends with the pod.
+//! `handover.json`, through which the containers of a validator's pod pass the state of its start to each other.
 //!
-//! `new-db` writes what it has found, `await-ledger` adds the tasks of an order, the core container ticks them off, and
-//! `health` reports the step.
+//! 1. `new-db` records what it has found on the volume and in the external archives.
+//! 2. `await-ledger` reports that to the operator if necessary, and adds the tasks that the start permit requires.
+//! 3. The `stellar-core` container works through the tasks, while `health` reports the current step.
+//!
+//! The file contains no secrets, and is deleted with the pod.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,52 +21,65 @@ use crate::ledger::{Ledger, from_text, to_text};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Handover {
-    /// Whether the marker alone does not admit the volume.
-    pub(crate) is_doubted: bool,
-    /// What a doubted volume holds; `None` if stellar-core cannot read it.
+    /// Whether the marker on the volume is not enough for the validator to start without a permit.
+    #[serde(rename = "isDoubted")]
+    pub(crate) is_unverified: bool,
+    /// The last ledger on an unverified volume. `None` if the volume is verified, or stellar-core cannot read it.
     pub(crate) ledger: Option<Ledger>,
-    /// The last checkpoint of each external archive that was asked; `None` for one that did not answer.
+    /// The newest checkpoint of each external archive that was checked, by name. `None` if the archive was unreadable.
     pub(crate) checkpoints: BTreeMap<String, Option<u32>>,
     pub(crate) longest: Option<LongestArchive>,
-    /// What is left to do before stellar-core runs.
+    /// The tasks that remain before stellar-core can run, in order.
     pub(crate) tasks: VecDeque<Task>,
-    /// What the core container does now.
+    /// The step that the `stellar-core` container is working on.
     pub(crate) step: Option<Step>,
-    /// Whether stellar-core has run in this pod.
+    /// Whether stellar-core has been started in this pod.
     pub(crate) has_run: bool,
 }
 
-/// The longest external archive, if that is ahead of the volume.
+/// The external archive that is furthest ahead of the volume, and so could be the source of a restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LongestArchive {
+    /// The archive's name in stellar-core's config.
     pub(crate) archive: String,
-    /// `None` if its headers do not tell whether it continues the volume.
-    pub(crate) reading: Option<BackupContents>,
+    /// The result of comparing the archive with the volume, or `None` if its ledger headers could not be read.
+    #[serde(rename = "reading")]
+    pub(crate) contents: Option<BackupContents>,
 }
 
-/// A `target` is the argument of `stellar-core catchup`. The config of a task has the seed, and lies beside the main one.
+/// A run of stellar-core that must precede the normal start. `target` is the argument of `stellar-core catchup`.
+///
+/// Each task has its own config. It contains a seed, so it is stored next to the main config and not in the handover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub(crate) enum Task {
+    /// Catch up to exactly `ledger`.
     Restore {
         target: String,
         ledger: Ledger,
+        /// Whether the source is an external archive, rather than a backup that was downloaded to the volume.
         is_external: bool,
     },
-    CatchUp {
-        target: String,
-    },
+    /// Catch up from a history archive before joining the other validators.
+    CatchUp { target: String },
+    /// Discard the saved vote for the next ledger, which may refer to a quorum set that no longer exists.
     ForgetVote,
 }
 
 impl Handover {
+    /// Summarises the external archives for the report to the operator. Returns `None` if none was checked.
     pub(crate) fn archives(&self) -> Option<Archives> {
-        (!self.checkpoints.is_empty()).then(|| Archives {
+        if self.checkpoints.is_empty() {
+            return None;
+        }
+
+        Some(Archives {
             checkpoint: self.checkpoints.values().flatten().copied().max().unwrap_or(0),
             has_unread: self.checkpoints.values().any(Option::is_none),
         })
     }
 
+    /// Reads the file. Returns `None` if it is missing or cannot be parsed.
     pub(super) fn load(host: &Host) -> Result<Option<Self>, StartError> {
         Ok(host.read_text(HANDOVER).known()?.as_deref().and_then(from_text))
     }

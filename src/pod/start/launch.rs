@@ -1,7 +1,11 @@
-//! What the core container does before it becomes stellar-core: the part of an order that needs that program.
+//! Carries out the tasks of a start permit in the `stellar-core` container, just before stellar-core itself starts.
 //!
-//! A restore must reach the ledger of the plan, because stellar-core would begin another history from any other one. A later
-//! task that fails leaves a halt and no fork, so stellar-core starts all the same.
+//! A validator with an unverified volume waits in an init container for a permit from the operator. The permit may
+//! require work that needs the stellar-core binary, which that container lacks, so it leaves a list of [`Task`]s in the
+//! [`Handover`] file.
+//!
+//! A failed restore blocks the start, because stellar-core would fork the history from any other ledger. A failure of
+//! the other tasks can at worst leave the network halted, so it is only logged.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -26,28 +30,35 @@ use crate::ledger::{Ledger, to_text};
 use crate::pod::history::layout::ROOT_STATE;
 use crate::util::http::client::request;
 
-/// Time after which the run that replaces the saved vote is given up. It takes two or three seconds.
-const FORGET_PATIENCE: Duration = Duration::from_secs(120);
-/// The meter that counts a vote once stellar-core has saved it (`HerderImpl::emitEnvelope`).
-const VOTES: &str = "scp.envelope.emit";
-/// Most bytes of the answer with that meter.
-const LARGEST: usize = 1 << 20;
+/// The time limit for discarding the saved vote, which normally takes two or three seconds.
+const FORGET_VOTE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The meter that stellar-core increments after it has saved a vote (`HerderImpl::emitEnvelope`).
+const SAVED_VOTES_METRIC: &str = "scp.envelope.emit";
+const MAX_METRICS_BYTES: usize = 1 << 20;
 
+/// Runs the remaining tasks. The handover is saved before each, so a restarted container continues where it stopped.
 pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Result<(), StartError> {
     let mut handover = Handover::load(host)?.ok_or(StartError::Missing(HANDOVER))?;
     if handover.has_run {
-        // In a pod with so many containers, the kubelet cuts the last lines off the log that it takes for a termination
-        // message. So after a crash, this leaves there what is wrong with the volume.
+        // stellar-core has exited before, and may do so again. The kubelet would use its log as the termination
+        // message, but cuts off the last lines in a pod with this many containers. So any error about the volume is put
+        // there now.
         host.enter(Step::Exec);
-        stellar_core::volume_error(host).inspect(|line| write_termination_message(host, line));
+        if let Some(error) = stellar_core::volume_error(host) {
+            write_termination_message(host, &error);
+        }
         return Ok(());
     }
-    if handover.is_doubted {
-        enter(host, &mut handover, Step::CheckArchives)?;
-        Archive::all_from_config(config).try_for_each(|archive| read_again(host, &archive, &handover))?;
-        // From here on the validator adds to its archives itself, so a restarted container knows no checkpoint.
+
+    if handover.is_unverified {
+        enter_step(host, &mut handover, Step::CheckArchives)?;
+        for archive in Archive::all_from_config(config) {
+            recheck_archive(host, &archive, &handover)?;
+        }
+        // From here on, this validator may publish checkpoints itself. A restarted container must not object to those.
         handover.checkpoints.clear();
     }
+
     while let Some(task) = handover.tasks.front().cloned() {
         match task {
             Task::Restore {
@@ -55,86 +66,93 @@ pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Resul
                 ledger,
                 is_external,
             } => {
-                enter(host, &mut handover, Step::Restore)?;
+                enter_step(host, &mut handover, Step::Restore)?;
                 restore(host, &target, ledger, is_external)?;
             }
             Task::CatchUp { target } => {
-                enter(host, &mut handover, Step::CatchUp)?;
-                catch_up(host, &target).unwrap_or_else(|failure| eprintln!("{failure}"));
+                enter_step(host, &mut handover, Step::CatchUp)?;
+                catch_up(host, &target).unwrap_or_else(|error| eprintln!("{error}"));
             }
             Task::ForgetVote => {
-                enter(host, &mut handover, Step::ForgetVote)?;
-                forget_vote(host, http_port).unwrap_or_else(|failure| eprintln!("{failure}"));
+                enter_step(host, &mut handover, Step::ForgetVote)?;
+                forget_vote(host, http_port).unwrap_or_else(|error| eprintln!("{error}"));
             }
         }
         handover.tasks.pop_front();
     }
+
+    // Mark the tasks as finished on the volume before stellar-core votes. Otherwise, a later start could discard that
+    // vote.
     host.enter(Step::Exec);
-    // Before stellar-core votes: a later start must not drop that vote.
     if let Some(mut marker) = read_marker(host)?.filter(|marker| marker.unfinished) {
         marker.unfinished = false;
         host.write(LEDGER_MARKER, &to_text(&marker))?;
     }
-    (handover.step, handover.has_run) = (None, true);
+
+    handover.step = None;
+    handover.has_run = true;
     handover.store(host)
 }
 
-fn enter(host: &Host, handover: &mut Handover, step: Step) -> Result<(), StartError> {
+/// Records the current step, and saves the handover so that the `health` sidecar can report it.
+fn enter_step(host: &Host, handover: &mut Handover, step: Step) -> Result<(), StartError> {
     host.enter(step);
     handover.step = Some(step);
     handover.store(host)
 }
 
-/// An order rests on what `new-db` read before the pod waited. Old validators may have published since.
-fn read_again(host: &Host, archive: &Archive, handover: &Handover) -> Result<(), StartError> {
-    if let Some(expected) = Expected::of(handover, &archive.name)
-        && expected.is_overtaken(&archive.state(host, ROOT_STATE).map(|state| state.ledger))?
-    {
-        // Without the marker the next run is held too, and the next pod reads the archive.
+/// Fails if another validator has published to an external archive while this pod was waiting.
+///
+/// The operator based the permit on what the `new-db` container had read, so a later checkpoint invalidates the permit.
+fn recheck_archive(host: &Host, archive: &Archive, handover: &Handover) -> Result<(), StartError> {
+    // Removing the archive's marker makes the failure stick across container restarts, until a new pod checks the
+    // archive.
+    if has_archive_advanced(host, archive, handover)? {
         host.remove(archive.marker())?;
     }
-    host.entry(archive.marker()).known()?.ok_or(StartError::ArchiveAdvanced)
+
+    if !host.entry(archive.marker()).exists()? {
+        return Err(StartError::ArchiveAdvanced);
+    }
+    Ok(())
 }
 
-/// The checkpoint beyond which an archive voids the order. Pure.
-enum Expected {
-    ForRestore(u32),
-    AsReported(u32),
-}
-
-impl Expected {
-    fn of(handover: &Handover, archive: &str) -> Option<Self> {
-        if let Some(Task::Restore { ledger, .. }) = handover.tasks.front() {
-            return Some(Self::ForRestore(ledger.number));
-        }
-        // A cache may have hidden the validator's own last checkpoint.
-        let own = handover.ledger.map_or(0, |own| own.number);
-        Some(Self::AsReported(own.max((*handover.checkpoints.get(archive)?)?)))
+fn has_archive_advanced(host: &Host, archive: &Archive, handover: &Handover) -> Result<bool, StartError> {
+    if let Some(Task::Restore { ledger, .. }) = handover.tasks.front() {
+        let Some(state) = archive.state(host, ROOT_STATE).present() else {
+            return Err(StartError::RestoreArchiveUnreadable);
+        };
+        return Ok(state.ledger > ledger.number);
     }
 
-    fn is_overtaken(&self, end: &Observation<u32>) -> Result<bool, StartError> {
-        match (self, end) {
-            (Self::ForRestore(expected) | Self::AsReported(expected), Observation::Present(end)) => Ok(end > expected),
-            (Self::ForRestore(_), _) => Err(StartError::RestoreArchiveUnreadable),
-            // A store that is down keeps no validator from its network.
-            (Self::AsReported(_), _) => Ok(false),
-        }
-    }
+    let Some(reported_checkpoint) = handover.checkpoints.get(&archive.name).copied().flatten() else {
+        return Ok(false);
+    };
+    // Except for a restore, an outage of the archive must not keep the validator from starting.
+    let Some(state) = archive.state(host, ROOT_STATE).present() else {
+        return Ok(false);
+    };
+
+    // Checkpoints up to the volume's ledger are harmless: a cache may have hidden the validator's own last upload.
+    let volume_ledger = handover.ledger.map_or(0, |ledger| ledger.number);
+    Ok(state.ledger > reported_checkpoint.max(volume_ledger))
 }
 
+/// Catches up to `target`, and fails unless the volume is then at exactly `ledger`.
 fn restore(host: &Host, target: &str, ledger: Ledger, is_external: bool) -> Result<(), StartError> {
-    // The archive is ahead of these checkpoints. Their upload would set its state back, and a replay that may not upload
-    // waits for a long queue for ever (`DownloadApplyTxsWork`).
+    // The external archive is ahead of any checkpoints that are still queued, so publishing them would set it back.
+    // They cannot stay queued either, because a replay waits for a long queue to drain (`DownloadApplyTxsWork`).
     let queue = Path::new(BUCKET_DIR).join("publishqueue");
     if is_external && host.entry_in(&queue, |_| true).exists()? {
         host.set_aside(&[queue])?;
     }
-    // It also fails on a volume that an earlier run has brought to that ledger.
-    let failure = catch_up(host, target).err();
-    match stellar_core::last_ledger(host) == Observation::Present(ledger) {
-        true => Ok(()),
-        false => Err(StartError::NotRestored(failure.map(Box::new))),
+
+    // Only the resulting ledger counts, because the command also fails if an earlier attempt has already reached it.
+    let catch_up_error = catch_up(host, target).err();
+    if stellar_core::last_ledger(host) != Observation::Present(ledger) {
+        return Err(StartError::NotRestored(catch_up_error.map(Box::new)));
     }
+    Ok(())
 }
 
 fn catch_up(host: &Host, target: &str) -> Result<(), StartError> {
@@ -142,14 +160,23 @@ fn catch_up(host: &Host, target: &str) -> Result<(), StartError> {
     stellar_core::run_with(host, &["catchup", target], &config, &Until::Exit)
 }
 
+/// Discards the validator's saved vote for the next ledger, which may refer to a quorum set that no longer exists.
+///
+/// stellar-core runs briefly with a throwaway key and no peers, until its first vote has overwritten the saved one.
 fn forget_vote(host: &Host, http_port: u16) -> Result<(), StartError> {
-    let (begin, path) = (Instant::now(), format!("/metrics?enable={VOTES}"));
-    let is_done = || {
+    let started_at = Instant::now();
+    let should_stop = || {
         std::thread::sleep(host.retry_delay / 4);
-        let answer = Handle::current().block_on(request(Method::GET, ("127.0.0.1", http_port), &path, LARGEST));
-        let answer: Value = serde_json::from_str(&answer.unwrap_or_default()).unwrap_or_default();
-        answer["metrics"][VOTES]["count"].as_u64() > Some(0) || begin.elapsed() > FORGET_PATIENCE
+        has_saved_vote(http_port) || started_at.elapsed() > FORGET_VOTE_TIMEOUT
     };
+
     let config = format!("{CONFIG_DIR}/{FORGET_VOTE_CONFIG}");
-    stellar_core::run_with(host, &["run"], &config, &Until::Condition(&is_done))
+    stellar_core::run_with(host, &["run"], &config, &Until::Condition(&should_stop))
+}
+
+fn has_saved_vote(http_port: u16) -> bool {
+    let path = format!("/metrics?enable={SAVED_VOTES_METRIC}");
+    let body = Handle::current().block_on(request(Method::GET, ("127.0.0.1", http_port), &path, MAX_METRICS_BYTES));
+    let response: Value = serde_json::from_str(&body.unwrap_or_default()).unwrap_or_default();
+    response["metrics"][SAVED_VOTES_METRIC]["count"].as_u64() > Some(0)
 }

@@ -1,19 +1,23 @@
-//! The subcommand `start`: all that happens in stellar-core's image before stellar-core runs.
+//! The `start` subcommand, which does everything that must happen in stellar-core's image before stellar-core runs.
 //!
-//! Each step observes through the [`Host`], decides in a pure function, and acts. An observation is present, absent or
-//! unknown ([`observation::Seen`]). docs/architecture.md has the whole start in a table.
+//! - `start prepare` runs in the `new-db` init container. It creates or checks the database and the history archives.
+//! - `start exec` runs in the main container. It carries out the operator's start permit, if the pod needed one, and
+//!   then replaces itself with stellar-core.
 //!
-//! | module | does |
+//! The checks inspect the pod through a [`Host`], decide in a pure function, and then act. docs/architecture.md shows
+//! all the containers of a validator's start.
+//!
+//! | module | purpose |
 //! |---|---|
 //! | `program` | copies this program into the pod |
-//! | `database` | creates the database, and keeps a ledger that it does not recognise |
-//! | `volume_archive`, `external_archive` | initialise an archive, and keep the validator from that of another ledger |
-//! | `launch` | carries out the order of a doubted volume |
-//! | `handover` | the document that the containers pass on |
-//! | `host`, `process` | files and child processes |
-//! | `stellar_core`, `postgres`, `archive` | what other programs answer |
+//! | `database` | creates the database without overwriting an existing ledger |
+//! | `volume_archive`, `external_archive` | initialise an archive without overwriting another history |
+//! | `launch` | carries out a start permit |
+//! | `handover` | the file through which the containers communicate |
+//! | `host`, `process` | access files and run child processes |
+//! | `stellar_core`, `postgres`, `archive` | run stellar-core, psql and the user's archive commands |
 //!
-//! No flag reads the environment: it belongs to the user's programs.
+//! No flag can be set by an environment variable, because the environment of these containers belongs to the user.
 
 mod archive;
 mod database;
@@ -57,8 +61,8 @@ use error::StartError;
 use handover::Handover;
 use host::Host;
 
-/// The exit code of a process that SIGTERM has ended.
-const TERMINATED: u8 = 143;
+/// The conventional exit code after SIGTERM.
+const SIGTERM_EXIT_CODE: u8 = 143;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Start {
@@ -103,11 +107,9 @@ struct Prepare {
 impl Start {
     pub(crate) async fn run(self) -> io::Result<ExitCode> {
         let mut terminate = signal(SignalKind::terminate())?;
-        let is_stopped = Arc::new(AtomicBool::new(false));
-        let stop = Arc::clone(&is_stopped);
-        // A database that is left half made can need a person, and its creation takes seconds.
-        let goes_on = move |step, _| step == Step::CreateDatabase || !stop.load(Ordering::Relaxed);
-        let host = Arc::new(Host::new(self.root, goes_on));
+        let is_terminating = Arc::new(AtomicBool::new(false));
+        let host = Arc::new(cancellable_host(self.root, Arc::clone(&is_terminating)));
+
         if let Container::Prepare(prepare) = &self.container
             && let Some(address) = prepare.listen
         {
@@ -117,27 +119,40 @@ impl Start {
                 ..Diagnostics::default()
             }));
         }
-        let (container, worker) = (self.container.clone(), Arc::clone(&host));
-        let mut work = tokio::task::spawn_blocking(move || container.run(&worker));
+
+        let container = self.container.clone();
+        let worker_host = Arc::clone(&host);
+        let mut work = tokio::task::spawn_blocking(move || container.run(&worker_host));
         let outcome = tokio::select! {
             biased;
             _ = terminate.recv() => {
-                is_stopped.store(true, Ordering::Relaxed);
+                is_terminating.store(true, Ordering::Relaxed);
                 let _ = work.await;
-                return Ok(ExitCode::from(TERMINATED));
+                return Ok(ExitCode::from(SIGTERM_EXIT_CODE));
             }
             outcome = &mut work => outcome?,
         };
-        let hold = match (outcome, self.container) {
+
+        let error = match (outcome, self.container) {
             (Ok(()), Container::Prepare(_)) => return Ok(ExitCode::SUCCESS),
             (Ok(()), Container::Exec { arguments, .. }) => {
+                // `exec` returns only if it fails.
                 StartError::CannotRun(host.command(stellar_core::PROGRAM).args(arguments).exec())
             }
-            (Err(hold), _) => hold,
+            (Err(error), _) => error,
         };
-        report(&host, &hold);
+        report_error(&host, &error);
         Ok(ExitCode::from(BLOCKED_EXIT_CODE))
     }
+}
+
+/// Returns a host whose operations fail once `is_terminating` is set.
+///
+/// Creating the database is never interrupted. It takes seconds, and a half-created database may need manual repair.
+fn cancellable_host(root: PathBuf, is_terminating: Arc<AtomicBool>) -> Host {
+    Host::new(root, move |step, _| {
+        step == Step::CreateDatabase || !is_terminating.load(Ordering::Relaxed)
+    })
 }
 
 impl Container {
@@ -147,6 +162,7 @@ impl Container {
             .known()?
             .ok_or(StartError::Missing(CONFIG_FILE))?;
         let config = RenderedConfig::parse(&config)?;
+
         match self {
             Self::Prepare(prepare) => prepare.run(host, &config),
             Self::Exec { http_port, .. } => launch::run(host, &config, *http_port),
@@ -155,23 +171,25 @@ impl Container {
 }
 
 impl Prepare {
-    /// stellar-core publishes nothing to an archive without a first state, and `new-hist` needs the database.
+    /// Prepares the database first, because `stellar-core new-hist` needs it to initialise an archive.
     fn run(&self, host: &Host, config: &RenderedConfig) -> Result<(), StartError> {
         database::prepare(host, self, config)?;
 
         host.enter(Step::ReadLedger);
         let network = Network::parse(config.passphrase().unwrap_or_default());
-        let is_doubted = network.is_private() && !is_admitted(host)?;
         let mut handover = Handover {
-            is_doubted,
-            // Reading takes time, so it is left out where the marker alone admits the volume.
-            ledger: is_doubted.then(|| stellar_core::last_ledger(host).present()).flatten(),
+            is_unverified: network.is_private() && !is_volume_verified(host)?,
             ..Handover::default()
         };
+        // Reading the ledger is slow, and only an unverified volume has to report it.
+        if handover.is_unverified {
+            handover.ledger = stellar_core::last_ledger(host).present();
+        }
 
-        // After a reboot the pod still has its order, which rests on the archives as they were read then.
+        // After a node reboot, the init containers run again but the pod keeps its permit. The permit was based on the
+        // earlier state of the archives, so that state must stay in the handover for `launch` to compare with.
         if let Some(earlier) = Handover::load(host)?
-            && is_doubted
+            && handover.is_unverified
             && !earlier.tasks.is_empty()
             && earlier.ledger == handover.ledger
         {
@@ -193,20 +211,22 @@ fn read_marker(host: &Host) -> Result<Option<Marker>, StartError> {
     Ok(host.read_text(LEDGER_MARKER).known()?.as_deref().and_then(from_text))
 }
 
-fn is_admitted(host: &Host) -> Result<bool, StartError> {
+/// Returns `true` if the marker on the volume allows the validator to start without a permit from the operator.
+fn is_volume_verified(host: &Host) -> Result<bool, StartError> {
     let volume = host.pod_field(VOLUME_FILE).known()?.unwrap_or_default();
     Ok(read_marker(host)?.is_some_and(|marker| marker.admit(&volume, None).is_some()))
 }
 
-/// The message becomes the condition `PodBlocked`. The kubelet runs the container again, so the pod starts by itself once
-/// the cause is gone.
-fn report(host: &Host, hold: &StartError) {
-    let message = format!("{}: {}", host.step(), on_one_line(hold));
+/// Logs an error and makes it the termination message, which the operator copies into the `PodBlocked` condition.
+///
+/// The kubelet keeps restarting the container, so the pod starts by itself once the cause has been fixed.
+fn report_error(host: &Host, error: &StartError) {
+    let message = format!("{}: {}", host.step(), on_one_line(error));
     eprintln!("{}", plain(&message));
     write_termination_message(host, &message);
 }
 
-/// The kubelet mounts this file alone, so it cannot be replaced.
+/// Writes the file in place. The kubelet bind-mounts it, so it cannot be replaced atomically.
 fn write_termination_message(host: &Host, message: &str) {
     let _ = std::fs::write(host.path(REPORT_FILE), without_seeds(plain(message)));
 }

@@ -1,4 +1,8 @@
-//! An observation. A failure to look is never the same as finding nothing.
+//! A three-valued result for inspecting files, databases and archives.
+//!
+//! A pod creates a new database or archive when it finds none. If a read error were mistaken for "nothing there", that
+//! could destroy a ledger. [`Observation`] keeps the two cases apart, and makes each caller choose how to treat an
+//! error.
 
 use super::error::StartError;
 
@@ -6,53 +10,55 @@ use super::error::StartError;
 pub(super) enum Observation<T = ()> {
     Present(T),
     Absent,
-    /// With the cause, for people.
+    /// The inspection failed. The text explains the cause to the user.
     Unknown(String),
 }
 
 impl<T> Observation<T> {
-    /// For a decision that cannot do without it.
+    /// Converts to an `Option`, and fails if the result is unknown.
     pub(super) fn known(self) -> Result<Option<T>, StartError> {
         match self {
-            Self::Present(found) => Ok(Some(found)),
+            Self::Present(value) => Ok(Some(value)),
             Self::Absent => Ok(None),
             Self::Unknown(cause) => Err(StartError::Unknown(cause)),
         }
     }
 
+    /// Returns whether the value is present, and fails if that is unknown.
     pub(super) fn exists(&self) -> Result<bool, StartError> {
         Ok(self.as_ref().known()?.is_some())
     }
 
-    /// For a decision that needs proof, and is safe without it.
+    /// Converts to an `Option`, treating an unknown result as absent. Use this only where `None` is the safe outcome.
     pub(super) fn present(self) -> Option<T> {
         self.known().ok().flatten()
     }
 
     pub(super) fn as_ref(&self) -> Observation<&T> {
         match self {
-            Self::Present(found) => Observation::Present(found),
+            Self::Present(value) => Observation::Present(value),
             Self::Absent => Observation::Absent,
             Self::Unknown(cause) => Observation::Unknown(cause.clone()),
         }
     }
 
-    pub(super) fn and_then<U>(self, look: impl FnOnce(T) -> Observation<U>) -> Observation<U> {
+    pub(super) fn and_then<U>(self, observe: impl FnOnce(T) -> Observation<U>) -> Observation<U> {
         match self {
-            Self::Present(found) => look(found),
+            Self::Present(value) => observe(value),
             Self::Absent => Observation::Absent,
             Self::Unknown(cause) => Observation::Unknown(cause),
         }
     }
 
-    pub(super) fn map<U>(self, change: impl FnOnce(T) -> U) -> Observation<U> {
-        self.and_then(|found| Observation::Present(change(found)))
+    pub(super) fn map<U>(self, f: impl FnOnce(T) -> U) -> Observation<U> {
+        self.and_then(|value| Observation::Present(f(value)))
     }
 
-    pub(super) fn filter(self, counts: impl FnOnce(&T) -> bool) -> Self {
-        self.and_then(|found| {
-            if counts(&found) {
-                Self::Present(found)
+    /// Turns a present value that does not satisfy `predicate` into `Absent`. An unknown result stays unknown.
+    pub(super) fn filter(self, predicate: impl FnOnce(&T) -> bool) -> Self {
+        self.and_then(|value| {
+            if predicate(&value) {
+                Self::Present(value)
             } else {
                 Self::Absent
             }

@@ -1,6 +1,7 @@
-//! Questions to a validator's PostgreSQL database.
+//! Queries a validator's PostgreSQL database, to find out whether `stellar-core new-db` may empty it.
 //!
-//! They go through the `psql` of stellar-core's image: it has the same libpq, and so reaches the same database.
+//! The queries run through the `psql` in stellar-core's image. It uses the same libpq as stellar-core, and so
+//! interprets the connection settings in the same way.
 
 use std::io;
 use std::path::Path;
@@ -14,14 +15,21 @@ use super::process::{self, Until};
 use crate::core_config::pod_paths::{CONFIG_DIR, POSTGRES_SERVICE};
 use crate::pod::history::layout::collect_hashes;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 
-fn sql(host: &Host, call: Operation, statement: &str) -> io::Result<String> {
+/// Runs a statement and returns its output. The connection settings come from a file that `render-config` has written.
+fn run_sql(host: &Host, operation: Operation, statement: &str) -> io::Result<String> {
     let mut psql = host.command("psql");
     psql.env("PGSERVICEFILE", host.path(Path::new(CONFIG_DIR).join(POSTGRES_SERVICE)));
     psql.args(["service=core", "--no-psqlrc", "--no-password", "-qAtc", statement]);
-    match process::run(host, call, psql.stdout(Stdio::piped()), &Until::Timeout(PATIENCE)) {
-        Ok(ended) if ended.is_success => Ok(ended.stdout.trim().to_owned()),
+
+    match process::run(
+        host,
+        operation,
+        psql.stdout(Stdio::piped()),
+        &Until::Timeout(QUERY_TIMEOUT),
+    ) {
+        Ok(output) if output.is_success => Ok(output.stdout.trim().to_owned()),
         Ok(_) => Err(io::Error::other("psql has failed")),
         Err(error) => {
             eprintln!("psql gives no answer: {error}");
@@ -30,19 +38,24 @@ fn sql(host: &Host, call: Operation, statement: &str) -> io::Result<String> {
     }
 }
 
+/// Returns the observation for a failed query.
 pub(super) fn unreadable<T>() -> Observation<T> {
     Observation::Unknown(StartError::PostgresUnreadable.to_string())
 }
 
-fn value(host: &Host, query: &str) -> Observation<String> {
-    let answer = sql(host, Operation::Read, query).map_or_else(|_| unreadable(), Observation::Present);
-    answer.filter(|text| !text.is_empty())
+/// Runs a query that returns at most one value.
+fn query_value(host: &Host, query: &str) -> Observation<String> {
+    match run_sql(host, Operation::Read, query) {
+        Ok(text) if text.is_empty() => Observation::Absent,
+        Ok(text) => Observation::Present(text),
+        Err(_) => unreadable(),
+    }
 }
 
-/// The number of its tables; `None` if the image has no psql.
+/// Counts the tables, which are `Absent` in an empty database. Returns `None` if the image has no `psql`.
 pub(super) fn count_tables(host: &Host) -> Option<Observation<u32>> {
     let query = "SELECT count(*) FROM pg_tables WHERE schemaname = ANY (current_schemas(false))";
-    match sql(host, Operation::Read, query).map(|text| text.parse()) {
+    match run_sql(host, Operation::Read, query).map(|text| text.parse()) {
         Ok(Ok(0)) => Some(Observation::Absent),
         Ok(Ok(count)) => Some(Observation::Present(count)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -50,9 +63,10 @@ pub(super) fn count_tables(host: &Host) -> Option<Observation<u32>> {
     }
 }
 
-/// The buckets of its last ledger, which `new-db` writes last.
+/// Returns the hashes of the last ledger's buckets. `new-db` writes them last, so they are absent if it was
+/// interrupted.
 pub(super) fn last_ledger_buckets(host: &Host) -> Observation<Vec<String>> {
-    let state = value(
+    let state = query_value(
         host,
         "SELECT state FROM storestate WHERE statename = 'historyarchivestate'",
     );
@@ -65,19 +79,24 @@ pub(super) fn last_ledger_buckets(host: &Host) -> Observation<Vec<String>> {
     })
 }
 
-/// Databases store this text.
-fn comment(uid: &str) -> String {
+/// Returns the text of the owner record. It must not change, because existing databases store it.
+fn owner_comment(uid: &str) -> String {
     format!("StellarNode {uid}")
 }
 
-/// The record of this StellarNode. A comment goes with its table, so it also ends when another program fills the database.
+/// Checks whether the database records that it belongs to the StellarNode with this UID.
+///
+/// The record is a comment on one of stellar-core's tables, so it disappears if another program recreates the tables.
 pub(super) fn owner_record(host: &Host, uid: &str) -> Observation {
-    let found = value(host, "SELECT obj_description(to_regclass('storestate'), 'pg_class')");
-    found.filter(|text| *text == comment(uid)).map(drop)
+    let found = query_value(host, "SELECT obj_description(to_regclass('storestate'), 'pg_class')");
+    found.filter(|text| *text == owner_comment(uid)).map(drop)
 }
 
-/// stellar-core needs no record, so a failure does not keep it from starting. The next start tries again.
+/// Writes the owner record. Errors are ignored, because stellar-core does not need it and the next start tries again.
 pub(super) fn write_owner_record(host: &Host, uid: &str) {
-    let statement = format!("COMMENT ON TABLE storestate IS '{}'", comment(uid).replace('\'', "''"));
-    let _ = sql(host, Operation::Write, &statement);
+    let statement = format!(
+        "COMMENT ON TABLE storestate IS '{}'",
+        owner_comment(uid).replace('\'', "''")
+    );
+    let _ = run_sql(host, Operation::Write, &statement);
 }

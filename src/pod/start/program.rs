@@ -1,6 +1,7 @@
-//! Copies this program into the pod, with its own loader and libraries, so that it runs in any image.
+//! Copies this program to a shared volume of the pod, so that containers with stellar-core's image can run it.
 //!
-//! A container runs `loader --library-path DIRECTORY PROGRAM`. Unlike `LD_LIBRARY_PATH`, that flag reaches no child.
+//! That image may have an incompatible libc, so the dynamic loader and the shared libraries are copied too. A container
+//! runs `loader --library-path DIRECTORY PROGRAM`. Unlike `LD_LIBRARY_PATH`, that flag is not inherited by children.
 
 use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
@@ -11,31 +12,35 @@ use std::process::Command;
 
 use crate::core_config::pod_paths::{LOADER, PROGRAM};
 
-/// Bytes between two flushes. Pages that wait for the disk count against the container's memory.
-const CHUNK: u64 = 8 << 20;
+/// How much is copied between flushes. Dirty pages count against the container's memory limit.
+const SYNC_INTERVAL_BYTES: u64 = 8 << 20;
 
+/// Copies the running executable, its loader and its libraries to `directory`.
 pub(crate) fn copy_to(directory: &Path) -> io::Result<()> {
-    let own = std::env::current_exe()?;
+    let executable = std::env::current_exe()?;
     fs::create_dir_all(directory)?;
     if cfg!(target_feature = "crt-static") {
-        return copy(&own, &directory.join(LOADER));
+        // A static executable takes the loader's place, so that the pod's command line is the same for both builds.
+        return copy(&executable, &directory.join(LOADER));
     }
-    // The loader then lists what it has loaded, as for `ldd`.
-    let listed = Command::new(&own).env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
-    let listed = String::from_utf8_lossy(&listed.stdout);
-    let libraries: Vec<(&str, &str)> = listed.lines().filter_map(library).collect();
+
+    // This variable makes the loader list the libraries instead of running the program, as `ldd` does.
+    let trace = Command::new(&executable).env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
+    let trace = String::from_utf8_lossy(&trace.stdout);
+    let libraries: Vec<(&str, &str)> = trace.lines().filter_map(parse_library_line).collect();
     if !libraries.iter().any(|(name, _)| *name == LOADER) {
         return Err(io::Error::other(
             "its loader is unknown: link it with glibc, or statically",
         ));
     }
+
     for (name, path) in libraries {
         copy(Path::new(path), &directory.join(name))?;
     }
-    copy(&own, &directory.join(PROGRAM))
+    copy(&executable, &directory.join(PROGRAM))
 }
 
-/// A static program is copied as its own loader, and drops the loader's arguments.
+/// Removes `loader --library-path DIRECTORY` from the arguments of a static executable that was run as the loader.
 pub(crate) fn without_loader(mut arguments: Vec<OsString>) -> Vec<OsString> {
     if arguments.len() > 3 && Path::new(&arguments[0]).ends_with(LOADER) {
         arguments.drain(..3);
@@ -43,24 +48,31 @@ pub(crate) fn without_loader(mut arguments: Vec<OsString>) -> Vec<OsString> {
     arguments
 }
 
-/// The name in the pod and the path of the file in one line of that list.
-fn library(line: &str) -> Option<(&str, &str)> {
+/// Parses a line of `ldd` output, and returns the name to give the copy and the path of the original.
+fn parse_library_line(line: &str) -> Option<(&str, &str)> {
     let (entry, _address) = line.trim().rsplit_once(" (")?;
     let (name, path) = entry.split_once(" => ").unwrap_or((entry, entry));
     let name = name.rsplit('/').next()?;
-    path.starts_with('/')
-        .then_some((if name.starts_with("ld") { LOADER } else { name }, path))
+    // The kernel's vDSO is listed too, but has no file.
+    if !path.starts_with('/') {
+        return None;
+    }
+
+    let copy_name = if name.starts_with("ld") { LOADER } else { name };
+    Some((copy_name, path))
 }
 
-/// Any user can run the copy, and none finds half of it.
+/// Copies a file atomically, and makes the copy executable for every user.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let part = to.with_file_name("copying");
-    let (source, mut target) = (File::open(from)?, File::create(&part)?);
-    while io::copy(&mut (&source).take(CHUNK), &mut target)? == CHUNK {
+    let temporary = to.with_file_name("copying");
+    let source = File::open(from)?;
+    let mut target = File::create(&temporary)?;
+    while io::copy(&mut (&source).take(SYNC_INTERVAL_BYTES), &mut target)? == SYNC_INTERVAL_BYTES {
         target.sync_data()?;
     }
+
     target.set_permissions(Permissions::from_mode(0o755))?;
-    fs::rename(part, to)
+    fs::rename(temporary, to)
 }
 
 #[cfg(test)]
@@ -84,18 +96,18 @@ mod tests {
                 Some((LOADER, "/usr/lib/ld.so")),
             ),
         ] {
-            assert_eq!(library(line), expected);
+            assert_eq!(parse_library_line(line), expected);
         }
     }
 
     #[test]
     fn a_static_program_understands_the_command_for_a_loader() {
         let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
-        let own = words("/a/stellar-operator start exec -- run");
+        let executable = words("/a/stellar-operator start exec -- run");
         for line in ["/a/loader --library-path /a ", ""] {
             assert_eq!(
                 without_loader(words(&format!("{line}/a/stellar-operator start exec -- run"))),
-                own
+                executable
             );
         }
     }

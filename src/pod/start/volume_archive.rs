@@ -1,4 +1,7 @@
-//! Initialises the archive on the validator's own volume.
+//! Initialises the history archive on the validator's volume.
+//!
+//! stellar-core publishes only to an archive that has a root state file, which `stellar-core new-hist` creates. A
+//! marker file exists while that command runs, so that the next start can recognise and repeat an interrupted attempt.
 
 use super::archive::parse_state;
 use super::error::StartError;
@@ -9,30 +12,44 @@ use crate::core_config::VOLUME_ARCHIVE;
 use crate::core_config::pod_paths::{HISTORY_DIR, HISTORY_STATE, NEW_HIST_BEGUN};
 use crate::crd::Network;
 
+/// Runs `new-hist` if necessary, keeping any existing checkpoints. Fails if the archive belongs to another network.
 pub(super) fn prepare(host: &Host, network: &Network) -> Result<(), StartError> {
-    let file = host.read_bytes(HISTORY_STATE).filter(|bytes| !bytes.is_empty());
-    if needs_first_state(file, &host.entry(NEW_HIST_BEGUN), network)? {
+    let root_state = host.read_bytes(HISTORY_STATE).filter(|bytes| !bytes.is_empty());
+    if needs_initialisation(root_state, &host.entry(NEW_HIST_BEGUN), network)? {
         host.make_directory(HISTORY_DIR)?;
         host.write(NEW_HIST_BEGUN, "")?;
         host.remove(HISTORY_STATE)?;
         stellar_core::run(host, &["new-hist", VOLUME_ARCHIVE])?;
     }
+
     host.remove(NEW_HIST_BEGUN)
 }
 
-/// An unfinished archive, or one without its state, is initialised again. Its other files stay. Pure.
-fn needs_first_state(file: Observation<Vec<u8>>, begun: &Observation, network: &Network) -> Result<bool, StartError> {
-    let Some(state) = file.known()?.as_deref().map(parse_state) else {
+fn needs_initialisation(
+    root_state: Observation<Vec<u8>>,
+    begun_marker: &Observation,
+    network: &Network,
+) -> Result<bool, StartError> {
+    let Some(bytes) = root_state.known()? else {
         return Ok(true);
     };
-    // `new-hist` writes ledger 0, so a person has copied any later one here.
-    let is_blank = state.as_ref().filter(|state| state.ledger > 0) == Observation::Absent;
+    let state = parse_state(&bytes);
+
+    // `new-hist` only writes ledger 0. A later state was copied here by the user, and must be kept despite the marker.
+    let may_have_history = match &state {
+        Observation::Present(state) => state.ledger > 0,
+        Observation::Absent => false,
+        Observation::Unknown(_) => true,
+    };
+    if !may_have_history && begun_marker.exists()? {
+        return Ok(true);
+    }
+
     match state {
-        _ if is_blank && begun.exists()? => Ok(true),
         Observation::Present(state) if state.belongs_to_other_network(Some(network.passphrase())) => {
             Err(StartError::ForeignVolumeArchive)
         }
-        // A damaged state stays, and costs no vote.
+        // A damaged state is left alone. It does not keep the validator from voting.
         Observation::Present(_) | Observation::Absent | Observation::Unknown(_) => Ok(false),
     }
 }

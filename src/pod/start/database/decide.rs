@@ -1,4 +1,12 @@
-//! Decides what happens to a volume and its database. Pure. docs/existing-data.md has the same rules as tables.
+//! Decides whether a validator's database is created, used as it is, or needs the user's attention. No I/O happens
+//! here.
+//!
+//! A ledger consists of a database (SQLite or PostgreSQL) and the bucket files on the volume. `stellar-core new-db`
+//! erases both, so it may run only if there is no ledger to lose (rule R16). Files found on a volume's first start are
+//! either a ledger that the user has imported or the remains of an interrupted `new-db`, and most rules here tell the
+//! two apart.
+//!
+//! An error keeps the validator from starting. docs/existing-data.md presents the same rules as tables.
 
 use std::path::{Path, PathBuf};
 
@@ -6,14 +14,15 @@ use super::files::{Sqlite, describe_locations, is_bucket, is_in_bucket_dir};
 use crate::pod::start::error::{ConfirmationReason, StartError};
 use crate::pod::start::observation::Observation;
 
+/// What is known about the volume and the database.
 pub(super) struct Facts {
-    /// The marker of a volume that has passed once.
+    /// The marker file that is written once the volume has passed these checks. It is absent on a first start.
     pub(super) ready_marker: Observation,
-    /// The marker of a creation that has begun, and whether it names this database.
+    /// The marker file that is written before `new-db` runs. The value tells whether it names the configured database.
     pub(super) begun_marker: Observation<bool>,
-    /// The files that may belong to a ledger.
+    /// All files on the volume that may belong to a ledger.
     pub(super) ledger_files: Observation<Vec<PathBuf>>,
-    /// A database that stellar-core can open; `None` before [`Action::TryOpen`].
+    /// Present if stellar-core can open the database. `None` until [`Action::TryOpen`] has run.
     pub(super) usable_database: Option<Observation>,
     pub(super) store: Store,
 }
@@ -25,46 +34,55 @@ pub(super) enum Store {
 
 pub(super) struct SqliteFacts {
     pub(super) files: Sqlite,
+    /// The main database file, normally `stellar.db`.
     pub(super) main: Observation,
+    /// The second database file, normally `stellar-misc.db`.
     pub(super) misc: Observation,
+    /// Whether this release of stellar-core requires the second file.
     pub(super) needs_misc: bool,
+    /// Write-ahead logs whose database has been moved or copied without them.
     pub(super) logs_left_behind: Observation<Vec<PathBuf>>,
+    /// Present if there are buckets in the directory where stellar-core looks for them.
     pub(super) buckets_in_place: Observation,
 }
 
 pub(super) struct PostgresFacts {
+    /// Whether the image has `psql`. Without it, the next three observations are unknown.
     pub(super) has_psql: bool,
+    /// The number of tables. Absent if the database is empty.
     pub(super) tables: Observation<u32>,
-    /// The record of this StellarNode.
+    /// Present if the database records that it belongs to this StellarNode.
     pub(super) owner_record: Observation,
-    /// Its last ledger, and whether the volume has all buckets of that.
+    /// Present if the database has a ledger. The value tells whether all its buckets are on the volume.
     pub(super) ledger: Observation<bool>,
-    /// Whether a person lets this pod empty it, and the command for that.
+    /// Whether the user has allowed this pod to empty the database.
     pub(super) is_confirmed: bool,
+    /// The `kubectl` command that gives that confirmation.
     pub(super) confirmation_command: String,
 }
 
 pub(super) enum Action {
-    /// Ask stellar-core, and decide again. It deletes buckets that it does not know, so it is asked last.
+    /// Have stellar-core open the database, then decide again. This is a last resort, as it deletes unknown buckets.
     TryOpen,
-    /// Remove that marker, and decide again: the files are a person's.
+    /// Remove the stale marker, then decide again. The files on the volume are the user's.
     RemoveBegunMarker,
-    /// The only action that empties a database.
-    Create {
-        is_confirmed: bool,
-    },
+    /// Run `new-db`. This is the only action that empties a database.
+    Create { is_confirmed: bool },
+    /// Run `upgrade-db`, which adds the second SQLite file to the database of an older release.
     Upgrade(Sqlite),
-    /// Use the database, and record that it belongs to this StellarNode.
+    /// Use the PostgreSQL database, and record in it that it belongs to this StellarNode.
     RecordOwner,
+    /// Use the database as it is.
     Use,
 }
 
 pub(super) fn next_action(facts: &Facts) -> Result<Action, StartError> {
-    match (&facts.store, facts.ready_marker.exists()?) {
-        (Store::Sqlite(sqlite), true) => use_sqlite(sqlite),
-        (Store::Sqlite(sqlite), false) => first_with_sqlite(facts, sqlite),
-        (Store::Postgres(postgres), true) => use_postgres(facts, postgres),
-        (Store::Postgres(postgres), false) => first_with_postgres(facts, postgres),
+    let is_first_start = !facts.ready_marker.exists()?;
+    match &facts.store {
+        Store::Sqlite(sqlite) if is_first_start => first_start_with_sqlite(facts, sqlite),
+        Store::Sqlite(sqlite) => use_sqlite(sqlite),
+        Store::Postgres(postgres) if is_first_start => first_start_with_postgres(facts, postgres),
+        Store::Postgres(postgres) => use_postgres(facts, postgres),
     }
 }
 
@@ -77,106 +95,147 @@ impl Facts {
         Ok(self.files()?.iter().filter(|file| is_bucket(file)).collect())
     }
 
-    /// Whether an interrupted creation may have left all that is here. Genesis has one bucket, and so has a young ledger.
-    fn may_be_half_made(&self, is_of_database: impl Fn(&Path) -> bool) -> Result<bool, StartError> {
-        Ok(self.begun_marker.clone().known()? == Some(true)
-            && self.buckets()?.len() <= 1
-            && self
-                .files()?
-                .iter()
-                .all(|file| is_in_bucket_dir(file) || is_of_database(file)))
+    /// Returns `true` if an interrupted `new-db` could have left all the ledger files on the volume.
+    ///
+    /// This is not proof: `new-db` writes a single bucket, but a young imported ledger may also have only one.
+    fn may_be_interrupted_creation(&self) -> Result<bool, StartError> {
+        let creation_has_begun = self.begun_marker.clone().known()? == Some(true);
+        if !creation_has_begun || self.buckets()?.len() > 1 {
+            return Ok(false);
+        }
+
+        Ok(self.files()?.iter().all(|file| self.is_written_by_new_db(file)))
+    }
+
+    fn is_written_by_new_db(&self, file: &Path) -> bool {
+        match &self.store {
+            Store::Sqlite(sqlite) => is_in_bucket_dir(file) || sqlite.files.owns_file(file),
+            Store::Postgres(_) => is_in_bucket_dir(file),
+        }
     }
 }
 
-fn first_with_sqlite(facts: &Facts, sqlite: &SqliteFacts) -> Result<Action, StartError> {
-    let (has_main, files, buckets) = (sqlite.main.exists()?, facts.files()?, facts.buckets()?);
+fn first_start_with_sqlite(facts: &Facts, sqlite: &SqliteFacts) -> Result<Action, StartError> {
+    let has_main_file = sqlite.main.exists()?;
+    let files = facts.files()?;
+    let buckets = facts.buckets()?;
+
     let create = Action::Create { is_confirmed: false };
-    if !has_main && files.is_empty() {
+    if !has_main_file && files.is_empty() {
         return Ok(create);
     }
-    if facts.may_be_half_made(|file| sqlite.files.owns_file(file))? {
-        match &facts.usable_database {
-            _ if !has_main || buckets.is_empty() => return Ok(create),
-            None => return Ok(Action::TryOpen),
-            Some(opens) if !opens.exists()? => return Ok(create),
-            Some(_) => {}
+
+    // Repeat an interrupted creation, unless the files turn out to be a working ledger.
+    if facts.may_be_interrupted_creation()? {
+        if !has_main_file || buckets.is_empty() {
+            return Ok(create);
+        }
+        let Some(usable_database) = &facts.usable_database else {
+            return Ok(Action::TryOpen);
+        };
+        if !usable_database.exists()? {
+            return Ok(create);
         }
     }
+
+    // The files must be kept. Check that they are where stellar-core expects them.
     if facts.begun_marker.exists()? {
         return Ok(Action::RemoveBegunMarker);
     }
     let layout = sqlite.files.layout();
-    if !has_main {
+    if !has_main_file {
         let found = describe_locations(files);
         return Err(StartError::NoDatabase { found, layout });
     }
-    // Without its log, a database is at an earlier ledger, and stellar-core deletes the buckets of the later ones.
-    if let Some(found) = sqlite.logs_left_behind.as_ref().known()?.map(describe_locations) {
+    // Without its log, the database is at an earlier ledger, and stellar-core would delete the later ledgers' buckets.
+    if let Some(logs) = sqlite.logs_left_behind.as_ref().known()? {
+        let found = describe_locations(logs);
         return Err(StartError::LogLeftBehind { found, layout });
     }
     if !buckets.is_empty() && !sqlite.buckets_in_place.exists()? {
         let found = describe_locations(buckets);
         return Err(StartError::BucketsElsewhere { found, layout });
     }
+
     use_sqlite(sqlite)
 }
 
 fn use_sqlite(sqlite: &SqliteFacts) -> Result<Action, StartError> {
-    Ok(
-        match sqlite.needs_misc && sqlite.main.exists()? && !sqlite.misc.exists()? {
-            true => Action::Upgrade(sqlite.files.clone()),
-            false => Action::Use,
-        },
-    )
+    if sqlite.needs_misc && sqlite.main.exists()? && !sqlite.misc.exists()? {
+        return Ok(Action::Upgrade(sqlite.files.clone()));
+    }
+    Ok(Action::Use)
 }
 
-fn first_with_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, StartError> {
+fn first_start_with_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, StartError> {
     let is_confirmed = postgres.is_confirmed;
-    let unconfirmed = |doubt| StartError::Unconfirmed {
-        doubt,
-        command: postgres.confirmation_command.clone(),
-    };
+
     if facts.ledger_files.exists()? {
-        match postgres.ledger {
-            _ if !facts.may_be_half_made(|_| false)? => return adopt_postgres(facts, postgres),
-            _ if facts.buckets()?.is_empty() => {}
-            Observation::Present(_) => return adopt_postgres(facts, postgres),
-            Observation::Unknown(_) if !is_confirmed => return Err(unconfirmed(ConfirmationReason::LedgerUnreadable)),
-            Observation::Absent | Observation::Unknown(_) => {}
+        if !facts.may_be_interrupted_creation()? {
+            return adopt_postgres(facts, postgres);
+        }
+        // A single bucket is a leftover only if the database has no ledger to go with it.
+        if !facts.buckets()?.is_empty() {
+            match postgres.ledger {
+                Observation::Present(_) => return adopt_postgres(facts, postgres),
+                Observation::Unknown(_) if !is_confirmed => {
+                    return Err(needs_confirmation(postgres, ConfirmationReason::LedgerUnreadable));
+                }
+                Observation::Absent | Observation::Unknown(_) => {}
+            }
         }
     }
-    if is_confirmed {
-        return Ok(Action::Create { is_confirmed });
+
+    // The volume has no ledger. Without a confirmation, the database must be empty or belong to this StellarNode.
+    if !is_confirmed {
+        if !postgres.has_psql {
+            return Err(needs_confirmation(postgres, ConfirmationReason::NoPsql));
+        }
+        if let Some(count) = postgres.tables.clone().known()?
+            && !postgres.owner_record.exists()?
+        {
+            return Err(needs_confirmation(postgres, ConfirmationReason::ForeignTables(count)));
+        }
     }
-    if !postgres.has_psql {
-        return Err(unconfirmed(ConfirmationReason::NoPsql));
-    }
-    match postgres.tables.clone().known()? {
-        Some(count) if !postgres.owner_record.exists()? => Err(unconfirmed(ConfirmationReason::ForeignTables(count))),
-        Some(_) | None => Ok(Action::Create { is_confirmed }),
+
+    Ok(Action::Create { is_confirmed })
+}
+
+fn needs_confirmation(postgres: &PostgresFacts, reason: ConfirmationReason) -> StartError {
+    StartError::Unconfirmed {
+        reason,
+        command: postgres.confirmation_command.clone(),
     }
 }
 
-/// Buckets that a person has brought wait until their database has answered once.
+/// Accepts buckets that the user has imported, but only once their database has been read successfully.
 fn adopt_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, StartError> {
+    if postgres.has_psql {
+        // Fail if the database could not be queried.
+        postgres.tables.as_ref().known()?;
+        return use_postgres(facts, postgres);
+    }
+
     match &facts.usable_database {
-        _ if postgres.has_psql => postgres.tables.exists().and_then(|_| use_postgres(facts, postgres)),
         None => Ok(Action::TryOpen),
         Some(Observation::Present(())) => Ok(Action::Use),
         Some(Observation::Absent | Observation::Unknown(_)) => Err(StartError::PostgresUnreadable),
     }
 }
 
-/// It needs no answer: stellar-core reports a database that is down.
+/// Uses the database unless it is known to be empty. If it is unreachable, stellar-core will report that itself.
 fn use_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, StartError> {
     if postgres.tables == Observation::Absent {
-        let found = facts.ledger_files.as_ref().present().map(describe_locations);
-        return Err(StartError::PostgresEmpty(
-            found.unwrap_or_else(|| "run before".to_owned()),
-        ));
+        let found = match facts.ledger_files.as_ref().present() {
+            Some(files) => describe_locations(files),
+            None => "run before".to_owned(),
+        };
+        return Err(StartError::PostgresEmpty(found));
     }
-    Ok(match (&postgres.ledger, &postgres.owner_record) {
-        (Observation::Present(true), Observation::Absent) => Action::RecordOwner,
-        _ => Action::Use,
-    })
+
+    let matches_volume = postgres.ledger == Observation::Present(true);
+    if matches_volume && postgres.owner_record == Observation::Absent {
+        return Ok(Action::RecordOwner);
+    }
+    Ok(Action::Use)
 }

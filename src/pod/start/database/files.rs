@@ -1,4 +1,7 @@
-//! Where a ledger lies on a volume. Pure.
+//! Recognises the files of a ledger by their paths. No I/O happens here.
+//!
+//! stellar-core stores a ledger in a database and a directory of bucket files. Before `stellar-core new-db` erases
+//! both, the pod searches the volume for anything that looks like an existing ledger, even under other names.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -8,14 +11,16 @@ use crate::core_config::pod_paths::{BUCKET_DIR, DATABASE_FILE};
 use crate::pod::start::error::Layout;
 use crate::util::text::truncate;
 
-/// Most entries that a message names, and most characters of each.
-const MOST: (usize, usize) = (4, 40);
+// Limits on the list of locations in an error message.
+const MAX_LISTED_LOCATIONS: usize = 4;
+const MAX_LOCATION_LENGTH: usize = 40;
 
 pub(super) enum Database {
     Sqlite(Sqlite),
     Postgres,
 }
 
+/// The paths of stellar-core's two SQLite files, normally `stellar.db` and `stellar-misc.db`.
 #[derive(Clone, Debug)]
 pub(super) struct Sqlite {
     pub(super) main: PathBuf,
@@ -23,12 +28,13 @@ pub(super) struct Sqlite {
 }
 
 impl Database {
-    /// Parses the key `DATABASE`.
+    /// Parses the `DATABASE` setting of stellar-core's config.
     pub(super) fn parse(url: &str) -> Self {
         let Some(main) = url.strip_prefix("sqlite3://") else {
             return Self::Postgres;
         };
-        // Database::getMiscDBName
+
+        // This follows stellar-core's `Database::getMiscDBName`.
         let (stem, extension) = main.rsplit_once('.').unwrap_or((main, "db"));
         Self::Sqlite(Sqlite {
             main: main.into(),
@@ -36,7 +42,7 @@ impl Database {
         })
     }
 
-    /// All that `new-db` deletes.
+    /// Returns the files and directories that `new-db` would delete.
     pub(super) fn files(&self) -> Vec<PathBuf> {
         let mut files = vec![BUCKET_DIR.into()];
         if let Self::Sqlite(Sqlite { main, misc }) = self {
@@ -47,12 +53,15 @@ impl Database {
         files
     }
 
-    /// The text of the marker of a creation that has begun: the SQLite file, if a Secret names another one.
+    /// Returns the content of the marker file that is written before `new-db` runs.
+    ///
+    /// It is the SQLite path if that differs from the default, and otherwise empty. A marker left by one database then
+    /// cannot make another database look half created.
     pub(super) fn marker_text(&self) -> &str {
         self.path().filter(|path| *path != DATABASE_FILE).unwrap_or_default()
     }
 
-    /// A release also wrote the usual path, if a Secret named it.
+    /// Returns `true` if a marker was written for this database. An earlier release could also write the default path.
     pub(super) fn matches_marker(&self, text: &str) -> bool {
         text == self.marker_text() || Some(text) == self.path()
     }
@@ -66,61 +75,68 @@ impl Database {
 }
 
 impl Sqlite {
+    /// Returns the file names, for use in error messages.
     pub(super) fn layout(&self) -> Layout {
         Layout {
-            main: name(&self.main).into_owned(),
-            misc: name(&self.misc).into_owned(),
+            main: file_name(&self.main).into_owned(),
+            misc: file_name(&self.misc).into_owned(),
         }
     }
 
-    /// Whether a file is named after one of the two, as their logs are.
+    /// Returns `true` if the name of `file` begins with the name of either database file, as a journal's does.
     pub(super) fn owns_file(&self, file: &Path) -> bool {
         [&self.main, &self.misc]
             .iter()
-            .any(|own| name(file).starts_with(&*name(own)))
+            .any(|database| file_name(file).starts_with(&*file_name(database)))
     }
 }
 
-fn name(file: &Path) -> Cow<'_, str> {
+fn file_name(file: &Path) -> Cow<'_, str> {
     file.file_name().unwrap_or_default().to_string_lossy()
 }
 
 pub(super) fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
-    file.with_file_name(format!("{}{suffix}", name(file)))
+    file.with_file_name(format!("{}{suffix}", file_name(file)))
 }
 
-/// The SQLite file whose write-ahead log this is.
+/// Returns the SQLite file that a write-ahead log belongs to, or `None` if `file` is not such a log.
 pub(super) fn database_of_log(file: &Path) -> Option<PathBuf> {
-    Some(file.with_file_name(name(file).strip_suffix("-wal")?))
+    Some(file.with_file_name(file_name(file).strip_suffix("-wal")?))
 }
 
 pub(super) fn is_bucket(file: &Path) -> bool {
-    name(file).starts_with("bucket-") && name(file).ends_with(".xdr")
+    file_name(file).starts_with("bucket-") && file_name(file).ends_with(".xdr")
 }
 
+/// Returns `true` if `file`, a path relative to the volume, is in stellar-core's bucket directory.
 pub(super) fn is_in_bucket_dir(file: &Path) -> bool {
     file.starts_with("buckets")
 }
 
-/// What `new-db` would delete, and the usual names of a ledger in other places.
+/// Returns `true` if `file` is in the bucket directory, or has a name typical of a bucket, database or history archive.
 pub(super) fn is_ledger_file(file: &Path) -> bool {
-    let name = name(file);
+    let name = file_name(file);
     is_in_bucket_dir(file)
         || (name.starts_with("bucket-") && name.contains(".xdr"))
         || name.ends_with(".db")
         || name.ends_with("-wal")
         || name.contains(".sqlite")
-        || ["PG_VERSION", "stellar-history.json"].contains(&&*name)
+        || name == "PG_VERSION"
+        || name == "stellar-history.json"
 }
 
-/// Names the first entries at the top of the volume that hold these files.
+/// Lists the first few top-level entries of the volume that contain `files`, for example `buckets/ core.db`.
 pub(super) fn describe_locations<'a>(files: impl IntoIterator<Item = &'a PathBuf>) -> String {
-    let top = |file: &PathBuf| Some(file.to_string_lossy().split_inclusive('/').next()?.to_owned());
-    let entries: BTreeSet<String> = files.into_iter().filter_map(top).collect();
-    let first: Vec<String> = entries
+    let entries: BTreeSet<String> = files.into_iter().filter_map(|file| top_level_entry(file)).collect();
+    let listed: Vec<String> = entries
         .into_iter()
-        .take(MOST.0)
-        .map(|entry| truncate(entry, MOST.1))
+        .take(MAX_LISTED_LOCATIONS)
+        .map(|entry| truncate(entry, MAX_LOCATION_LENGTH))
         .collect();
-    first.join(" ")
+    listed.join(" ")
+}
+
+/// Returns the first component of a relative path, with a trailing slash if it is a directory.
+fn top_level_entry(file: &Path) -> Option<String> {
+    file.to_string_lossy().split_inclusive('/').next().map(str::to_owned)
 }

@@ -1,8 +1,11 @@
-//! Creates a validator's database, once.
+//! Creates a validator's database on its first start, without ever destroying an existing ledger (rule R16).
 //!
-//! stellar-core's `new-db` deletes the buckets and the content of the database. So it runs only where no ledger is (rule
-//! R16), and any file in its way is set aside first. Two markers on the volume show its own work: one written before it
-//! starts, one after it succeeds. A PostgreSQL database outlives the volume, so a comment in it names its StellarNode.
+//! `stellar-core new-db` deletes the bucket files and empties the database. It therefore runs only if [`observe`] and
+//! [`decide`] find no ledger, and even then any files that it would delete are first moved to a hidden directory.
+//!
+//! Two marker files on the volume track the progress: [`NEW_DB_BEGUN`] is written before `new-db` runs, and
+//! [`NEW_DB_MARKER`] once the database is ready. A PostgreSQL database can outlive the volume, so it also gets an
+//! *owner record*, which allows the same StellarNode to empty it again.
 
 mod decide;
 mod files;
@@ -18,10 +21,12 @@ use crate::ledger::diagnostics::Step;
 use decide::Action;
 use files::{Database, Sqlite};
 
+/// Creates, upgrades or accepts the database. Fails if existing data needs the user's attention.
 pub(super) fn prepare(host: &Host, validator: &Prepare, config: &RenderedConfig) -> Result<(), StartError> {
     host.enter(Step::CheckDatabase);
     let database = Database::parse(config.database());
     let mut facts = observe::facts(host, validator, &database);
+
     loop {
         match decide::next_action(&facts)? {
             Action::TryOpen => facts.usable_database = Some(stellar_core::try_open_database(host)),
@@ -35,6 +40,7 @@ pub(super) fn prepare(host: &Host, validator: &Prepare, config: &RenderedConfig)
             Action::Use => break,
         }
     }
+
     if facts.ready_marker == Observation::Absent {
         host.write(NEW_DB_MARKER, "")?;
         host.remove(NEW_DB_BEGUN)?;
@@ -42,31 +48,42 @@ pub(super) fn prepare(host: &Host, validator: &Prepare, config: &RenderedConfig)
     Ok(())
 }
 
+/// Runs `new-db`. `is_confirmed` means that the user has allowed existing PostgreSQL tables to be dropped.
 fn create(host: &Host, database: &Database, uid: &str, is_confirmed: bool) -> Result<(), StartError> {
     host.set_aside(&database.files())?;
     host.write(NEW_DB_BEGUN, database.marker_text())?;
+
     host.enter(Step::CreateDatabase);
-    let created = stellar_core::run(host, &["new-db"]);
-    // After a failure, the tables are ours only if no others were there, and no other program has written a ledger since.
-    let are_ours = || created.is_ok() || (!is_confirmed && postgres::last_ledger_buckets(host) == Observation::Absent);
-    if matches!(database, Database::Postgres) && are_ours() {
-        postgres::write_owner_record(host, uid);
+    let result = stellar_core::run(host, &["new-db"]);
+
+    if matches!(database, Database::Postgres) {
+        // Recording the owner after a failure lets the next attempt drop the half-created tables. That is safe only if
+        // there were no foreign tables before, and no other program has written a ledger in the meantime.
+        let owns_tables =
+            result.is_ok() || (!is_confirmed && postgres::last_ledger_buckets(host) == Observation::Absent);
+        if owns_tables {
+            postgres::write_owner_record(host, uid);
+        }
     }
-    // A failed attempt leaves nothing in place: its log would corrupt a database that a person copies here later.
-    if created.is_err() && host.set_aside(&database.files()).is_ok() {
+
+    // Clean up after a failure. A leftover write-ahead log would corrupt a database that the user copies here later.
+    if result.is_err() && host.set_aside(&database.files()).is_ok() {
         host.remove(NEW_DB_BEGUN)?;
     }
-    created
+    result
 }
 
-/// A database of an earlier stellar-core lacks the second file, and its upgrade creates that.
+/// Runs `upgrade-db` on an SQLite database that lacks its second (`misc`) file.
+///
+/// This creates the file if the database comes from an older stellar-core. Otherwise, the user has to supply it.
 fn upgrade(host: &Host, files: &Sqlite) -> Result<(), StartError> {
     host.enter(Step::UpgradeDatabase);
     match stellar_core::run(host, &["upgrade-db"]) {
         Err(StartError::Failed { .. }) => {}
         other => return other,
     }
-    // It would be in the way of the file that a person brings.
+
+    // The failed command may have left an empty file, which would be in the way of the user's.
     if observe::non_empty_sqlite_file(host, &files.misc) == Observation::Absent {
         host.remove(&files.misc)?;
     }

@@ -1,4 +1,7 @@
-//! Looks at a volume and its database, and changes neither.
+//! Inspects the volume and the database for an existing ledger, without changing either.
+//!
+//! The resulting [`Facts`] decide whether `stellar-core new-db`, which erases both, may run. Errors are recorded as
+//! [`Observation::Unknown`], so they block the start only if the decision depends on that fact.
 
 use std::path::{Path, PathBuf};
 
@@ -12,105 +15,139 @@ use crate::pod::start::host::Host;
 use crate::pod::start::observation::Observation;
 use crate::pod::start::{Prepare, postgres};
 
-/// From this release on, stellar-core always has a second SQLite file.
-const WITH_MISC_DATABASE: u32 = 26;
-/// The size of an SQLite file without tables, and how it begins (sqlite.org, "Database File Format").
-const PAGE: u64 = 4096;
-const HEADER: &[u8] = b"SQLite format 3";
+/// The first major release of stellar-core that always has a second (`misc`) SQLite file.
+const FIRST_RELEASE_WITH_MISC_FILE: u32 = 26;
+/// An SQLite file without tables has a single page (sqlite.org, "Database File Format").
+const SQLITE_PAGE_BYTES: u64 = 4096;
+const SQLITE_MAGIC: &[u8] = b"SQLite format 3";
 
 pub(super) fn facts(host: &Host, validator: &Prepare, database: &Database) -> Facts {
-    let made = host.entry(NEW_DB_MARKER);
-    // An old archive has millions of files, so a volume that has passed once is not searched.
-    let mut found = match made {
-        Observation::Absent => host.search(is_ledger_file),
-        _ => Observation::Unknown("its volume was not searched".to_owned()),
+    let ready_marker = host.entry(NEW_DB_MARKER);
+    let is_first_start = ready_marker == Observation::Absent;
+
+    // The history archive on a volume can have millions of files, so an ordinary restart skips the search.
+    let mut ledger_files = if is_first_start {
+        host.search(is_ledger_file)
+    } else {
+        Observation::Unknown("its volume was not searched".to_owned())
     };
+
     let store = match database {
         Database::Sqlite(files) => Store::Sqlite(SqliteFacts {
             files: files.clone(),
             main: host.size(&files.main).map(drop),
             misc: non_empty_sqlite_file(host, &files.misc),
-            needs_misc: supported_protocol(&validator.core_version).is_none_or(|release| release >= WITH_MISC_DATABASE),
-            logs_left_behind: found.as_ref().and_then(|found| logs_left_behind(host, files, found)),
+            needs_misc: supported_protocol(&validator.core_version)
+                .is_none_or(|release| release >= FIRST_RELEASE_WITH_MISC_FILE),
+            logs_left_behind: ledger_files
+                .as_ref()
+                .and_then(|found| logs_left_behind(host, files, found)),
             buckets_in_place: host.entry_in(BUCKET_DIR, is_bucket),
         }),
         Database::Postgres => {
-            let facts = of_postgres(host, validator);
-            if made != Observation::Absent && facts.tables == Observation::Absent {
-                found = host.search(is_ledger_file);
+            let facts = postgres_facts(host, validator);
+            // A database that has lost its tables blocks the start, and the error lists what is on the volume.
+            if !is_first_start && facts.tables == Observation::Absent {
+                ledger_files = host.search(is_ledger_file);
             }
             Store::Postgres(facts)
         }
     };
+
     Facts {
-        ready_marker: made,
+        ready_marker,
         begun_marker: host.read_text(NEW_DB_BEGUN).map(|text| database.matches_marker(&text)),
-        ledger_files: found,
+        ledger_files,
         usable_database: None,
         store,
     }
 }
 
-/// An SQLite file that holds something. stellar-core leaves one without tables when it fails to open its database.
+/// Checks for an SQLite file with content. The blank file that stellar-core leaves after a failure counts as absent.
 pub(super) fn non_empty_sqlite_file(host: &Host, file: &Path) -> Observation {
-    let unless_blank = |bytes: Vec<u8>| match bytes.starts_with(HEADER) {
-        true => host.size(with_suffix(file, "-wal")).map(drop),
-        false => Observation::Present(()),
-    };
-    host.size(file).and_then(|size| match size {
-        ..=PAGE => host.read_bytes(file).and_then(unless_blank),
-        _ => Observation::Present(()),
+    host.size(file).and_then(|size| {
+        if size > SQLITE_PAGE_BYTES {
+            return Observation::Present(());
+        }
+
+        host.read_bytes(file).and_then(|bytes| {
+            if bytes.starts_with(SQLITE_MAGIC) {
+                // The file itself has no tables, but its write-ahead log may have some.
+                host.size(with_suffix(file, "-wal")).map(drop)
+            } else {
+                Observation::Present(())
+            }
+        })
     })
 }
 
-fn logs_left_behind(host: &Host, files: &Sqlite, found: &[PathBuf]) -> Observation<Vec<PathBuf>> {
-    let mut left = Vec::new();
-    for log in found {
-        match database_of_log(log).map(|database| has_moved(host, &database, files)) {
-            Some(Ok(true)) => left.push(log.clone()),
-            Some(Err(unknown)) => return Observation::Unknown(unknown.to_string()),
-            Some(Ok(false)) | None => {}
+/// Finds the write-ahead logs among `ledger_files` whose database has been moved without them.
+fn logs_left_behind(host: &Host, configured: &Sqlite, ledger_files: &[PathBuf]) -> Observation<Vec<PathBuf>> {
+    let mut logs = Vec::new();
+    for file in ledger_files {
+        let Some(database) = database_of_log(file) else {
+            continue;
+        };
+        match was_moved_without_log(host, &database, configured) {
+            Ok(true) => logs.push(file.clone()),
+            Ok(false) => {}
+            Err(error) => return Observation::Unknown(error.to_string()),
         }
     }
-    Observation::Present(left).filter(|left| !left.is_empty())
-}
 
-/// Whether a database was renamed, or copied into place, without its log.
-fn has_moved(host: &Host, database: &Path, files: &Sqlite) -> Result<bool, StartError> {
-    let is_copy =
-        |copy| Ok(!host.entry(with_suffix(copy, "-wal")).exists()? && host.identical_copy(database, copy).exists()?);
-    match !host.entry(database).exists()? || is_copy(&files.main)? {
-        true => Ok(true),
-        false => is_copy(&files.misc),
+    if logs.is_empty() {
+        return Observation::Absent;
     }
+    Observation::Present(logs)
 }
 
-fn of_postgres(host: &Host, validator: &Prepare) -> PostgresFacts {
-    let counted = postgres::count_tables(host);
-    let has_psql = counted.is_some();
-    let tables = counted.unwrap_or_else(postgres::unreadable);
-    let is_on_volume =
-        |hash: &String| host.entry(format!("{BUCKET_DIR}/bucket-{hash}.xdr")) == Observation::Present(());
+/// Returns `true` if `database` no longer exists, or has been copied to a configured path without its log.
+fn was_moved_without_log(host: &Host, database: &Path, configured: &Sqlite) -> Result<bool, StartError> {
+    if !host.entry(database).exists()? {
+        return Ok(true);
+    }
+
+    for destination in [&configured.main, &configured.misc] {
+        let has_log = host.entry(with_suffix(destination, "-wal")).exists()?;
+        if !has_log && host.identical_copy(database, destination).exists()? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn postgres_facts(host: &Host, validator: &Prepare) -> PostgresFacts {
+    let table_count = postgres::count_tables(host);
+    let has_psql = table_count.is_some();
+    let tables = table_count.unwrap_or_else(postgres::unreadable);
+
     let buckets = match tables {
         Observation::Present(_) => postgres::last_ledger_buckets(host),
-        // `new-db` makes its tables before its bucket. So a bucket beside no tables belongs to another database.
+        // `new-db` creates its tables before its bucket. If there are no tables, a bucket on the volume must belong to
+        // another database, so the ledger counts as unknown rather than absent.
         Observation::Absent | Observation::Unknown(_) => postgres::unreadable(),
     };
-    let pod = host.pod_field(UID_FILE).present();
+
+    // The user confirms by setting an annotation to the pod's UID, so a confirmation never applies to a later pod.
+    let pod_uid = host.pod_field(UID_FILE).present();
     PostgresFacts {
         has_psql,
         owner_record: tables
             .as_ref()
             .and_then(|_| postgres::owner_record(host, &validator.uid)),
-        ledger: buckets.map(|hashes| !hashes.is_empty() && hashes.iter().all(is_on_volume)),
+        ledger: buckets.map(|hashes| !hashes.is_empty() && hashes.iter().all(|hash| has_bucket(host, hash))),
         tables,
-        is_confirmed: pod.is_some() && pod == host.pod_field(EMPTY_DATABASE_FILE).present(),
+        is_confirmed: pod_uid.is_some() && pod_uid == host.pod_field(EMPTY_DATABASE_FILE).present(),
         confirmation_command: format!(
             "kubectl annotate pod {} --namespace {} --overwrite {}={}",
             labels::pod_name(&validator.node.name),
             validator.node.namespace,
             labels::EMPTY_DATABASE,
-            pod.as_deref().unwrap_or("POD-UID")
+            pod_uid.as_deref().unwrap_or("POD-UID")
         ),
     }
+}
+
+fn has_bucket(host: &Host, hash: &str) -> bool {
+    host.entry(format!("{BUCKET_DIR}/bucket-{hash}.xdr")) == Observation::Present(())
 }

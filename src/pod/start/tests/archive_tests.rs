@@ -13,8 +13,8 @@ use crate::pod::history::layout::{ROOT_STATE, checkpoint_path};
 use crate::pod::start::archive::INITIAL_STATE;
 use crate::pod::start::handover::Task;
 
-/// The number of its ledger is the file `ledger` beside the volume. With `$EXIT` 0 it initialises the archive in `history`.
-/// Its catch-up does not end beside queued checkpoints.
+/// The number of its ledger is the file `ledger` beside the volume. With `$EXIT` 0 it initialises the archive in
+/// `history`. Its catch-up does not end beside queued checkpoints.
 const STELLAR_CORE: &str = r#"#!/bin/sh
 read -r own <../ledger
 test "$1" = offline-info && exec printf '{"info": {"ledger": {"num": %s, "hash": "%064d"}}}' "$own" 0
@@ -40,7 +40,7 @@ pub(super) fn pod(config: &Value) -> Pod {
     pod.configure(&json!({ "validatorConfig": config }), Database::OnVolume);
     pod.write(".database-created", "");
     pod.write(".ledger-compared", r#"{"volume":"first"}"#);
-    pod.set_doubted(false);
+    pod.set_unverified(false);
     pod.holds(6399);
     pod
 }
@@ -51,7 +51,7 @@ impl Pod {
         let mut pod = pod(&elsewhere());
         pod.publish(6399, OURS);
         pod.holds(1);
-        pod.set_doubted(true);
+        pod.set_unverified(true);
         assert!(pod.starts());
         let (target, ledger) = ("6399/0".to_owned(), Ledger { number: 6399, hash: 0 });
         pod.edit_handover(|handover| {
@@ -85,10 +85,10 @@ impl Pod {
         self.write(&format!("history/{ROOT_STATE}"), &state);
     }
 
-    pub(super) fn set_doubted(&self, is_doubted: bool) {
+    pub(super) fn set_unverified(&self, is_unverified: bool) {
         self.write(
             "../etc/stellar/start/volume",
-            if is_doubted { "second" } else { "first" },
+            if is_unverified { "second" } else { "first" },
         );
     }
 }
@@ -138,7 +138,7 @@ fn a_state_that_cannot_be_read_is_not_unfinished() {
     let state = volume.path(&format!("history/{ROOT_STATE}"));
     fs::create_dir_all(state.parent().unwrap()).unwrap();
     std::os::unix::fs::symlink(".", &state).unwrap();
-    volume.is_held("cannot be read");
+    volume.assert_blocked("cannot be read");
     assert!(state.is_symlink());
 }
 
@@ -234,7 +234,7 @@ fn a_command_gets_the_words_that_stellar_core_would_give_it() {
     let commands = json!({ "get": "words  it's; $(HOME) $$ `id` a/{0}.{1} {{0}} *", "put": "false {0} {1}" });
     let pod = pod(&json!({ "history": { "publish": "Commands", "commands": commands } }));
     pod.install("words", "#!/bin/sh\nprintf '%s|' \"$@\" >../calls");
-    pod.is_held("mkdir or put fails");
+    pod.assert_blocked("mkdir or put fails");
     let files = format!("a/{ROOT_STATE}./tmp/.stellar-operator/received");
     assert_eq!(pod.calls(""), [format!("it's;|$(HOME)|$$|`id`|{files}|{{0}}|*|")]);
 }
@@ -256,7 +256,7 @@ fn no_validator_starts_on_the_archive_of_another_passphrase() {
             pod.publish(0, passphrase);
             match starts {
                 true => assert!(pod.starts(), "{passphrase}"),
-                false => pod.is_held("of another network"),
+                false => pod.assert_blocked("of another network"),
             }
             assert!(pod.calls("").is_empty() && pod.state().contains(passphrase));
         }
@@ -270,7 +270,7 @@ fn a_doubted_volume_reads_its_archive_each_time_and_no_other_does() {
     assert_eq!(reported().unwrap(), Some(Some(0)));
     pod.publish(9_983, r#""Private ; 2026""#);
     assert_eq!(reported().unwrap(), None);
-    pod.set_doubted(true);
+    pod.set_unverified(true);
     assert_eq!(reported().unwrap(), Some(Some(9983)));
     pod.write("failing", ".");
     assert_eq!(reported().unwrap(), Some(None));
@@ -280,8 +280,8 @@ fn a_doubted_volume_reads_its_archive_each_time_and_no_other_does() {
 fn a_validator_without_an_order_gets_no_archive_that_is_ahead_of_it() {
     let pod = pod(&elsewhere());
     pod.publish(6_463, r#""Private ; 2026""#);
-    pod.is_held("goes up to ledger 6463, and its volume only to 6399");
-    pod.set_doubted(true);
+    pod.assert_blocked("goes up to ledger 6463, and its volume only to 6399");
+    pod.set_unverified(true);
     assert!(pod.starts(), "the operator compares it with the network");
 }
 
@@ -294,9 +294,9 @@ fn a_volume_behind_its_archive_gets_the_headers_for_a_restore() {
         volume.publish_headers(39);
         volume.publish_headers(23);
         volume.holds(own);
-        volume.set_doubted(true);
+        volume.set_unverified(true);
         assert!(volume.starts());
-        let reading = volume.handover().longest.map(|longest| longest.reading.unwrap());
+        let reading = volume.handover().longest.map(|longest| longest.contents.unwrap());
         assert_eq!(
             reading.map(|reading| reading.ledger().map(|ledger| ledger.number)),
             expected
@@ -330,7 +330,7 @@ fn an_order_is_void_if_the_archive_has_gone_on_since_the_report() {
         let mut pod = pod(&elsewhere());
         pod.publish(6_399, OURS);
         pod.holds(own);
-        pod.set_doubted(true);
+        pod.set_unverified(true);
         assert!(pod.starts());
         pod.publish(now, OURS);
         pod.write("failing", if failing { "." } else { "nothing" });
@@ -343,13 +343,13 @@ fn an_order_is_void_if_the_archive_has_gone_on_since_the_report() {
             assert!(pod.starts(), "a restarted container finds its own checkpoints");
         } else {
             pod.write("failing", ".");
-            pod.is_held("another validator has published");
+            pod.assert_blocked("another validator has published");
             assert!(pod.calls("").is_empty());
             // The order has marked the volume, so the next pod does not doubt it.
             fs::remove_file(pod.path("failing")).unwrap();
-            pod.set_doubted(false);
+            pod.set_unverified(false);
             pod.is_initialised = false;
-            pod.is_held("goes up to ledger 6463");
+            pod.assert_blocked("goes up to ledger 6463");
         }
     }
 }
@@ -387,6 +387,6 @@ fn a_download_that_is_killed_proves_no_archive_empty() {
         "fetch",
         "#!/bin/sh\ncase $1 in *.json) kill -KILL $$; esac; cp \"$1\" \"$2\"",
     );
-    pod.is_held("get gives no answer");
+    pod.assert_blocked("get gives no answer");
     assert_eq!(pod.state(), PUBLISHED);
 }

@@ -1,4 +1,5 @@
-//! The database, with a fake stellar-core and a fake psql.
+//! Tests when the database is created and when existing data is kept, with shell scripts in place of stellar-core and
+//! psql.
 
 use std::fs;
 
@@ -7,8 +8,28 @@ use serde_json::json;
 use super::fixtures::{POSTGRES, Pod};
 use crate::core_config::Database;
 
-/// Deletes what stellar-core 27.1 deletes. Its PostgreSQL is the files `tables`, `comment` and `state` beside the volume.
-/// With `$EXIT` 2 it fails before it has changed anything.
+/// The marker that is written before `new-db` runs.
+const BEGUN_MARKER: &str = ".database-begun";
+/// The marker of a volume that has been started before.
+const READY_MARKER: &str = ".database-created";
+
+/// The content of the user's files. As `stellar.db`, it is the only content that `offline-info` can open.
+const USER_DATA: &str = "theirs";
+/// As `stellar.db`, this content makes `new-db` fail unless the file has been moved away.
+const BROKEN_DATA: &str = "broken";
+/// As `stellar.db`, this is the only content that `upgrade-db` accepts.
+const OLD_RELEASE_DATA: &str = "old";
+
+/// Makes `new-db` fail after it has written its files and tables.
+const NEW_DB_FAILS_LATE: (&str, &str) = ("EXIT", "1");
+/// Makes `new-db` fail before it has changed anything.
+const NEW_DB_FAILS_EARLY: (&str, &str) = ("EXIT", "2");
+/// Sets the UID of the pod.
+const POD_UID: &str = "POD_UID";
+/// Sets the UID of the pod that the user has allowed to empty the database.
+const CONFIRMED_FOR: &str = "EMPTY_DATABASE";
+
+/// A fake stellar-core that logs its calls. Its `new-db` deletes what that of stellar-core 27.1 deletes.
 const STELLAR_CORE: &str = r#"#!/bin/sh
 echo "$*" >>../calls
 if test "$1" = upgrade-db; then echo SQLite format 3 >stellar-misc.db; exec grep -q old stellar.db; fi
@@ -19,6 +40,8 @@ rm -rf buckets ../comment ../state && mkdir buckets && echo genesis >buckets/buc
 if test -e ../tables; then echo 9 >../tables; else echo "made $EXIT" | tee stellar.db >stellar-misc.db; fi
 exit "$EXIT"
 "#;
+
+/// A fake psql that answers from the files named below.
 const PSQL: &str = r#"#!/bin/sh
 test -e ../down && exit 2
 case $* in
@@ -29,6 +52,40 @@ case $* in
 esac
 "#;
 
+/// Controls the fake PostgreSQL server, whose state is kept in files next to the volume.
+impl Pod {
+    fn set_table_count(&self, count: u32) {
+        self.write("../tables", &count.to_string());
+    }
+
+    fn set_owner_record(&self, text: &str) {
+        self.write("../comment", text);
+    }
+
+    fn owner_record(&self) -> String {
+        self.read("../comment")
+    }
+
+    /// Gives the database a ledger, whose state lists its buckets.
+    fn set_ledger_state(&self, state: &str) {
+        self.write("../state", state);
+    }
+
+    fn stop_postgres(&self) {
+        self.write("../down", "");
+    }
+
+    fn start_postgres(&self) {
+        fs::remove_file(self.path("../down")).unwrap();
+    }
+
+    /// Makes only the query for the owner record fail.
+    fn fail_owner_query(&self) {
+        self.write("../drops", "");
+    }
+}
+
+/// Returns a pod whose volume has `files`. Markers are empty, and all other files contain [`USER_DATA`].
 fn pod(database: Database<'_>, files: &[&str]) -> Pod {
     let pod = Pod::new(&[("stellar-core", STELLAR_CORE), ("psql", PSQL)]);
     pod.configure(
@@ -36,7 +93,7 @@ fn pod(database: Database<'_>, files: &[&str]) -> Pod {
         database,
     );
     for file in files {
-        pod.write(file, if file.starts_with(".database") { "" } else { "theirs" });
+        pod.write(file, if file.starts_with(".database") { "" } else { USER_DATA });
     }
     pod
 }
@@ -45,44 +102,51 @@ pub(super) fn sqlite(files: &[&str]) -> Pod {
     pod(Database::OnVolume, files)
 }
 
-fn by_secret(files: &[&str]) -> Pod {
+/// Returns a pod whose SQLite file is `link/core` instead of `stellar.db`.
+fn sqlite_named_by_secret(files: &[&str]) -> Pod {
     pod(Database::Given("sqlite3://link/core"), files)
 }
 
-pub(super) fn postgres(tables: &str, files: &[&str]) -> Pod {
+pub(super) fn postgres(table_count: u32, files: &[&str]) -> Pod {
     let pod = pod(POSTGRES, files);
-    pod.write("../tables", tables);
+    pod.set_table_count(table_count);
     pod
 }
 
-fn wipe(pod: &Pod) {
+fn wipe_volume(pod: &Pod) {
     fs::remove_dir_all(pod.path("")).unwrap();
     fs::create_dir(pod.path("")).unwrap();
 }
 
+/// Asserts that `new-db` has never run, and that the user's files are unchanged.
 #[track_caller]
 fn assert_kept(pod: &Pod, files: &[&str]) {
     assert_eq!(pod.calls("new-db"), [] as [&str; 0], "{files:?}");
     for file in files.iter().filter(|file| !file.starts_with('.')) {
-        assert_eq!(pod.read(file), "theirs", "{file}");
+        assert_eq!(pod.read(file), USER_DATA, "{file}");
     }
 }
 
 #[test]
 fn a_database_is_created_once_beside_files_that_are_no_ledger() {
     let others = ["lost+found/a.db", ".snapshot/hourly/stellar.db", "notes.txt"];
-    for pod in [sqlite(&others), postgres("0", &others)] {
+    for pod in [sqlite(&others), postgres(0, &others)] {
         pod.write("stellar.db", "");
-        assert!(pod.starts() && pod.starts());
+
+        assert!(pod.starts(), "first successful start");
+        assert!(pod.starts(), "restart with the existing database");
         assert_eq!(pod.calls(""), ["new-db --conf /config/stellar-core.cfg --console"]);
     }
 }
 
 #[test]
 fn a_half_created_database_is_created_again() {
-    for pod in [sqlite(&[]), postgres("0", &[])] {
-        assert!(!pod.starts_with(&[("EXIT", "1")]) && !pod.starts_with(&[("EXIT", "1")]));
-        assert!(pod.starts() && pod.starts());
+    for pod in [sqlite(&[]), postgres(0, &[])] {
+        assert!(!pod.starts_with(&[NEW_DB_FAILS_LATE]), "first attempt");
+        assert!(!pod.starts_with(&[NEW_DB_FAILS_LATE]), "second attempt");
+
+        assert!(pod.starts(), "first successful start");
+        assert!(pod.starts(), "restart with the existing database");
         assert_eq!(pod.calls("new-db").len(), 3);
     }
 }
@@ -97,20 +161,20 @@ fn what_an_interrupted_start_may_have_left_is_set_aside() {
     ];
     let pod = sqlite(&[]);
     for round in ["1", "2"] {
-        _ = fs::remove_file(pod.path(".database-created"));
-        pod.write(".database-begun", "");
-        files.iter().for_each(|file| pod.write(file, "broken"));
+        _ = fs::remove_file(pod.path(READY_MARKER));
+        pod.write(BEGUN_MARKER, "");
+        files.iter().for_each(|file| pod.write(file, BROKEN_DATA));
         assert!(pod.starts());
         assert_eq!(pod.read("stellar.db") + &pod.read("stellar.db-wal"), "made 0\n");
         for file in files {
-            assert_eq!(pod.read(&format!(".set-aside/{round}/{file}")), "broken", "{file}");
+            assert_eq!(pod.read(&format!(".set-aside/{round}/{file}")), BROKEN_DATA, "{file}");
         }
     }
 }
 
 #[test]
 fn what_the_search_does_not_find_is_set_aside_on_its_own_mount() {
-    let pod = by_secret(&["../mount/core-wal", "../mount/core-copy", "buckets/.copying/1"]);
+    let pod = sqlite_named_by_secret(&["../mount/core-wal", "../mount/core-copy", "buckets/.copying/1"]);
     std::os::unix::fs::symlink("../mount", pod.path("link")).unwrap();
     assert!(pod.starts());
     for file in [
@@ -118,16 +182,16 @@ fn what_the_search_does_not_find_is_set_aside_on_its_own_mount() {
         "link/core-copy",
         ".set-aside/1/buckets/.copying/1",
     ] {
-        assert_eq!(pod.read(file), "theirs", "{file}");
+        assert_eq!(pod.read(file), USER_DATA, "{file}");
     }
 }
 
 #[test]
 fn a_failed_start_leaves_nothing_that_mixes_with_a_ledger_copied_later() {
     let pod = sqlite(&[]);
-    assert!(!pod.starts_with(&[("EXIT", "1")]));
-    pod.write("stellar.db", "theirs");
-    pod.is_held("stellar-misc.db is missing");
+    assert!(!pod.starts_with(&[NEW_DB_FAILS_LATE]));
+    pod.write("stellar.db", USER_DATA);
+    pod.assert_blocked("stellar-misc.db is missing");
 }
 
 #[test]
@@ -140,12 +204,14 @@ fn a_ledger_in_its_place_is_kept_also_after_an_interrupted_first_start() {
     ];
     for files in [&all[..], &all[1..]] {
         let buckets = &files[..files.len() - 2];
-        for (more, text) in [("copy.db", "theirs"), (".database-begun", "")] {
-            for (pod, files) in [(sqlite(files), files), (postgres("9", buckets), buckets)] {
-                pod.write(more, text);
-                pod.write("../comment", "StellarNode 1");
-                pod.write("../state", "{}");
-                assert!(pod.starts() && pod.starts());
+        for (extra_file, content) in [("copy.db", USER_DATA), (BEGUN_MARKER, "")] {
+            for (pod, files) in [(sqlite(files), files), (postgres(9, buckets), buckets)] {
+                pod.write(extra_file, content);
+                pod.set_owner_record("StellarNode 1");
+                pod.set_ledger_state("{}");
+
+                assert!(pod.starts(), "first successful start");
+                assert!(pod.starts(), "restart with the existing database");
                 assert_kept(&pod, files);
             }
         }
@@ -154,21 +220,23 @@ fn a_ledger_in_its_place_is_kept_also_after_an_interrupted_first_start() {
 
 #[test]
 fn one_bucket_is_of_an_interrupted_start_only_if_postgresql_says_that_it_has_no_ledger() {
-    let pod = postgres("9", &["buckets/bucket-1.xdr", "../down"]);
-    pod.write(".database-begun", "");
-    pod.write("../comment", "StellarNode 1");
-    pod.is_held("no ledger can be read");
-    fs::remove_file(pod.path("../down")).unwrap();
+    let pod = postgres(9, &["buckets/bucket-1.xdr"]);
+    pod.stop_postgres();
+    pod.write(BEGUN_MARKER, "");
+    pod.set_owner_record("StellarNode 1");
+    pod.assert_blocked("no ledger can be read");
+
+    pod.start_postgres();
     assert!(pod.starts());
-    assert_eq!(pod.read(".set-aside/1/buckets/bucket-1.xdr"), "theirs");
+    assert_eq!(pod.read(".set-aside/1/buckets/bucket-1.xdr"), USER_DATA);
 }
 
 #[test]
 fn a_ledger_in_another_place_is_kept_and_named() {
     let bucket = "buckets/bucket-1.xdr";
-    for (files, words) in [
+    for (files, expected_message) in [
         (&[bucket, "core.db"][..], "has buckets/ core.db without stellar.db"),
-        (&[bucket, "core.db", ".database-begun"], "without stellar.db"),
+        (&[bucket, "core.db", BEGUN_MARKER], "without stellar.db"),
         (&["buckets/publishqueue/3f.checkpoint"], "has buckets/ without"),
         (&["core/data/bucket-1.xdr", "core/db"], "has core/ without"),
         (&["it's $(id).sqlite3"], "has it's $(id).sqlite3 without"),
@@ -180,10 +248,7 @@ fn a_ledger_in_another_place_is_kept_and_named() {
         ),
         (&["pg/PG_VERSION"], "has pg/ without"),
         (&[bucket, "stellar.db", "node-misc.db"], "stellar-misc.db is missing"),
-        (
-            &[bucket, "stellar.db", ".database-created"],
-            "stellar-misc.db is missing",
-        ),
+        (&[bucket, "stellar.db", READY_MARKER], "stellar-misc.db is missing"),
         (
             &[bucket, "stellar.db", "stellar-misc.db", "node.db-wal"],
             "has node.db-wal from",
@@ -194,18 +259,18 @@ fn a_ledger_in_another_place_is_kept_and_named() {
         ),
     ] {
         let pod = sqlite(files);
-        pod.is_held(words);
+        pod.assert_blocked(expected_message);
         assert_kept(&pod, files);
     }
-    let pod = postgres("0", &[bucket]);
-    pod.is_held("has buckets/ and its PostgreSQL database is empty");
+    let pod = postgres(0, &[bucket]);
+    pod.assert_blocked("has buckets/ and its PostgreSQL database is empty");
     assert_kept(&pod, &[bucket]);
 }
 
 #[test]
 fn the_database_of_an_old_release_needs_no_second_file() {
     let pod = sqlite(&[]);
-    pod.write("stellar.db", "old");
+    pod.write("stellar.db", OLD_RELEASE_DATA);
     assert!(pod.starts());
     assert_kept(&pod, &[]);
 }
@@ -213,40 +278,41 @@ fn the_database_of_an_old_release_needs_no_second_file() {
 #[test]
 fn an_sqlite_file_that_a_secret_names_is_kept() {
     let files = ["../mount/core", "../mount/core-misc.db"];
-    let pod = by_secret(&files);
+    let pod = sqlite_named_by_secret(&files);
     std::os::unix::fs::symlink("../mount", pod.path("link")).unwrap();
     for begun_with in [None, Some(""), Some("link/earlier")] {
-        begun_with.inspect(|file| pod.write(".database-begun", file));
+        begun_with.inspect(|file| pod.write(BEGUN_MARKER, file));
         assert!(pod.starts());
         assert_eq!(pod.calls(""), [] as [&str; 0]);
-        assert_eq!(pod.read("link/core"), "theirs");
-        fs::remove_file(pod.path(".database-created")).unwrap();
+        assert_eq!(pod.read("link/core"), USER_DATA);
+        fs::remove_file(pod.path(READY_MARKER)).unwrap();
     }
 }
 
 #[test]
 fn a_failed_start_does_not_make_the_tables_of_others_ours() {
-    let confirmed = postgres("12", &[]);
-    assert!(!confirmed.starts_with(&[("POD_UID", "first"), ("EMPTY_DATABASE", "first"), ("EXIT", "2")]));
-    confirmed.is_held("12 tables with no record");
+    let confirmed = postgres(12, &[]);
+    assert!(!confirmed.starts_with(&[(POD_UID, "first"), (CONFIRMED_FOR, "first"), NEW_DB_FAILS_EARLY]));
+    confirmed.assert_blocked("12 tables with no record");
 
-    let filled_since_the_count = postgres("0", &["../state"]);
-    assert!(!filled_since_the_count.starts_with(&[("EXIT", "2")]));
-    assert_eq!(filled_since_the_count.read("../comment"), "");
+    let filled_since_the_count = postgres(0, &[]);
+    filled_since_the_count.set_ledger_state(USER_DATA);
+    assert!(!filled_since_the_count.starts_with(&[NEW_DB_FAILS_EARLY]));
+    assert_eq!(filled_since_the_count.owner_record(), "");
 }
 
 #[test]
 fn tables_of_others_go_only_if_a_person_confirms_it_for_this_pod() {
     for comment in ["", "StellarNode 2"] {
-        let pod = postgres("12", &[".database-begun"]);
-        pod.write("../comment", comment);
-        pod.is_held(
+        let pod = postgres(12, &[BEGUN_MARKER]);
+        pod.set_owner_record(comment);
+        pod.assert_blocked(
             "kubectl annotate pod validator-1-0 --namespace stellar --overwrite stellar.org/empty-database=pod",
         );
-        assert!(!pod.starts_with(&[("POD_UID", "pod"), ("EMPTY_DATABASE", "an earlier pod")]));
+        assert!(!pod.starts_with(&[(POD_UID, "pod"), (CONFIRMED_FOR, "an earlier pod")]));
         assert_kept(&pod, &[]);
-        assert!(pod.starts_with(&[("POD_UID", "pod"), ("EMPTY_DATABASE", "pod")]));
-        wipe(&pod);
+        assert!(pod.starts_with(&[(POD_UID, "pod"), (CONFIRMED_FOR, "pod")]));
+        wipe_volume(&pod);
         assert!(pod.starts(), "now it is ours");
         assert_eq!(pod.calls("new-db").len(), 2);
     }
@@ -254,41 +320,50 @@ fn tables_of_others_go_only_if_a_person_confirms_it_for_this_pod() {
 
 #[test]
 fn a_postgresql_that_does_not_answer_is_not_empty_and_holds_only_a_new_volume() {
-    postgres("0", &["../down"]).is_held("cannot be read");
-    assert!(postgres("9", &["../down", ".database-created"]).starts());
+    let new = postgres(0, &[]);
+    new.stop_postgres();
+    new.assert_blocked("cannot be read");
+
+    let used = postgres(9, &[READY_MARKER]);
+    used.stop_postgres();
+    assert!(used.starts());
 }
 
 #[test]
 fn buckets_wait_until_their_postgresql_has_shown_tables() {
-    let pod = postgres("0", &["buckets/bucket-1.xdr", "../down"]);
-    pod.is_held("cannot be read");
-    fs::remove_file(pod.path("../down")).unwrap();
-    pod.is_held("database is empty");
-    pod.write("../tables", "9");
+    let pod = postgres(0, &["buckets/bucket-1.xdr"]);
+    pod.stop_postgres();
+    pod.assert_blocked("cannot be read");
+
+    pod.start_postgres();
+    pod.assert_blocked("database is empty");
+    pod.set_table_count(9);
     assert!(pod.starts());
     assert_kept(&pod, &["buckets/bucket-1.xdr"]);
 }
 
 #[test]
 fn an_empty_postgresql_also_holds_a_volume_that_has_run() {
-    postgres("0", &["buckets/bucket-1.xdr", ".database-created"])
-        .is_held("has buckets/ and its PostgreSQL database is empty");
+    postgres(0, &["buckets/bucket-1.xdr", READY_MARKER])
+        .assert_blocked("has buckets/ and its PostgreSQL database is empty");
 }
 
 #[test]
 fn a_record_that_cannot_be_read_is_not_missing() {
-    postgres("9", &["../drops"]).is_held("cannot be read");
+    let pod = postgres(9, &[]);
+    pod.fail_owner_query();
+    pod.assert_blocked("cannot be read");
 }
 
 #[test]
 fn without_psql_stellar_core_reads_the_database_of_buckets() {
-    let pod = postgres("9", &[]);
+    let pod = postgres(9, &[]);
     // The exit code of a wrapper that does not find its program.
     pod.install("psql", "#!/bin/sh\nexit 127");
-    pod.is_held("has no psql");
-    pod.write("buckets/bucket-1.xdr", "theirs");
-    pod.is_held("cannot be read");
-    pod.write("stellar.db", "theirs");
+    pod.assert_blocked("has no psql");
+    pod.write("buckets/bucket-1.xdr", USER_DATA);
+    pod.assert_blocked("cannot be read");
+    pod.write("stellar.db", USER_DATA);
     assert!(pod.starts());
 }
 
@@ -296,25 +371,20 @@ fn without_psql_stellar_core_reads_the_database_of_buckets() {
 fn a_postgresql_becomes_ours_only_beside_its_buckets() {
     let [own, other, empty] = ["a", "b", "0"].map(|digit| digit.repeat(64));
     for (second, is_ours) in [(empty, true), (other, false)] {
-        let pod = postgres("9", &[".database-created", &format!("buckets/bucket-{own}.xdr")]);
-        pod.write("../state", &json!({ "curr": own, "snap": second }).to_string());
+        let pod = postgres(9, &[READY_MARKER, &format!("buckets/bucket-{own}.xdr")]);
+        pod.set_ledger_state(&json!({ "curr": own, "snap": second }).to_string());
         assert!(pod.starts());
-        wipe(&pod);
+        wipe_volume(&pod);
         assert_eq!(pod.starts(), is_ours);
     }
 }
 
 #[test]
 fn a_stellar_core_that_is_killed_has_not_found_the_database_broken() {
-    let files = [
-        "buckets/bucket-1.xdr",
-        "stellar.db",
-        "stellar-misc.db",
-        ".database-begun",
-    ];
+    let files = ["buckets/bucket-1.xdr", "stellar.db", "stellar-misc.db", BEGUN_MARKER];
     let pod = sqlite(&files);
     pod.install("stellar-core", "#!/bin/sh\nkill -KILL $$");
-    pod.is_held("checking the database: stellar-core offline-info gives no answer");
+    pod.assert_blocked("checking the database: stellar-core offline-info gives no answer");
     assert_kept(&pod, &files);
 }
 

@@ -112,8 +112,8 @@ proptest! {
         has_ledger: bool,
     ) {
         check(&match has_ledger {
-            true => postgres("9", &[&files[..], &["../state"]].concat()),
-            false => postgres("0", &files),
+            true => postgres(9, &[&files[..], &["../state"]].concat()),
+            false => postgres(0, &files),
         });
     }
 }
@@ -121,14 +121,14 @@ proptest! {
 #[test]
 fn no_fault_resets_an_archive() {
     for config in [elsewhere(), serde_json::json!({})] {
-        for (passphrase, is_doubted) in [
+        for (passphrase, is_unverified) in [
             (None, true),
             (Some(OURS), true),
             (Some(OURS), false),
             (Some(r#""Other""#), true),
         ] {
             let pod = pod(&config);
-            pod.set_doubted(is_doubted);
+            pod.set_unverified(is_unverified);
             pod.write(".history-begun", "");
             if let Some(passphrase) = passphrase {
                 pod.publish(6399, passphrase);

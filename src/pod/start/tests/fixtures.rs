@@ -15,7 +15,7 @@ use crate::ledger::{from_text, to_text};
 use crate::peers::NodeId;
 use crate::pod::start::handover::Handover;
 use crate::pod::start::host::{Host, Operation};
-use crate::pod::start::{Container, Prepare, report};
+use crate::pod::start::{Container, Prepare, report_error};
 
 const KEY: &str = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
 pub(super) const POSTGRES: Database<'_> = Database::Given("postgresql://host=db");
@@ -136,8 +136,8 @@ impl Pod {
                 listen: None,
             }),
         };
-        container.run(&host).map_err(|hold| {
-            report(&host, &hold);
+        container.run(&host).map_err(|error| {
+            report_error(&host, &error);
             self.read("../dev/termination-log")
         })
     }
@@ -153,7 +153,7 @@ impl Pod {
 
     /// Asserts that the container holds the pod with these words, also when it runs again.
     #[track_caller]
-    pub(super) fn is_held(&self, words: &str) {
+    pub(super) fn assert_blocked(&self, words: &str) {
         for _ in 0..2 {
             let message = self.run(&[("POD_UID", "pod")], |_| true).expect_err(words);
             assert!(message.contains(words), "{message}");

@@ -21,11 +21,11 @@ fn with(pod: Pod, file: &str, text: &str) -> Pod {
 }
 
 /// A volume at ledger `own`, whose archive ends at checkpoint 39.
-fn published(own: u32, is_doubted: bool) -> Pod {
+fn published(own: u32, is_unverified: bool) -> Pod {
     let pod = pod(&elsewhere());
     pod.publish(39, OURS);
     pod.holds(own);
-    pod.set_doubted(is_doubted);
+    pod.set_unverified(is_unverified);
     pod
 }
 
@@ -56,14 +56,14 @@ fn a_pod_does_what_the_manual_says() {
         ("`stellar.db`, but", sqlite(&[main, misc, BUCKET, "core.db-wal"]), Waits("was moved")),
         ("`stellar.db` without", sqlite(&[main, BUCKET]), Waits("stellar-misc.db is missing")),
         ("`stellar.db` without", with(sqlite(&[BUCKET]), main, "old"), Uses),
-        ("empty | no tables", postgres("0", &[]), Creates),
-        ("empty | tables of this", with(postgres("9", &[]), "../comment", "StellarNode 1"), Creates),
-        ("empty | other tables", postgres("9", &[]), Waits("kubectl annotate")),
-        ("buckets | tables", postgres("9", &[BUCKET]), Uses),
-        ("buckets | no tables", postgres("0", &[BUCKET]), Waits("database is empty")),
-        ("any, before its first", postgres("0", &["../down"]), Waits("cannot be read")),
-        ("any, before its first", postgres("9", &["../down", BUCKET]), Waits("cannot be read")),
-        ("used before", postgres("9", &["../down", ".database-created"]), Uses),
+        ("empty | no tables", postgres(0, &[]), Creates),
+        ("empty | tables of this", with(postgres(9, &[]), "../comment", "StellarNode 1"), Creates),
+        ("empty | other tables", postgres(9, &[]), Waits("kubectl annotate")),
+        ("buckets | tables", postgres(9, &[BUCKET]), Uses),
+        ("buckets | no tables", postgres(0, &[BUCKET]), Waits("database is empty")),
+        ("any, before its first", postgres(0, &["../down"]), Waits("cannot be read")),
+        ("any, before its first", postgres(9, &["../down", BUCKET]), Waits("cannot be read")),
+        ("used before", postgres(9, &["../down", ".database-created"]), Uses),
         ("has another passphrase", foreign, Waits("another network")),
         ("has a checkpoint", whole, Reports(Some(39), Some(39))),
         ("the same, but", published(1, true), Reports(Some(39), None)),
@@ -86,13 +86,13 @@ fn a_pod_does_what_the_manual_says() {
     for (row, pod, outcome) in rows {
         match outcome {
             Creates | Uses => assert!(pod.starts(), "{row}"),
-            Waits(words) => pod.is_held(words),
+            Waits(words) => pod.assert_blocked(words),
             Reports(checkpoint, restored) => {
                 assert!(pod.starts(), "{row}");
                 let found = pod.handover();
                 let offered = found
                     .longest
-                    .and_then(|longest| longest.reading)
+                    .and_then(|longest| longest.contents)
                     .and_then(BackupContents::ledger);
                 assert_eq!(found.checkpoints["far"], checkpoint, "{row}");
                 assert_eq!(offered.map(|ledger| ledger.number), restored, "{row}");

@@ -30,7 +30,7 @@ impl Pod {
         pod.install("stellar-core", STELLAR_CORE);
         pod.publish(published, OURS);
         pod.holds(63);
-        pod.set_doubted(true);
+        pod.set_unverified(true);
         pod.write("../vote", "old");
         pod.order(role, reached);
         assert!(pod.initialise("pod"));
@@ -117,6 +117,6 @@ async fn a_reboot_hides_no_checkpoint_that_voids_the_order() {
     for _ in 0..2 {
         pod.reboot();
         assert!(pod.initialise("pod"));
-        pod.is_held("another validator has published");
+        pod.assert_blocked("another validator has published");
     }
 }
