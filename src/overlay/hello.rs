@@ -4,8 +4,8 @@
 //! HELLO before it checks anything else (`Peer::recvHello`, `PeerAuth::verifyRemoteAuthCert`), which makes the message
 //! a useful probe.
 //!
-//! The XDR (`Stellar-overlay.x`) is handled by hand, because the library with all of Stellar's types would make a release
-//! build take several times as long.
+//! The XDR (`Stellar-overlay.x`) is handled by hand, because the library with all of Stellar's types would make a
+//! release build take several times as long.
 
 use ring::agreement::{EphemeralPrivateKey, X25519};
 use ring::error::Unspecified;

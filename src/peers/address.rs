@@ -1,7 +1,7 @@
 //! Validates the addresses in a peer list.
 //!
-//! A tenant may be able to edit the list, and its addresses end up in stellar-core's config. Only the two forms that the
-//! operator itself writes are therefore accepted.
+//! A tenant may be able to edit the list, and its addresses end up in stellar-core's config. Only the two forms that
+//! the operator itself writes are therefore accepted.
 
 use std::net::Ipv4Addr;
 

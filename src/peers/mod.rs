@@ -1,7 +1,8 @@
-//! The formats of peer discovery: the [`PeerList`], each validator's [`View`] of it, and the [`Report`] of what a pod loaded.
+//! The formats of peer discovery: the [`PeerList`], each validator's [`View`] of it, and the [`Report`] of what a pod
+//! loaded.
 //!
-//! The controller writes the list and reads the reports. `render-config`, in the validators' pods, reads the list and writes
-//! the reports. A pod may run an older version of this code for months, so both formats may only gain fields.
+//! The controller writes the list and reads the reports. `render-config`, in the validators' pods, reads the list and
+//! writes the reports. A pod may run an older version of this code for months, so both formats may only gain fields.
 //!
 //! A tenant may be able to edit the list, so parsing drops anything that the operator would not have written.
 

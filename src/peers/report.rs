@@ -6,8 +6,8 @@
 //! FORMAT LENGTH VIEW VERSION PEERS PUBLIC_KEY
 //! ```
 //!
-//! `LENGTH` is the size of the whole message, which reveals a truncation by the kubelet. `PEERS` is `=` followed by a short
-//! hash of each peer. A missing value is written as `-`. Later releases may append more words.
+//! `LENGTH` is the size of the whole message, which reveals a truncation by the kubelet. `PEERS` is `=` followed by a
+//! short hash of each peer. A missing value is written as `-`. Later releases may append more words.
 
 use jiff::Timestamp;
 

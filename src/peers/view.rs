@@ -1,9 +1,10 @@
 //! A validator's *view* of its group: a single hash that identifies all the other members.
 //!
-//! A pod reports the view that it loaded at startup. If the current view differs, the membership has changed since then.
+//! A pod reports the view that it loaded at startup. If the current view differs, the membership has changed since
+//! then.
 //!
-//! A group of n members has n different views, so hashing each separately would take quadratic time. Instead, the members'
-//! hashes are added up once, and each view is derived by subtracting one member from that sum.
+//! A group of n members has n different views, so hashing each separately would take quadratic time. Instead, the
+//! members' hashes are added up once, and each view is derived by subtracting one member from that sum.
 
 use serde::{Deserialize, Serialize};
 

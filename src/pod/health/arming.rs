@@ -1,226 +1,285 @@
-//! Decides which upgrades stellar-core is told to vote for. Pure.
+//! Decides which network upgrades stellar-core should be *armed* with, that is, told to vote for. No I/O happens here.
 //!
-//! The source is `Upgrades.cpp` and `CommandHandler::upgrades` of stellar-core. It forgets a value once the ledger has
-//! it, and all of them 15 minutes after their time. On a private network the wanted values are armed again until the
-//! ledger has them. On SDF's networks a vote has its agreed time, and ends when stellar-core drops it.
+//! Three sets of [`Parameters`] are involved. The *desired* parameters come from the operator. The *due* parameters are
+//! those of them that the ledger still lacks and that can be voted on. The *armed* parameters are what stellar-core has
+//! now.
+//!
+//! stellar-core forgets a value once the ledger has it, and forgets the whole vote 15 minutes after its scheduled time
+//! (`Upgrades.cpp`, `CommandHandler::upgrades`). On a private network, the vote is renewed until it succeeds. On a
+//! public network, the validators' operators have agreed on the time, so the vote is allowed to expire.
 
 use std::collections::HashSet;
 
 use jiff::Timestamp;
 use serde_json::Value;
 
+use super::stellar_core::as_u32;
 use crate::crd::Network;
 use crate::crd::upgrades::expiry;
 use crate::ledger::upgrade::{Parameters, Progress};
 use crate::util::http::client::encode_query_value;
 
-/// The first protocol with Soroban. Before it, a settings key fails the whole command.
-const SOROBAN: u32 = 20;
+/// Before this protocol, a Soroban settings key makes the whole `upgrades` command fail.
+const FIRST_SOROBAN_PROTOCOL: u32 = 20;
 
-/// Nothing is armed in the last seconds of a vote: `/info` is a little old, and a ledger's close time may be ahead of
-/// this clock by 60 s (`Herder::MAX_TIME_SLIP_SECONDS`), so stellar-core may have dropped the vote already.
-const LAST_SECONDS: i64 = 75;
+/// A vote is not armed this close to its expiry, because stellar-core may have dropped it already: `/info` is slightly
+/// outdated, and a ledger's close time can be 60 s ahead of the local clock (`Herder::MAX_TIME_SLIP_SECONDS`).
+const EXPIRY_MARGIN_SECONDS: i64 = 75;
 
-/// The entries of CAP-77 that change a stored list and are not stored themselves (`ConfigUpgradeSetFrame::applyTo`):
-/// the JSON pointers of the list, of the additions and of the removals.
-const DELTAS: [[&str; 3]; 2] = [
-    [
-        "/frozenLedgerKeys/keys",
-        "/frozenLedgerKeysDelta/keysToFreeze",
-        "/frozenLedgerKeysDelta/keysToUnfreeze",
-    ],
-    [
-        "/freezeBypassTxs/txHashes",
-        "/freezeBypassTxsDelta/addTxs",
-        "/freezeBypassTxsDelta/removeTxs",
-    ],
+/// A Soroban setting that edits a stored list instead of being stored itself (CAP-77,
+/// `ConfigUpgradeSetFrame::applyTo`).
+///
+/// Each field is a JSON pointer into a settings entry.
+struct ListDelta {
+    stored_list: &'static str,
+    additions: &'static str,
+    removals: &'static str,
+}
+
+const LIST_DELTAS: [ListDelta; 2] = [
+    ListDelta {
+        stored_list: "/frozenLedgerKeys/keys",
+        additions: "/frozenLedgerKeysDelta/keysToFreeze",
+        removals: "/frozenLedgerKeysDelta/keysToUnfreeze",
+    },
+    ListDelta {
+        stored_list: "/freezeBypassTxs/txHashes",
+        additions: "/freezeBypassTxsDelta/addTxs",
+        removals: "/freezeBypassTxsDelta/removeTxs",
+    },
 ];
 
-/// The values in `/info` that upgrades change.
+/// The parts of stellar-core's `/info` that matter for upgrades.
 #[derive(Clone, Debug)]
 pub(super) struct LedgerInfo {
-    /// With the time at which the ledger closed: stellar-core compares with that, and not with its clock.
+    /// The last ledger's values. `time` is its close time, which stellar-core uses instead of its clock to schedule
+    /// votes.
     values: Parameters,
+    /// The newest protocol that this stellar-core supports.
     supported: u32,
     network: Network,
-    /// Seconds since the ledger closed. The ledger of a validator that catches up is old.
+    /// Seconds since the ledger closed. This is large while the validator is catching up.
     age: i64,
 }
 
 impl LedgerInfo {
-    /// `None` for the genesis ledger, whose time is 1970.
+    /// Returns `None` if `info` is incomplete or describes the genesis ledger, which has no real close time.
     pub(super) fn from_info(info: &Value) -> Option<Self> {
         let ledger = &info["ledger"];
         Some(Self {
             values: Parameters {
-                protocol_version: Some(number(&ledger["version"])?),
-                base_fee: number(&ledger["baseFee"]),
-                base_reserve: number(&ledger["baseReserve"]),
-                max_tx_set_size: number(&ledger["maxTxSetSize"]),
+                protocol_version: Some(as_u32(&ledger["version"])?),
+                base_fee: as_u32(&ledger["baseFee"]),
+                base_reserve: as_u32(&ledger["baseReserve"]),
+                max_tx_set_size: as_u32(&ledger["maxTxSetSize"]),
                 soroban_settings_key: None,
                 time: ledger["closeTime"].as_i64().filter(|time| *time > 0)?,
             },
-            supported: number(&info["protocol_version"])?,
+            supported: as_u32(&info["protocol_version"])?,
             network: Network::parse(info["network"].as_str().unwrap_or_default()),
-            age: number(&ledger["age"]).map_or(0, i64::from),
+            age: as_u32(&ledger["age"]).map_or(0, i64::from),
         })
     }
 
-    /// Seconds until a vote expires; `None` if it does not. Parameters without any field withdraw, and always count.
+    /// Returns the seconds until `vote` expires, or `None` if it never does.
     fn seconds_left(&self, vote: &Parameters) -> Option<i64> {
-        let end = expiry(vote.time, &self.network).filter(|_| *vote != Parameters::default())?;
-        Some(end.saturating_sub(self.values.time.saturating_add(self.age)))
+        // Blank parameters are a request to withdraw all votes, which is always valid.
+        if *vote == Parameters::default() {
+            return None;
+        }
+
+        let expires_at = expiry(vote.time, &self.network)?;
+        let now = self.values.time.saturating_add(self.age);
+        Some(expires_at.saturating_sub(now))
     }
 
     pub(super) fn has_expired(&self, vote: &Parameters) -> bool {
         self.seconds_left(vote).is_some_and(|left| left <= 0)
     }
 
-    /// The time to arm a vote with. A later one than the given one renews the vote.
-    fn time_of(&self, vote: &Parameters) -> i64 {
-        match self.network.is_private() {
-            true => vote.time.max(self.values.time),
-            false => vote.time,
+    /// Returns the time to arm `vote` with. On a private network, a time in the past is moved up to renew the vote.
+    fn effective_time(&self, vote: &Parameters) -> i64 {
+        if self.network.is_private() {
+            vote.time.max(self.values.time)
+        } else {
+            vote.time
         }
     }
 
     pub(super) fn has_soroban(&self) -> bool {
-        self.values.protocol_version >= Some(SOROBAN)
+        self.values.protocol_version >= Some(FIRST_SOROBAN_PROTOCOL)
     }
 }
 
-fn number(value: &Value) -> Option<u32> {
-    u32::try_from(value.as_u64()?).ok()
-}
-
-/// The state of the Soroban settings that a key names.
+/// The state of the desired Soroban settings. They are uploaded to the ledger first, and a vote refers to them by key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SorobanSettings {
-    /// No key is given, or the ledger has these settings.
+    /// The network already uses these settings, or none are desired.
     InForce,
+    /// The settings have been uploaded, and can be voted on.
     Proposed,
     /// The ledger has no valid entry with that key.
     Missing,
 }
 
 impl SorobanSettings {
-    /// Compares the answers of `dumpproposedsettings` and `sorobaninfo?format=detailed`.
-    pub(super) fn compare(proposed: &str, present: &str) -> Self {
-        let entries = |text: &str| match serde_json::from_str::<Value>(text)
-            .ok()?
-            .get_mut("ConfigSettingsEntries")?
-            .take()
-        {
-            Value::Array(entries) => Some(entries),
-            _ => None,
+    /// Compares the responses to `dumpproposedsettings` and `sorobaninfo?format=detailed`.
+    pub(super) fn compare(proposed: &str, current: &str) -> Self {
+        let Some(proposed) = parse_settings_entries(proposed) else {
+            return Self::Missing;
         };
-        match (entries(proposed), entries(present).unwrap_or_default()) {
-            (None, _) => Self::Missing,
-            (Some(proposed), present) if proposed.iter().all(|entry| is_in_force(entry, &present)) => Self::InForce,
-            (Some(_), _) => Self::Proposed,
+        let current = parse_settings_entries(current).unwrap_or_default();
+
+        if proposed.iter().all(|entry| is_in_force(entry, &current)) {
+            Self::InForce
+        } else {
+            Self::Proposed
         }
     }
 }
 
-/// Whether a proposed entry would change none of the present ones.
-fn is_in_force(entry: &Value, present: &[Value]) -> bool {
-    let set = |list: &Value| Some(list.as_array()?.iter().cloned().collect::<HashSet<Value>>());
-    let by_delta = |[list, added, removed]: [&str; 3]| {
-        let (added, removed) = (set(entry.pointer(added)?)?, set(entry.pointer(removed)?)?);
-        let list = set(present.iter().find_map(|stored| stored.pointer(list))?)?;
-        Some(list.is_disjoint(&removed) && added.difference(&removed).all(|item| list.contains(item)))
-    };
-    DELTAS
-        .into_iter()
-        .find_map(by_delta)
-        .unwrap_or_else(|| present.contains(entry))
+fn parse_settings_entries(body: &str) -> Option<Vec<Value>> {
+    let mut response: Value = serde_json::from_str(body).ok()?;
+    match response.get_mut("ConfigSettingsEntries")?.take() {
+        Value::Array(entries) => Some(entries),
+        _ => None,
+    }
 }
 
-/// The parameters that stellar-core is to have now. They never hold a downgrade.
+/// Returns `true` if applying the proposed `entry` would not change the `current` entries.
+fn is_in_force(entry: &Value, current: &[Value]) -> bool {
+    LIST_DELTAS
+        .iter()
+        .find_map(|delta| delta.is_applied(entry, current))
+        .unwrap_or_else(|| current.contains(entry))
+}
+
+impl ListDelta {
+    /// Returns whether the stored list already reflects `entry`, or `None` if `entry` does not edit this list.
+    fn is_applied(&self, entry: &Value, current: &[Value]) -> Option<bool> {
+        let added = to_set(entry.pointer(self.additions)?)?;
+        let removed = to_set(entry.pointer(self.removals)?)?;
+        let list = to_set(current.iter().find_map(|stored| stored.pointer(self.stored_list))?)?;
+        Some(list.is_disjoint(&removed) && added.difference(&removed).all(|item| list.contains(item)))
+    }
+}
+
+fn to_set(array: &Value) -> Option<HashSet<Value>> {
+    Some(array.as_array()?.iter().cloned().collect())
+}
+
+/// Returns the parameters to arm now, and the progress to report. The parameters never downgrade the protocol.
 pub(super) fn due_parameters(
-    wanted: &Parameters,
-    header: &LedgerInfo,
+    desired: &Parameters,
+    ledger_info: &LedgerInfo,
     settings: SorobanSettings,
 ) -> (Parameters, Progress) {
-    let LedgerInfo { values, supported, .. } = header;
-    let newer = wanted
+    let current = &ledger_info.values;
+    let supported = ledger_info.supported;
+    let newer_protocol = desired
         .protocol_version
-        .filter(|_| wanted.protocol_version > values.protocol_version);
-    let other = |value: fn(&Parameters) -> Option<u32>| value(wanted).filter(|_| value(wanted) != value(values));
+        .filter(|protocol| Some(*protocol) > current.protocol_version);
+
     let due = Parameters {
-        protocol_version: newer.filter(|protocol| protocol <= supported),
-        base_fee: other(|all| all.base_fee),
-        base_reserve: other(|all| all.base_reserve),
-        max_tx_set_size: other(|all| all.max_tx_set_size),
-        soroban_settings_key: wanted
-            .soroban_settings_key
-            .clone()
-            .filter(|_| settings == SorobanSettings::Proposed),
-        time: header.time_of(wanted),
+        protocol_version: newer_protocol.filter(|protocol| *protocol <= supported),
+        base_fee: if_different(desired.base_fee, current.base_fee),
+        base_reserve: if_different(desired.base_reserve, current.base_reserve),
+        max_tx_set_size: if_different(desired.max_tx_set_size, current.max_tx_set_size),
+        soroban_settings_key: match settings {
+            SorobanSettings::Proposed => desired.soroban_settings_key.clone(),
+            SorobanSettings::InForce | SorobanSettings::Missing => None,
+        },
+        time: ledger_info.effective_time(desired),
     };
-    let progress = if let Some(protocol) = newer.filter(|protocol| protocol > supported) {
+
+    // Missing settings are not an error while a protocol upgrade is due, because they may need the new protocol.
+    let lacks_settings = settings == SorobanSettings::Missing && due.protocol_version.is_none();
+    let progress = if let Some(protocol) = newer_protocol
+        && protocol > supported
+    {
         Progress::Refused(format!(
             "this stellar-core supports protocol {supported}: raise spec.version to a release with protocol {protocol}"
         ))
-    } else if settings == SorobanSettings::Missing && due.protocol_version.is_none() {
-        let why = "the ledger has no valid settings with upgrades.sorobanSettingsKey: submit their transactions, or remove \
-                   a key that has expired";
-        Progress::Refused(why.to_owned())
+    } else if lacks_settings {
+        let message = "the ledger has no valid settings with upgrades.sorobanSettingsKey: submit their transactions, \
+                       or remove a key that has expired";
+        Progress::Refused(message.to_owned())
     } else if due.is_empty() {
         Progress::Applied
     } else {
         Progress::Armed
     };
+
     (due, progress)
 }
 
-/// The parameters in the answer of `upgrades?mode=get`, which has other names than `mode=set`.
-pub(super) fn parse_armed(answer: &str) -> Option<Parameters> {
-    let answer: Value = serde_json::from_str(answer).ok()?;
-    let key = [&answer["configupgradeinfo"], &answer].map(|parent| parent["configupgradesetkey"]["data"].as_str());
+fn if_different(desired: Option<u32>, current: Option<u32>) -> Option<u32> {
+    if desired == current { None } else { desired }
+}
+
+/// Parses the response to `upgrades?mode=get`. Its field names differ from the parameter names of `mode=set`.
+pub(super) fn parse_armed(body: &str) -> Option<Parameters> {
+    let response: Value = serde_json::from_str(body).ok()?;
+    let nested_key = response["configupgradeinfo"]["configupgradesetkey"]["data"].as_str();
+    let top_level_key = response["configupgradesetkey"]["data"].as_str();
+
     Some(Parameters {
-        protocol_version: number(&answer["version"]["data"]),
-        base_fee: number(&answer["fee"]["data"]),
-        base_reserve: number(&answer["reserve"]["data"]),
-        max_tx_set_size: number(&answer["maxtxsize"]["data"]),
-        soroban_settings_key: key.into_iter().flatten().next().map(str::to_owned),
-        time: answer["time"].as_i64()?,
+        protocol_version: as_u32(&response["version"]["data"]),
+        base_fee: as_u32(&response["fee"]["data"]),
+        base_reserve: as_u32(&response["reserve"]["data"]),
+        max_tx_set_size: as_u32(&response["maxtxsize"]["data"]),
+        soroban_settings_key: nested_key.or(top_level_key).map(str::to_owned),
+        time: response["time"].as_i64()?,
     })
 }
 
 /// The command that withdraws all votes.
 pub(super) const CLEAR_COMMAND: &str = "/upgrades?mode=clear";
 
-/// The command that replaces `armed` by `due`; `None` if stellar-core votes the same with both, or the vote ends.
-pub(super) fn update_command(due: &Parameters, armed: &Parameters, header: &LedgerInfo) -> Option<String> {
-    if header.seconds_left(due).is_some_and(|left| left <= LAST_SECONDS) {
+/// Returns the command that replaces `armed` with `due`, or `None` if they are equivalent or the vote is about to
+/// expire.
+pub(super) fn update_command(due: &Parameters, armed: &Parameters, ledger_info: &LedgerInfo) -> Option<String> {
+    let seconds_left = ledger_info.seconds_left(due);
+    if seconds_left.is_some_and(|left| left <= EXPIRY_MARGIN_SECONDS) {
+        return None;
+    }
+
+    if due.is_empty() && armed.is_empty() {
         return None;
     }
     if due.is_empty() {
-        return (!armed.is_empty()).then(|| CLEAR_COMMAND.to_owned());
+        return Some(CLEAR_COMMAND.to_owned());
     }
-    if due.has_values_of(armed) && header.time_of(armed) == due.time {
+
+    let is_already_armed = due.has_values_of(armed) && ledger_info.effective_time(armed) == due.time;
+    if is_already_armed {
         return None;
     }
-    let time = Timestamp::from_second(due.time).ok()?.strftime("%Y-%m-%dT%H:%M:%SZ");
-    let text = |value: Option<u32>| value.map(|value| value.to_string());
-    let values = [
-        ("protocolversion", text(due.protocol_version)),
-        ("basefee", text(due.base_fee)),
-        ("basereserve", text(due.base_reserve)),
-        ("maxtxsetsize", text(due.max_tx_set_size)),
-        (
-            "configupgradesetkey",
-            due.soroban_settings_key.as_deref().map(encode_query_value),
-        ),
-    ];
-    let values = values
-        .into_iter()
-        .filter_map(|(name, value)| Some(format!("&{name}={}", value?)));
-    Some(format!(
-        "/upgrades?mode=set&upgradetime={time}{}",
-        values.collect::<String>()
-    ))
+    set_command(due)
+}
+
+/// Returns the command that arms `parameters`, or `None` if their time is out of range.
+fn set_command(parameters: &Parameters) -> Option<String> {
+    let time = Timestamp::from_second(parameters.time)
+        .ok()?
+        .strftime("%Y-%m-%dT%H:%M:%SZ");
+    let mut command = format!("/upgrades?mode=set&upgradetime={time}");
+
+    for (name, value) in [
+        ("protocolversion", parameters.protocol_version),
+        ("basefee", parameters.base_fee),
+        ("basereserve", parameters.base_reserve),
+        ("maxtxsetsize", parameters.max_tx_set_size),
+    ] {
+        if let Some(value) = value {
+            command.push_str(&format!("&{name}={value}"));
+        }
+    }
+    if let Some(key) = &parameters.soroban_settings_key {
+        command.push_str(&format!("&configupgradesetkey={}", encode_query_value(key)));
+    }
+
+    Some(command)
 }
 
 #[cfg(test)]
@@ -245,9 +304,9 @@ pub(super) mod tests {
 
     #[test]
     fn only_what_the_ledger_lacks_is_armed() {
-        let header = LedgerInfo::from_info(&info("core-info-armed.json")).unwrap();
+        let ledger_info = LedgerInfo::from_info(&info("core-info-armed.json")).unwrap();
         let later = "/upgrades?mode=set&upgradetime=2026-12-25T08:12:59Z&basefee=200";
-        for (wanted, armed, expected) in [
+        for (desired, armed, expected) in [
             (json!({}), json!({}), None),
             (json!({ "baseFee": 100, "maxTxSetSize": 100 }), json!({}), None),
             (
@@ -289,11 +348,11 @@ pub(super) mod tests {
             ),
             (json!({ "protocolVersion": 28 }), json!({}), None),
         ] {
-            let (due, _) = due_parameters(&parameters(&wanted), &header, SorobanSettings::InForce);
+            let (due, _) = due_parameters(&parameters(&desired), &ledger_info, SorobanSettings::InForce);
             assert_eq!(
-                update_command(&due, &parameters(&armed), &header),
+                update_command(&due, &parameters(&armed), &ledger_info),
                 expected,
-                "{wanted} {armed}"
+                "{desired} {armed}"
             );
         }
     }
@@ -305,7 +364,7 @@ pub(super) mod tests {
         let vote = |time: i64| json!({ "baseFee": 200, "time": time });
         let by_hand = json!({ "baseFee": 300, "time": CLOSED + 99 });
         let earlier = "/upgrades?mode=set&upgradetime=2026-12-25T07:02:59Z&basefee=200";
-        for (wanted, armed, age, expected, has_expired) in [
+        for (desired, armed, age, expected, has_expired) in [
             (vote(CLOSED - 600), json!({}), 1, Some(earlier), false),
             (vote(CLOSED - 600), vote(CLOSED - 600), 1, None, false),
             (vote(CLOSED - 600), vote(CLOSED - 5), 1, Some(earlier), false),
@@ -325,13 +384,13 @@ pub(super) mod tests {
             (json!({}), by_hand.clone(), 1, Some(CLEAR_COMMAND), false),
         ] {
             info["ledger"]["age"] = json!(age);
-            let (header, wanted) = (LedgerInfo::from_info(&info).unwrap(), parameters(&wanted));
-            let (due, _) = due_parameters(&wanted, &header, SorobanSettings::InForce);
-            let command = update_command(&due, &parameters(&armed), &header);
+            let (ledger_info, desired) = (LedgerInfo::from_info(&info).unwrap(), parameters(&desired));
+            let (due, _) = due_parameters(&desired, &ledger_info, SorobanSettings::InForce);
+            let command = update_command(&due, &parameters(&armed), &ledger_info);
             assert_eq!(
-                (command.as_deref(), header.has_expired(&wanted)),
+                (command.as_deref(), ledger_info.has_expired(&desired)),
                 (expected, has_expired),
-                "{wanted:?} {armed}"
+                "{desired:?} {armed}"
             );
         }
     }
@@ -364,20 +423,20 @@ pub(super) mod tests {
 
     #[test]
     fn a_settings_key_waits_for_its_protocol_and_its_entry() {
-        let wanted = parameters(&json!({ "protocolVersion": 27, "sorobanSettingsKey": "a+/=&mode=clear" }));
+        let desired = parameters(&json!({ "protocolVersion": 27, "sorobanSettingsKey": "a+/=&mode=clear" }));
         let before = LedgerInfo::from_info(&info("core-info-armed.json")).unwrap();
-        let (first, progress) = due_parameters(&wanted, &before, SorobanSettings::Missing);
+        let (first, progress) = due_parameters(&desired, &before, SorobanSettings::Missing);
         assert_eq!((first.soroban_settings_key, progress), (None, Progress::Armed));
         let after = LedgerInfo::from_info(&info("core-info-protocol27.json")).unwrap();
         assert!(matches!(
-            due_parameters(&wanted, &after, SorobanSettings::Missing).1,
+            due_parameters(&desired, &after, SorobanSettings::Missing).1,
             Progress::Refused(_)
         ));
         assert_eq!(
-            due_parameters(&wanted, &after, SorobanSettings::InForce).1,
+            due_parameters(&desired, &after, SorobanSettings::InForce).1,
             Progress::Applied
         );
-        let (second, _) = due_parameters(&wanted, &after, SorobanSettings::Proposed);
+        let (second, _) = due_parameters(&desired, &after, SorobanSettings::Proposed);
         let command = update_command(&second, &Parameters::default(), &after).unwrap();
         assert!(
             command.ends_with("Z&configupgradesetkey=a%2B%2F%3D%26mode%3Dclear"),
@@ -418,11 +477,11 @@ pub(super) mod tests {
     proptest! {
         #[test]
         fn no_vote_goes_back_or_beyond_the_binary_or_before_its_time(
-            wanted in 0..40_u32, ledger in 0..40_u32, supported in 0..40_u32, time in 0..99_i64, closed in 1..99_i64,
+            desired in 0..40_u32, ledger in 0..40_u32, supported in 0..40_u32, time in 0..99_i64, closed in 1..99_i64,
         ) {
             let info = json!({ "protocol_version": supported, "ledger": { "version": ledger, "closeTime": closed } });
-            let wanted = parameters(&json!({ "protocolVersion": wanted, "time": time }));
-            let (due, _) = due_parameters(&wanted, &LedgerInfo::from_info(&info).unwrap(), SorobanSettings::InForce);
+            let desired = parameters(&json!({ "protocolVersion": desired, "time": time }));
+            let (due, _) = due_parameters(&desired, &LedgerInfo::from_info(&info).unwrap(), SorobanSettings::InForce);
             prop_assert!(due.protocol_version.is_none_or(|protocol| ledger < protocol && protocol <= supported));
             prop_assert!(due.time >= time);
         }

@@ -1,4 +1,8 @@
-//! Passes on how far the `history` container has copied the archive, and whether that stands still.
+//! Adds the progress of the backup to the diagnostics that the operator polls.
+//!
+//! The `history` sidecar does the uploads and reports the newest ledger that is backed up. This module polls it, and
+//! adds two things that it cannot report itself: that it has stopped making progress, and how far stellar-core has got
+//! with replaying a restored backup.
 
 use std::time::Duration;
 
@@ -14,44 +18,63 @@ use crate::ledger::diagnostics::Diagnostics;
 use crate::ledger::{Ledger, from_text};
 use crate::util::http::client::request;
 
-const PERIOD: Duration = Duration::from_secs(5);
-const LARGEST: usize = 1024;
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_RESPONSE_BYTES: usize = 1024;
 
+/// Requests the progress from the `history` sidecar. Returns `None` if the request fails.
 pub(super) async fn fetch_progress() -> Option<Progress> {
-    let answer = request(Method::GET, ("127.0.0.1", labels::HISTORY_PORT), PATH, LARGEST).await;
-    from_text(&answer.ok()?)
+    let body = request(
+        Method::GET,
+        ("127.0.0.1", labels::HISTORY_PORT),
+        PATH,
+        MAX_RESPONSE_BYTES,
+    )
+    .await;
+    from_text(&body.ok()?)
 }
 
-/// Asks until it is dropped.
+/// Keeps `diagnostics.backup` up to date. If `fetch` fails, the last known progress is kept.
 pub(super) async fn monitor<F: Future<Output = Option<Progress>>>(
-    ask: impl Fn() -> F,
-    core: watch::Receiver<LatestPoll>,
-    checkup: &watch::Sender<Diagnostics>,
+    fetch: impl Fn() -> F,
+    latest: watch::Receiver<LatestPoll>,
+    diagnostics: &watch::Sender<Diagnostics>,
 ) {
-    let (mut last, mut highest, mut since) = (Progress::default(), 0, Instant::now());
+    let mut progress = Progress::default();
+    let mut highest_ledger = 0;
+    let mut advanced_at = Instant::now();
+
     loop {
-        last = ask().await.unwrap_or(last);
-        if last.ledger > highest {
-            (highest, since) = (last.ledger, Instant::now());
+        progress = fetch().await.unwrap_or(progress);
+        if progress.ledger > highest_ledger {
+            highest_ledger = progress.ledger;
+            advanced_at = Instant::now();
         }
-        let is_stale = last.is_stale || since.elapsed() >= STALE_AFTER;
-        let replayed = replayed(&core.borrow(), last.ledger);
-        checkup.send_modify(|checkup| {
-            checkup.backup = Some(Progress {
-                is_stale,
-                replayed,
-                ..last
-            });
-        });
-        tokio::time::sleep(PERIOD).await;
+
+        let report = Progress {
+            is_stale: progress.is_stale || advanced_at.elapsed() >= STALE_AFTER,
+            replayed: replayed_ledger(&latest.borrow(), progress.ledger),
+            ..progress
+        };
+        diagnostics.send_modify(|diagnostics| diagnostics.backup = Some(report));
+
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Only a restore puts a checkpoint on the volume that stellar-core has not reached. `stellar-core catchup` answers `/info`.
-fn replayed(core: &LatestPoll, safe: u32) -> Option<u32> {
-    let own = Ledger::from_info(core.info.as_deref()?)?.number;
-    // The answer of a voter may be older than its last checkpoint.
-    (own < safe && matches!(core.verdict, Verdict::NotVoting(_))).then_some(own)
+/// Returns stellar-core's current ledger if it is replaying a restored backup. `stellar-core catchup` serves `/info`
+/// too.
+///
+/// `backed_up_ledger` is a checkpoint on the volume, and only a restore puts one there that stellar-core has not
+/// reached.
+fn replayed_ledger(latest: &LatestPoll, backed_up_ledger: u32) -> Option<u32> {
+    let core_ledger = Ledger::from_info(latest.info.as_deref()?)?.number;
+
+    // A voting validator can merely appear to be behind, if it was last polled just before it published the checkpoint.
+    let is_voting = matches!(latest.verdict, Verdict::Voting { .. });
+    if is_voting || core_ledger >= backed_up_ledger {
+        return None;
+    }
+    Some(core_ledger)
 }
 
 #[cfg(test)]
@@ -68,8 +91,8 @@ mod tests {
             (|_| None, true),
         ];
         for (answer, is_stale) in answers {
-            let (checkup, begin) = (watch::Sender::new(Diagnostics::default()), Instant::now());
-            let ask = || {
+            let (diagnostics, begin) = (watch::Sender::new(Diagnostics::default()), Instant::now());
+            let fetch = || {
                 std::future::ready(answer(begin.elapsed().as_secs() as u32).map(|ledger| Progress {
                     ledger,
                     ..Progress::default()
@@ -77,37 +100,45 @@ mod tests {
             };
             let _ = tokio::time::timeout(
                 STALE_AFTER * 2,
-                monitor(ask, watch::Sender::default().subscribe(), &checkup),
+                monitor(fetch, watch::Sender::default().subscribe(), &diagnostics),
             )
             .await;
-            assert_eq!(checkup.borrow().backup.unwrap().is_stale, is_stale);
+            assert_eq!(diagnostics.borrow().backup.unwrap().is_stale, is_stale);
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_backup_that_is_far_behind_its_volume_is_stale_at_once() {
-        let checkup = watch::Sender::new(Diagnostics::default());
-        let ask = || std::future::ready(from_text(r#"{"ledger":63,"isStale":true}"#));
-        let _ = tokio::time::timeout(PERIOD, monitor(ask, watch::Sender::default().subscribe(), &checkup)).await;
-        assert!(checkup.borrow().backup.unwrap().is_stale);
+        let diagnostics = watch::Sender::new(Diagnostics::default());
+        let fetch = || std::future::ready(from_text(r#"{"ledger":63,"isStale":true}"#));
+        let _ = tokio::time::timeout(
+            POLL_INTERVAL,
+            monitor(fetch, watch::Sender::default().subscribe(), &diagnostics),
+        )
+        .await;
+        assert!(diagnostics.borrow().backup.unwrap().is_stale);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_stellar_core_below_its_own_archive_replays() {
-        let (silent, voting) = (
+        let (not_voting, voting) = (
             || Verdict::NotVoting(String::new()),
             Verdict::Voting {
                 ledger: 126,
-                until: PERIOD,
+                until: POLL_INTERVAL,
             },
         );
-        for (verdict, own, expected) in [(silent(), 70, Some(70)), (silent(), 127, None), (voting, 126, None)] {
+        for (verdict, own, expected) in [
+            (not_voting(), 70, Some(70)),
+            (not_voting(), 127, None),
+            (voting, 126, None),
+        ] {
             let info = serde_json::json!({ "info": { "ledger": { "num": own, "hash": "ab".repeat(32) } } });
             let (_, core) = watch::channel(LatestPoll::new(verdict, Some(&info.to_string())));
-            let checkup = watch::Sender::new(Diagnostics::default());
-            let ask = || std::future::ready(from_text(r#"{"ledger":127}"#));
-            let _ = tokio::time::timeout(PERIOD, monitor(ask, core, &checkup)).await;
-            assert_eq!(checkup.borrow().backup.unwrap().replayed, expected);
+            let diagnostics = watch::Sender::new(Diagnostics::default());
+            let fetch = || std::future::ready(from_text(r#"{"ledger":127}"#));
+            let _ = tokio::time::timeout(POLL_INTERVAL, monitor(fetch, core, &diagnostics)).await;
+            assert_eq!(diagnostics.borrow().backup.unwrap().replayed, expected);
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Keeps the stellar-core in the same pod connected to the members of its group, without a restart.
 //!
-//! stellar-core reads its peers once, at its start. Its command `connect` makes it dial one more. So this loop reads
-//! the mounted list of peers again and again, and names the members to which stellar-core has no connection
-//! ([`DialPlanner`]). It sends requests to that stellar-core alone, and has no rights at the API server.
+//! stellar-core reads its peers only at startup, but its `connect` command makes it dial an additional address. The
+//! [`Connector`] polls the mounted peer list, and sends that command for members that stellar-core is not connected to.
+//! [`DialPlanner`] chooses which of them to dial, and when.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,130 +24,163 @@ use crate::util::error_chain::on_one_line;
 use crate::util::survive::survive;
 use crate::util::text::truncate;
 
-/// Interval between two looks at the list.
-const PERIOD: Duration = Duration::from_secs(1);
-/// Interval between two looks at stellar-core's connections while none is missing and their number stays the same.
-const LOOK_AGAIN: Duration = Duration::from_secs(30);
-/// Longest time for the answer of a DNS server.
-const RESOLUTION: Duration = Duration::from_secs(2);
-/// Longest part of an answer in the log.
-const LONGEST_ANSWER: usize = 200;
+/// How often the peer list is read.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often stellar-core's connections are listed while there are enough of them and nothing seems to have changed.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+const DNS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The length limit for a response that is quoted in the log.
+const MAX_QUOTE_LENGTH: usize = 200;
 
-/// stellar-core's connections to its group.
+/// A summary of stellar-core's connections to its group, for metrics and reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Connections {
-    /// Number of the other members in the list.
+    /// The number of other members in the peer list.
     pub(super) listed: usize,
-    /// Number of those with a connection.
+    /// How many of them are connected.
     pub(super) connected: usize,
-    /// How often stellar-core was told to dial one.
+    /// How many `connect` commands stellar-core has accepted.
     pub(super) dialled: usize,
-    /// The version of the list whose members stellar-core has, or was told to dial.
+    /// The version of the newest peer list whose members are connected or are being dialled.
     pub(super) delivered: Option<jiff::Timestamp>,
 }
 
-/// Keeps one stellar-core connected.
 #[derive(Debug)]
 pub(super) struct Connector {
     core: StellarCore,
-    peers: PathBuf,
+    peers_file: PathBuf,
     cluster_domain: String,
-    dialling: DialPlanner,
-    /// The text that was read last, and the list in it, if it has one.
-    read: (String, Option<Arc<PeerList>>),
-    /// When no connection was missing, with which list, and how many peers stellar-core had then.
-    at_rest: Option<(Duration, Arc<PeerList>, u64)>,
+    planner: DialPlanner,
+    /// The last content of the file. It is parsed again only when it changes.
+    peers_text: String,
+    /// The parsed form of `peers_text`, or `None` if it is invalid.
+    peer_list: Option<Arc<PeerList>>,
+    idle: Option<Idle>,
     state: Connections,
 }
 
+/// The circumstances of the last check, if it found that no further connection was needed.
+#[derive(Debug)]
+struct Idle {
+    checked_at: Duration,
+    peer_list: Arc<PeerList>,
+    peer_count: u64,
+}
+
 impl Connector {
-    /// `None` without a list of peers.
+    /// Returns `None` if the sidecar was started without a peer list.
     pub(super) fn new(core: StellarCore, group: GroupArgs) -> Option<Self> {
         Some(Self {
             core,
-            peers: group.peers?,
+            peers_file: group.peers?,
             cluster_domain: group.cluster_domain?,
-            dialling: DialPlanner::new(group.node?),
-            read: (String::new(), None),
-            at_rest: None,
+            planner: DialPlanner::new(group.node?),
+            peers_text: String::new(),
+            peer_list: None,
+            idle: None,
             state: Connections::default(),
         })
     }
 
-    /// Works until it is dropped. Times count from `begin`.
+    /// Runs forever, publishing the summary after each round. All times are measured from `started_at`.
     pub(super) async fn run(
         mut self,
-        begin: Instant,
+        started_at: Instant,
         latest: watch::Receiver<LatestPoll>,
         state: watch::Sender<Connections>,
     ) {
-        let mut ticks = tokio::time::interval(PERIOD);
+        let mut ticks = tokio::time::interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
+
             let info = latest.borrow().info();
-            match info {
-                // A panic ends this round alone, and is in the log.
-                Some(info) => drop(survive(self.round(begin.elapsed(), &info)).await),
-                // A stellar-core that boots or does not answer is left alone.
-                None => (self.state.connected, self.at_rest) = (0, None),
+            if let Some(info) = info {
+                // A panic is logged, and ends only this round.
+                let _ = survive(self.round(started_at.elapsed(), &info)).await;
+            } else {
+                // stellar-core is booting or not responding, so it gets no commands.
+                self.state.connected = 0;
+                self.idle = None;
             }
             state.send_replace(self.state);
         }
     }
 
+    /// Compares the peer list with stellar-core's connections, and dials the members that are due.
     async fn round(&mut self, now: Duration, info: &Value) {
-        let Some(list) = self.read_list(info["network"].as_str()).await else {
+        let Some(peer_list) = self.read_peer_list(info["network"].as_str()).await else {
             return;
         };
-        let peers = info["peers"]["authenticated_count"].as_u64().unwrap_or_default();
-        let is_same = |(since, of, count): &(Duration, Arc<PeerList>, u64)| {
-            Arc::ptr_eq(of, &list) && *count == peers && now < *since + LOOK_AGAIN
-        };
-        if self.at_rest.as_ref().is_some_and(is_same) {
+
+        let peer_count = info["peers"]["authenticated_count"].as_u64().unwrap_or_default();
+        if let Some(idle) = &self.idle
+            && Arc::ptr_eq(&idle.peer_list, &peer_list)
+            && idle.peer_count == peer_count
+            && now < idle.checked_at + IDLE_CHECK_INTERVAL
+        {
             return;
         }
+
         let open = match self.core.command("/peers").await {
-            Ok(answer) => OpenConnections::from_response(&serde_json::from_str(&answer).unwrap_or_default()),
+            Ok(body) => OpenConnections::from_response(&serde_json::from_str(&body).unwrap_or_default()),
             Err(error) => {
                 debug!("stellar-core's /peers cannot be read: {}", on_one_line(&error));
                 return;
             }
         };
-        let round = self.dialling.plan(now, &list, &open);
-        (self.state.listed, self.state.connected) = (round.listed, round.connected);
-        self.at_rest = round.is_done.then(|| (now, Arc::clone(&list), peers));
-        for peer in round.due {
+
+        let plan = self.planner.plan(now, &peer_list, &open);
+        self.state.listed = plan.listed;
+        self.state.connected = plan.connected;
+        self.idle = if plan.is_done {
+            Some(Idle {
+                checked_at: now,
+                peer_list: Arc::clone(&peer_list),
+                peer_count,
+            })
+        } else {
+            None
+        };
+
+        for peer in plan.due {
             self.dial(now, peer, &open).await;
         }
-        // Once stellar-core has taken one address, each member is dialled in its time.
-        if round.is_done || self.state.dialled > 0 {
-            self.state.delivered = Some(list.version);
+
+        // One accepted command shows that dialling works, so the remaining members will be dialled in later rounds.
+        if plan.is_done || self.state.dialled > 0 {
+            self.state.delivered = Some(peer_list.version);
         }
     }
 
     async fn dial(&mut self, now: Duration, peer: &PeerRecord, open: &OpenConnections) {
-        let attempts = self.dialling.attempts(&peer.node);
-        let address = self.address(peer, attempts).await;
-        // A peer that dialled in from a newer address than the listed one is connected already.
-        if let Some(address) = address.as_ref().filter(|address| !open.contains(address)) {
-            self.state.dialled += usize::from(self.tell(&peer.node, address, attempts).await);
+        let attempts = self.planner.attempts(&peer.node);
+        let address = self.choose_address(peer, attempts).await;
+
+        // The peer may already have connected from a new address that the peer list does not have yet.
+        if let Some(address) = &address
+            && !open.contains(address)
+            && self.send_connect_command(&peer.node, address, attempts).await
+        {
+            self.state.dialled += 1;
         }
-        self.dialling.record_attempt(now, peer, address);
+
+        self.planner.record_attempt(now, peer, address);
     }
 
-    /// Tells stellar-core to dial an address, and returns whether it does. It answers at once, and connects later.
-    async fn tell(&self, node: &NodeId, address: &str, attempts: u32) -> bool {
+    /// Tells stellar-core to dial `address`. Returns `true` if it accepts the command; it connects in the background.
+    async fn send_connect_command(&self, node: &NodeId, address: &str, attempts: u32) -> bool {
         let Some((host, port)) = address.rsplit_once(':') else {
             return false;
         };
+
         match self.core.command(&format!("/connect?peer={host}&port={port}")).await {
             Err(error) => {
                 debug!(peer = %node, "stellar-core's /connect cannot be called: {}", on_one_line(&error));
                 return false;
             }
             Ok(answer) if answer.contains("exception") => {
-                let answer = truncate(answer, LONGEST_ANSWER);
+                let answer = truncate(answer, MAX_QUOTE_LENGTH);
                 warn!(peer = %node, address, answer, "stellar-core refuses to dial a peer, which is tried again later");
                 return false;
             }
@@ -159,11 +192,12 @@ impl Connector {
         true
     }
 
-    /// The address of a peer as an IP and a port: stellar-core's main thread waits while it resolves a name.
+    /// Returns the `IP:port` to dial. stellar-core is never given a name, because resolving it blocks its main thread.
     ///
-    /// The DNS server knows a new address within seconds, and the mounted list up to 90 s later. Pods of other programs
-    /// may have no name. Where the name did not help, the next attempt prefers the list.
-    async fn address(&self, peer: &PeerRecord, attempts: u32) -> Option<String> {
+    /// DNS knows a new address within seconds, while the mounted peer list can lag by 90 s. However, pods that the
+    /// operator did not create may have no DNS name. Attempts therefore alternate between preferring DNS and preferring
+    /// the list.
+    async fn choose_address(&self, peer: &PeerRecord, attempts: u32) -> Option<String> {
         let listed = peer
             .address
             .clone()
@@ -171,37 +205,49 @@ impl Connector {
         if attempts % 2 == 1 && listed.is_some() {
             return listed;
         }
-        let host = labels::pod_host(&peer.node.name, &peer.node.namespace);
-        let name = format!("{host}.svc.{}.", self.cluster_domain);
-        let resolved = tokio::time::timeout(RESOLUTION, tokio::net::lookup_host((name, peer.port))).await;
-        let mut addresses = resolved.into_iter().flatten().flatten();
-        let is_usable = |address: &SocketAddr| matches!(address.ip(), IpAddr::V4(ip) if ip != Ipv4Addr::UNSPECIFIED && !ip.is_loopback());
-        let resolved = addresses.find(is_usable).map(|address| address.to_string());
-        resolved.or(listed)
+
+        self.resolve(peer).await.or(listed)
     }
 
-    /// The mounted list; `None` if there is none of this network. The kubelet replaces the file as a whole.
-    async fn read_list(&mut self, network: Option<&str>) -> Option<Arc<PeerList>> {
-        let text = match tokio::fs::read_to_string(&self.peers).await {
+    /// Looks up the IPv4 address of the peer's pod in the cluster's DNS.
+    async fn resolve(&self, peer: &PeerRecord) -> Option<String> {
+        let host = labels::pod_host(&peer.node.name, &peer.node.namespace);
+        let name = format!("{host}.svc.{}.", self.cluster_domain);
+        let lookup = tokio::net::lookup_host((name, peer.port));
+        let mut addresses = tokio::time::timeout(DNS_TIMEOUT, lookup).await.ok()?.ok()?;
+
+        addresses
+            .find(|address| address.is_ipv4() && !address.ip().is_unspecified() && !address.ip().is_loopback())
+            .map(|address| address.to_string())
+    }
+
+    /// Reads the peer list, which the kubelet replaces atomically. Returns `None` if it is unusable or for another
+    /// network.
+    async fn read_peer_list(&mut self, network: Option<&str>) -> Option<Arc<PeerList>> {
+        let text = match tokio::fs::read_to_string(&self.peers_file).await {
             Ok(text) => text,
             Err(error) => {
-                debug!(file = %self.peers.display(), "the list of peers cannot be read: {error}");
+                debug!(file = %self.peers_file.display(), "the list of peers cannot be read: {error}");
                 return None;
             }
         };
-        if text != self.read.0 {
-            let list = match PeerList::parse(&text) {
+
+        if text != self.peers_text {
+            self.peer_list = match PeerList::parse(&text) {
                 Ok(list) => Some(Arc::new(list)),
                 Err(error) => {
                     warn!("no peer is dialled until the list is repaired: {}", on_one_line(&error));
                     None
                 }
             };
-            self.read = (text, list);
+            self.peers_text = text;
         }
-        let list = self.read.1.clone()?;
-        let is_foreign = network.is_some_and(|network| list.other_network(network).is_some());
-        (!is_foreign).then_some(list)
+
+        let peer_list = self.peer_list.clone()?;
+        if network.is_some_and(|network| peer_list.other_network(network).is_some()) {
+            return None;
+        }
+        Some(peer_list)
     }
 }
 

@@ -90,7 +90,7 @@ async fn stellar_core_dials_the_members_that_join_and_no_other() {
     let mut connector = Connector::new(core.start().await, group).unwrap();
     let mut now = Duration::ZERO;
     let mut round = async |connector: &mut Connector| {
-        now += PERIOD;
+        now += POLL_INTERVAL;
         connector.round(now, &core.info()).await;
         core.asked()
     };
@@ -106,7 +106,7 @@ async fn stellar_core_dials_the_members_that_join_and_no_other() {
         listed: 2,
         connected: 2,
         dialled: 2,
-        delivered: Some(connector.read.1.as_ref().unwrap().version),
+        delivered: Some(connector.peer_list.as_ref().unwrap().version),
     };
     assert_eq!(connector.state, connected);
     // A connection was lost.

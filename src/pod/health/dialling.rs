@@ -1,25 +1,29 @@
-//! Chooses the peers that stellar-core is to dial: the members of its group to which it has no connection.
+//! Chooses which members of its group stellar-core should dial next.
 //!
-//! Pure: no client and no clock. Times are durations since one fixed moment, the same for all calls.
+//! Members without a connection are dialled a few at a time, with exponential backoff, until there are enough
+//! connections. The caller may dial an address from DNS that is newer than the address in the peer list, so both are
+//! tracked.
+//!
+//! No I/O happens here. Times are durations since an arbitrary instant, which must be the same for all calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::Value;
 
+use super::stellar_core::inbound_and_outbound;
 use crate::peers::{NodeId, PeerList, PeerRecord};
 use crate::util::digest;
 
-/// Connections to members of its group that are enough: stellar-core itself dials as many peers
-/// (`TARGET_PEER_CONNECTIONS`) and relays to the others.
-const ENOUGH: usize = 8;
-/// Most peers in one round.
-const AT_ONCE: usize = 4;
-/// Time until a peer that did not connect is dialled again. It doubles with each attempt, up to [`LONGEST`].
-const SHORTEST: Duration = Duration::from_secs(3);
-const LONGEST: Duration = Duration::from_secs(20);
+/// How many connections to the group are enough. This matches stellar-core's `TARGET_PEER_CONNECTIONS`; messages reach
+/// the other members by relay.
+const TARGET_CONNECTIONS: usize = 8;
+const MAX_DIALS_PER_ROUND: usize = 4;
+/// The delay before a peer is dialled again. It doubles with each attempt, up to [`MAX_BACKOFF`].
+const INITIAL_BACKOFF: Duration = Duration::from_secs(3);
+const MAX_BACKOFF: Duration = Duration::from_secs(20);
 
-/// The dialled peers that have not connected yet.
+/// Plans dials, and remembers the last attempt for each peer.
 #[derive(Debug)]
 pub(super) struct DialPlanner {
     node: NodeId,
@@ -28,21 +32,20 @@ pub(super) struct DialPlanner {
 
 #[derive(Debug)]
 struct Attempt {
-    /// The address that the list had then.
-    listed: Option<String>,
-    /// The last address that stellar-core was told to dial; `None` if none was known.
-    address: Option<String>,
+    /// The address in the peer list at the time of the attempt.
+    listed_address: Option<String>,
+    /// The address that was dialled, or `None` if no address was known.
+    dialled_address: Option<String>,
+    /// The number of attempts since the peer was last connected.
     count: u32,
-    /// When the next attempt is due.
-    next: Duration,
+    retry_at: Duration,
 }
 
-/// What is to be done for one list.
 #[derive(Debug, PartialEq)]
 pub(super) struct DialPlan<'a> {
-    /// Number of the other members.
+    /// The number of other members in the peer list.
     pub(super) listed: usize,
-    /// Number of those with a connection.
+    /// How many of them are connected.
     pub(super) connected: usize,
     /// Whether no further connection is needed.
     pub(super) is_done: bool,
@@ -59,113 +62,144 @@ impl DialPlanner {
         }
     }
 
-    /// Compares the members of a list with stellar-core's connections.
+    /// Compares the peer list with stellar-core's connections, and returns the members to dial now.
     pub(super) fn plan<'a>(&mut self, now: Duration, list: &'a PeerList, open: &OpenConnections) -> DialPlan<'a> {
-        let find = |node: &NodeId| {
-            let place = list.members.binary_search_by(|member| member.node.cmp(node)).ok()?;
-            list.members.get(place)
-        };
-        // An attempt counts as long as the list says the same of the member.
-        self.attempts
-            .retain(|node, attempt| find(node).is_some_and(|member| member.address == attempt.listed));
-        let (node, attempts) = (&self.node, &self.attempts);
-        let others = list.members.iter().filter(|member| member.node != *node);
-        // Each connection counts for one member: for the one that is listed at its address, if there is one.
-        let is_at_listed = |member: &&PeerRecord| {
-            member
-                .address
-                .as_ref()
-                .is_some_and(|one| open.established.contains(one))
-        };
-        let (mut connected, others): (Vec<_>, Vec<_>) = others.partition(is_at_listed);
-        let listed: BTreeSet<&String> = connected.iter().filter_map(|member| member.address.as_ref()).collect();
-        let (at_dialled, mut missing): (Vec<_>, Vec<_>) = others.into_iter().partition(|member| {
-            let dialled = attempts.get(&member.node).and_then(|attempt| attempt.address.as_ref());
-            dialled.is_some_and(|address| open.established.contains(address) && !listed.contains(address))
+        // Forget the attempts for members that have left or moved.
+        self.attempts.retain(|node, attempt| {
+            find_member(list, node).is_some_and(|member| member.address == attempt.listed_address)
         });
-        connected.extend(at_dialled);
+
+        let (connected, mut unconnected) = self.partition_by_connection(list, open);
         for member in &connected {
-            // The address stays: the list may not have it yet.
+            // Reset the backoff but keep the dialled address, which the peer list may not have yet.
             if let Some(attempt) = self.attempts.get_mut(&member.node) {
-                (attempt.count, attempt.next) = (0, Duration::ZERO);
+                attempt.count = 0;
+                attempt.retry_at = Duration::ZERO;
             }
         }
-        let listed = connected.len() + missing.len();
-        let wanted = ENOUGH.saturating_sub(connected.len());
-        let is_done = missing.is_empty() || wanted == 0;
-        missing.retain(|member| {
-            let attempt = self.attempts.get(&member.node);
-            let dialled = attempt.and_then(|attempt| attempt.address.as_ref());
-            let mut addresses = member.address.iter().chain(dialled);
-            attempt.is_none_or(|attempt| attempt.next <= now) && !addresses.any(|one| open.pending.contains(one))
-        });
-        // Each validator has an order of its own, so that a large group does not dial the same few members. Those that
-        // did not answer come last.
-        missing.sort_by_cached_key(|member| (self.attempts(&member.node), self.hash(&member.node, 0)));
-        missing.truncate(wanted.min(AT_ONCE));
+
+        let listed = connected.len() + unconnected.len();
+        let needed = TARGET_CONNECTIONS.saturating_sub(connected.len());
+        let is_done = unconnected.is_empty() || needed == 0;
+
+        // Members with fewer failed attempts come first. Each validator breaks ties differently, so that a large group
+        // does not dial the same few members.
+        unconnected.retain(|member| self.is_due(now, member, open));
+        unconnected.sort_by_cached_key(|member| (self.attempts(&member.node), self.pseudo_random(&member.node, 0)));
+        unconnected.truncate(needed.min(MAX_DIALS_PER_ROUND));
+
         DialPlan {
             listed,
             connected: connected.len(),
             is_done,
-            due: missing,
+            due: unconnected,
         }
     }
 
-    /// Number of attempts to reach a peer since it was last connected.
+    /// Splits the other members into those with a connection and those without.
+    fn partition_by_connection<'a>(
+        &self,
+        list: &'a PeerList,
+        open: &OpenConnections,
+    ) -> (Vec<&'a PeerRecord>, Vec<&'a PeerRecord>) {
+        let others = list.members.iter().filter(|member| member.node != self.node);
+        let (mut connected, remaining): (Vec<_>, Vec<_>) = others.partition(|member| {
+            member
+                .address
+                .as_ref()
+                .is_some_and(|address| open.established.contains(address))
+        });
+
+        // Pod addresses are reused, so a dialled address counts only if the list does not assign it to another member.
+        let assigned: BTreeSet<&String> = connected.iter().filter_map(|member| member.address.as_ref()).collect();
+        let (connected_at_dialled_address, unconnected): (Vec<_>, Vec<_>) = remaining.into_iter().partition(|member| {
+            self.dialled_address(&member.node)
+                .is_some_and(|address| open.established.contains(address) && !assigned.contains(address))
+        });
+
+        connected.extend(connected_at_dialled_address);
+        (connected, unconnected)
+    }
+
+    /// Returns `true` if the member's backoff has passed and stellar-core is not already connecting to it.
+    fn is_due(&self, now: Duration, member: &PeerRecord, open: &OpenConnections) -> bool {
+        let last_attempt = self.attempts.get(&member.node);
+        if last_attempt.is_some_and(|attempt| now < attempt.retry_at) {
+            return false;
+        }
+
+        let mut addresses = member.address.iter().chain(self.dialled_address(&member.node));
+        !addresses.any(|address| open.pending.contains(address))
+    }
+
+    fn dialled_address(&self, node: &NodeId) -> Option<&String> {
+        self.attempts.get(node)?.dialled_address.as_ref()
+    }
+
+    /// Returns the number of attempts to reach a peer since it was last connected.
     pub(super) fn attempts(&self, node: &NodeId) -> u32 {
         self.attempts.get(node).map_or(0, |attempt| attempt.count)
     }
 
-    /// Records that stellar-core was told to dial this address of a peer, or that none was known.
+    /// Records an attempt to dial `peer`, and schedules the next. `address` is `None` if no address was known.
     pub(super) fn record_attempt(&mut self, now: Duration, peer: &PeerRecord, address: Option<String>) {
         let node = &peer.node;
         let count = self.attempts(node) + 1;
-        let pause = SHORTEST.saturating_mul(2_u32.saturating_pow(count - 1)).min(LONGEST);
-        // Without this, the members of a group that lost each other would dial at the same moments for ever.
-        let jitter = pause.mul_f64(f64::from(self.hash(node, count)) / f64::from(u8::MAX) / 2.0);
-        let next = now + pause + jitter;
+        let backoff = INITIAL_BACKOFF
+            .saturating_mul(2_u32.saturating_pow(count - 1))
+            .min(MAX_BACKOFF);
+        // Up to 50% of jitter keeps members that lost each other at the same time from always dialling simultaneously.
+        let jitter = backoff.mul_f64(f64::from(self.pseudo_random(node, count)) / f64::from(u8::MAX) / 2.0);
+
         let attempt = Attempt {
-            listed: peer.address.clone(),
-            address,
+            listed_address: peer.address.clone(),
+            dialled_address: address,
             count,
-            next,
+            retry_at: now + backoff + jitter,
         };
         self.attempts.insert(node.clone(), attempt);
     }
 
-    fn hash(&self, other: &NodeId, count: u32) -> u8 {
-        let [first, ..] = digest::sha256(format!("{} {other} {count}", self.node).as_bytes());
+    /// Returns a byte that is determined by this validator, the peer and the attempt.
+    fn pseudo_random(&self, peer: &NodeId, attempt: u32) -> u8 {
+        let [first, ..] = digest::sha256(format!("{} {peer} {attempt}", self.node).as_bytes());
         first
     }
+}
+
+fn find_member<'a>(list: &'a PeerList, node: &NodeId) -> Option<&'a PeerRecord> {
+    let index = list.members.binary_search_by(|member| member.node.cmp(node)).ok()?;
+    list.members.get(index)
 }
 
 /// The addresses of stellar-core's connections.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct OpenConnections {
     pub(super) established: BTreeSet<String>,
-    /// Those that are being opened. Many never are.
+    /// Connections that are still being opened, and may never succeed.
     pub(super) pending: BTreeSet<String>,
 }
 
 impl OpenConnections {
-    /// The connections in an answer of `/peers`.
-    pub(super) fn from_response(answer: &Value) -> Self {
-        let addresses = |state: &str| {
-            let lists = ["inbound", "outbound"].map(|direction| &answer[state][direction]);
-            let peers = lists.into_iter().filter_map(Value::as_array).flatten();
-            // A connection that is being opened is a text, an open one an object.
-            let addresses = peers.filter_map(|peer| peer.as_str().or_else(|| peer["address"].as_str()));
-            addresses.map(str::to_owned).collect()
-        };
+    /// Reads the response to stellar-core's `/peers` command.
+    pub(super) fn from_response(response: &Value) -> Self {
         Self {
-            established: addresses("authenticated_peers"),
-            pending: addresses("pending_peers"),
+            established: peer_addresses(&response["authenticated_peers"]),
+            pending: peer_addresses(&response["pending_peers"]),
         }
     }
 
     pub(super) fn contains(&self, address: &str) -> bool {
         self.established.contains(address) || self.pending.contains(address)
     }
+}
+
+fn peer_addresses(section: &Value) -> BTreeSet<String> {
+    // stellar-core lists a pending peer as a string, and an authenticated peer as an object.
+    inbound_and_outbound(section)
+        .filter_map(|peer| peer.as_str().or_else(|| peer["address"].as_str()))
+        .map(str::to_owned)
+        .collect()
 }
 
 #[cfg(test)]
@@ -202,9 +236,9 @@ mod tests {
         }
     }
 
-    fn dials(dialling: &mut DialPlanner, now: Duration, list: &PeerList, member: usize, at: usize) {
+    fn dials(planner: &mut DialPlanner, now: Duration, list: &PeerList, member: usize, at: usize) {
         let peer = list.members.iter().find(|peer| peer.node == node(member)).unwrap();
-        dialling.record_attempt(now, peer, Some(address(at)));
+        planner.record_attempt(now, peer, Some(address(at)));
     }
 
     fn names(round: &DialPlan<'_>) -> BTreeSet<String> {
@@ -215,58 +249,58 @@ mod tests {
 
     #[test]
     fn members_without_a_connection_are_dialled_and_later_again() {
-        let (mut dialling, list) = (DialPlanner::new(node(1)), list(1..5));
+        let (mut planner, list) = (DialPlanner::new(node(1)), list(1..5));
         let two = open(&[2]);
-        let round = dialling.plan(SECOND, &list, &two);
+        let round = planner.plan(SECOND, &list, &two);
         assert_eq!((round.connected, round.is_done), (1, false));
         assert_eq!(
             names(&round),
             BTreeSet::from(["validator-3".to_owned(), "validator-4".to_owned()])
         );
-        dials(&mut dialling, SECOND, &list, 3, 3);
+        dials(&mut planner, SECOND, &list, 3, 3);
         assert_eq!(
-            names(&dialling.plan(2 * SECOND, &list, &two)),
+            names(&planner.plan(2 * SECOND, &list, &two)),
             BTreeSet::from(["validator-4".to_owned()])
         );
         let mut now = SECOND;
         for least in [3, 6, 12, 20, 20] {
-            let due = |dialling: &mut DialPlanner, now| names(&dialling.plan(now, &list, &two)).contains("validator-3");
-            assert!(!due(&mut dialling, now + Duration::from_secs(least) - SECOND / 2));
+            let due = |planner: &mut DialPlanner, now| names(&planner.plan(now, &list, &two)).contains("validator-3");
+            assert!(!due(&mut planner, now + Duration::from_secs(least) - SECOND / 2));
             now += Duration::from_secs(least).mul_f64(1.5);
-            assert!(due(&mut dialling, now), "{least}");
-            dials(&mut dialling, now, &list, 3, 3);
+            assert!(due(&mut planner, now), "{least}");
+            dials(&mut planner, now, &list, 3, 3);
         }
         // One that connected and left is dialled at once.
-        assert!(dialling.plan(now, &list, &open(&[2, 3, 4])).is_done);
-        assert!(names(&dialling.plan(now, &list, &two)).contains("validator-3"));
+        assert!(planner.plan(now, &list, &open(&[2, 3, 4])).is_done);
+        assert!(names(&planner.plan(now, &list, &two)).contains("validator-3"));
     }
 
     #[test]
     fn a_peer_is_connected_at_its_listed_or_its_dialled_address() {
-        let (mut dialling, list) = (DialPlanner::new(node(1)), list(1..3));
-        dials(&mut dialling, SECOND, &list, 2, 9);
+        let (mut planner, list) = (DialPlanner::new(node(1)), list(1..3));
+        dials(&mut planner, SECOND, &list, 2, 9);
         for (at, is_connected) in [(2, true), (9, true), (8, false)] {
-            assert_eq!(dialling.plan(SECOND, &list, &open(&[at])).is_done, is_connected, "{at}");
+            assert_eq!(planner.plan(SECOND, &list, &open(&[at])).is_done, is_connected, "{at}");
         }
     }
 
     #[test]
     fn an_address_that_somebody_else_has_now_counts_for_its_new_owner() {
-        let (mut dialling, before) = (DialPlanner::new(node(1)), list(1..3));
-        dials(&mut dialling, SECOND, &before, 2, 3);
+        let (mut planner, before) = (DialPlanner::new(node(1)), list(1..3));
+        dials(&mut planner, SECOND, &before, 2, 3);
         let after = list(1..4);
-        let round = dialling.plan(2 * SECOND, &after, &open(&[3]));
+        let round = planner.plan(2 * SECOND, &after, &open(&[3]));
         assert_eq!((round.connected, round.is_done), (1, false));
     }
 
     #[test]
     fn a_connection_that_is_being_opened_is_none_yet() {
-        let (mut dialling, list) = (DialPlanner::new(node(1)), list(1..3));
+        let (mut planner, list) = (DialPlanner::new(node(1)), list(1..3));
         let pending = OpenConnections {
             pending: BTreeSet::from([address(2)]),
             ..OpenConnections::default()
         };
-        let round = dialling.plan(SECOND, &list, &pending);
+        let round = planner.plan(SECOND, &list, &pending);
         assert_eq!((round.connected, round.is_done, round.due.len()), (0, false, 0));
     }
 
@@ -275,13 +309,13 @@ mod tests {
         let list = list(0..200);
         let mut first = BTreeSet::new();
         for index in 0..200 {
-            let mut dialling = DialPlanner::new(node(index));
-            let round = dialling.plan(SECOND, &list, &OpenConnections::default());
-            assert_eq!(round.due.len(), AT_ONCE);
+            let mut planner = DialPlanner::new(node(index));
+            let round = planner.plan(SECOND, &list, &OpenConnections::default());
+            assert_eq!(round.due.len(), MAX_DIALS_PER_ROUND);
             first.extend(names(&round));
-            let others = (0..200).filter(|other| *other != index).take(ENOUGH);
+            let others = (0..200).filter(|other| *other != index).take(TARGET_CONNECTIONS);
             let enough = open(&others.collect::<Vec<_>>());
-            assert_eq!(dialling.plan(SECOND, &list, &enough).due, Vec::<&PeerRecord>::new());
+            assert_eq!(planner.plan(SECOND, &list, &enough).due, Vec::<&PeerRecord>::new());
         }
         assert!(first.len() > 150, "{}", first.len());
     }

@@ -1,4 +1,6 @@
-//! Answers which stellar-core runs in this pod, and how far it is. Only the pods of guests are asked.
+//! Serves the identity report: the network, public key and state of the stellar-core in this pod.
+//!
+//! A user-managed node has no StellarNode spec, so this report is how the operator learns what the pod is running.
 
 use std::sync::Arc;
 
@@ -7,7 +9,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use super::connect::Connections;
-use super::stellar_core::StellarCore;
+use super::stellar_core::{StellarCore, as_u32};
 use super::voting::trusts_one_key;
 use super::{LatestPoll, POLL_INTERVAL, PeerPort};
 use crate::ledger::identity_report::{Identity, IdentityReport, State};
@@ -17,21 +19,23 @@ pub(super) struct IdentityReporter {
     pub(super) peer_port: Arc<PeerPort>,
     pub(super) latest: watch::Receiver<LatestPoll>,
     pub(super) connections: watch::Receiver<Connections>,
-    /// The times of verdicts count from here.
+    /// The instant from which the times in the voting verdict are measured.
     pub(super) started_at: Instant,
     pub(super) process: Mutex<Process>,
 }
 
-/// What is known of one process of stellar-core. A busy one leaves some requests unanswered.
+/// What is known about the current stellar-core process. It is cached, because a busy process misses some polls.
 #[derive(Debug, Default)]
 pub(super) struct Process {
+    /// The start time from `/info`. A different value means that stellar-core has restarted.
     started_on: Value,
     identity: Identity,
-    /// When it was last asked for its key.
-    asked: Option<Instant>,
-    /// stellar-core logs each connection, so an open port is not tried again.
+    key_requested_at: Option<Instant>,
+    /// Whether the peer port has been seen open. It is then not probed again, because stellar-core logs every
+    /// connection.
     accepts_peers: bool,
     has_peer: bool,
+    /// Whether the quorum set has a single key, in which case the node may be in sync without any peer.
     trusts_one_key: bool,
 }
 
@@ -46,17 +50,21 @@ impl IdentityReporter {
                 latest.verdict.at(self.started_at.elapsed()).is_ok(),
             )
         };
+
         if is_gone {
             *process = Process::default();
         }
         if let Some(info) = &info {
-            process.note(info);
-            if process.identity.public_key.is_empty() && process.asked.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) {
-                process.asked = Some(Instant::now());
-                process.identity.public_key = self.public_key().await.unwrap_or_default();
+            process.update(info);
+            if process.should_request_key() {
+                process.key_requested_at = Some(Instant::now());
+                process.identity.public_key = self.fetch_public_key().await.unwrap_or_default();
             }
         }
-        process.accepts_peers = process.accepts_peers || self.peer_port.is_open().await;
+        if !process.accepts_peers {
+            process.accepts_peers = self.peer_port.is_open().await;
+        }
+
         IdentityReport {
             state: process.state(is_gone, closes_ledgers),
             core: Some(process.identity.clone()).filter(Identity::is_valid),
@@ -65,46 +73,60 @@ impl IdentityReporter {
         }
     }
 
-    /// `/info` has only its first letters, or its alias.
-    async fn public_key(&self) -> Option<String> {
-        let answer = self.core.command("/quorum?fullkeys=true&compact=true").await.ok()?;
-        let answer: Value = serde_json::from_str(&answer).ok()?;
-        answer["node"].as_str().map(str::to_owned)
+    /// Requests the full public key. `/info` shows only its first letters or an alias.
+    async fn fetch_public_key(&self) -> Option<String> {
+        let response = self.core.command("/quorum?fullkeys=true&compact=true").await.ok()?;
+        let response: Value = serde_json::from_str(&response).ok()?;
+        response["node"].as_str().map(str::to_owned)
     }
 }
 
 impl Process {
-    fn note(&mut self, info: &Value) {
+    fn should_request_key(&self) -> bool {
+        let may_retry = self.key_requested_at.is_none_or(|at| at.elapsed() >= POLL_INTERVAL);
+        self.identity.public_key.is_empty() && may_retry
+    }
+
+    /// Records the `info` object of a poll.
+    fn update(&mut self, info: &Value) {
         if self.started_on != info["startedOn"] {
             *self = Self {
                 started_on: info["startedOn"].clone(),
                 ..Self::default()
             };
         }
-        let (identity, quorum) = (&mut self.identity, &info["quorum"]);
-        info["network"]
-            .as_str()
-            .unwrap_or_default()
-            .clone_into(&mut identity.network);
-        identity.protocol = info["protocol_version"]
-            .as_u64()
-            .and_then(|number| number.try_into().ok());
-        identity.has_ledgers = info["ledger"]["num"].as_u64() > Some(1);
-        // Only a validator says whether it has validated a ledger (`Slot::getJsonQuorumInfo`).
-        if !quorum["qset"]["phase"].is_null() {
-            identity.is_validator = Some(!quorum["qset"]["validated"].is_null());
+
+        let network = info["network"].as_str().unwrap_or_default();
+        network.clone_into(&mut self.identity.network);
+        self.identity.protocol = as_u32(&info["protocol_version"]);
+        self.identity.has_ledgers = info["ledger"]["num"].as_u64() > Some(1);
+
+        // Once there is a ballot, `validated` appears for a validator but not for a watcher
+        // (`Slot::getJsonQuorumInfo`).
+        let ballot = &info["quorum"]["qset"];
+        if !ballot["phase"].is_null() {
+            self.identity.is_validator = Some(!ballot["validated"].is_null());
         }
+
         self.has_peer = info["peers"]["authenticated_count"].as_u64() > Some(0);
         self.trusts_one_key = trusts_one_key(info);
     }
 
-    fn state(&self, is_gone: bool, closes_ledgers: bool) -> State {
-        match (self.identity.is_valid(), self.accepts_peers) {
-            (false, true) if is_gone => State::CommandPortClosed,
-            (false, _) => State::Starting,
-            (true, false) => State::PeerPortClosed,
-            (true, true) if closes_ledgers && (self.has_peer || self.trusts_one_key) => State::InSync,
-            (true, true) => State::Behind,
+    /// Returns the state to report. A port counts as closed only if the other port shows that stellar-core is running.
+    fn state(&self, command_port_is_closed: bool, closes_ledgers: bool) -> State {
+        if !self.identity.is_valid() {
+            if self.accepts_peers && command_port_is_closed {
+                return State::CommandPortClosed;
+            }
+            return State::Starting;
+        }
+
+        if !self.accepts_peers {
+            State::PeerPortClosed
+        } else if closes_ledgers && (self.has_peer || self.trusts_one_key) {
+            State::InSync
+        } else {
+            State::Behind
         }
     }
 }
@@ -121,7 +143,7 @@ mod tests {
         let mut info = serde_json::from_str::<Value>(recorded).unwrap()["info"].take();
         json_patch::merge(&mut info, changes);
         let mut process = Process::default();
-        process.note(&info);
+        process.update(&info);
         process.identity.public_key = format!("{}", stellar_strkey::ed25519::PublicKey([1; 32]));
         process.accepts_peers = true;
         process
@@ -160,7 +182,7 @@ mod tests {
         let mut process = process(&json!({}));
         process.accepts_peers = false;
         assert_eq!(process.state(false, true), State::PeerPortClosed);
-        process.note(&json!({ "startedOn": "later" }));
+        process.update(&json!({ "startedOn": "later" }));
         assert_eq!(process.state(true, false), State::Starting);
         process.accepts_peers = true;
         assert_eq!(process.state(false, false), State::Starting);

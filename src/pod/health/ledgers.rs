@@ -1,88 +1,97 @@
-//! Answers which ledgers the stellar-core in the same pod has closed. A question causes no request to it.
+//! Serves the ledger report: the ledgers that stellar-core has recently closed, and the state of its upgrade vote.
+//!
+//! The operator compares these reports between nodes to detect forks and halts. The nodes are rarely at the same
+//! ledger, so the sidecar remembers recent hashes, and a request can ask for specific earlier ledgers. Reports are
+//! built from the sidecar's regular polls, and cause no additional request to stellar-core.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::LatestPoll;
-use super::stellar_core::StellarCore;
+use super::stellar_core::{StellarCore, as_u32, status_messages};
 use super::upgrades::MAX_QUOTE_LENGTH;
+use super::{LatestPoll, json_response};
 use crate::ledger::live::{Report, SeenLedgers, UpgradeReport};
 use crate::ledger::upgrade::Vote;
 use crate::ledger::{Ledger, to_text};
 use crate::util::text::truncate;
 
 #[derive(Debug, Default)]
-pub(super) struct LedgerReporter(Mutex<Known>);
+pub(super) struct LedgerReporter(Mutex<State>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct State {
     seen: SeenLedgers,
-    /// The slot that stellar-core tracks, or one next to it.
-    slot: Option<u32>,
+    /// The ledger that the network is voting on, give or take one, according to the messages that stellar-core
+    /// receives.
+    network_ledger: Option<u32>,
 }
 
-/// `/info` describes the slot before the tracked one (`ApplicationImpl::getJsonInfo`). After a jump stellar-core does not
-/// know that slot, and its next step may take 35 s. `/quorum` describes the last slot that it knows.
-async fn slot(core: &StellarCore, info: &Value) -> Option<u32> {
-    let of = |quorum: &Value| u32::try_from(quorum["qset"]["ledger"].as_u64()?).ok();
-    match of(&info["quorum"]) {
-        None if info["state"] == "Catching up" => of(&core.command("/quorum?compact=true").await.ok()?.parse().ok()?),
-        told => told,
+/// Returns the number of the ledger that stellar-core sees its network voting on.
+async fn fetch_network_ledger(core: &StellarCore, info: &Value) -> Option<u32> {
+    let from_info = as_u32(&info["quorum"]["qset"]["ledger"]);
+    if from_info.is_some() || info["state"] != "Catching up" {
+        return from_info;
     }
+
+    // `/info` describes the consensus round before the current one (`ApplicationImpl::getJsonInfo`). If stellar-core
+    // has just jumped ahead, it never saw that round, and the next may take 35 s. `/quorum` describes the last round it
+    // knows.
+    let body = core.command("/quorum?compact=true").await.ok()?;
+    let response: Value = body.parse().ok()?;
+    as_u32(&response["qset"]["ledger"])
 }
 
 impl LedgerReporter {
-    /// Remembers the ledger of each answer of `/info`, until the sender is dropped.
+    /// Records the ledger from each poll of `/info`.
     pub(super) async fn monitor(&self, core: &StellarCore, mut latest: watch::Receiver<LatestPoll>) {
         while latest.changed().await.is_ok() {
             let info = latest.borrow_and_update().info();
             if let Some(info) = info {
-                self.note(core, &info).await;
+                self.record(core, &info).await;
             }
         }
     }
 
-    async fn note(&self, core: &StellarCore, info: &Value) {
+    async fn record(&self, core: &StellarCore, info: &Value) {
         if let Some(ledger) = Ledger::from_info(info) {
-            self.known().seen.record(ledger);
+            self.lock().seen.record(ledger);
         }
-        let slot = slot(core, info).await;
-        self.known().slot = slot;
+
+        let network_ledger = fetch_network_ledger(core, info).await;
+        self.lock().network_ledger = network_ledger;
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Responds with the report. `query` is the request's query string, which names earlier ledgers, as in `at=4,5`.
     pub(super) fn respond(&self, info: Option<&Value>, vote: Option<Vote>, query: &str) -> Response {
         match info.and_then(|info| self.report(info, vote, query)) {
-            Some(report) => ([(header::CONTENT_TYPE, "application/json")], to_text(&report)).into_response(),
+            Some(report) => json_response(to_text(&report)),
             None => (StatusCode::SERVICE_UNAVAILABLE, "stellar-core does not answer\n").into_response(),
         }
     }
 
     fn report(&self, info: &Value, vote: Option<Vote>, query: &str) -> Option<Report> {
-        let mut notes = info["status"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str);
-        let armed = notes.find_map(|note| note.strip_prefix("Armed with network upgrades: "));
+        let armed = status_messages(info).find_map(|message| message.strip_prefix("Armed with network upgrades: "));
         let ledger = Ledger::from_info(info)?;
-        let known = self.known();
+
+        let state = self.lock();
         Some(Report {
             ledger,
-            heard: known.slot.filter(|heard| heard.saturating_sub(ledger.number) > 1),
-            protocol: u32::try_from(info["ledger"]["version"].as_u64()?).ok()?,
-            earlier: known.seen.query(query),
+            // The network's ledger is reported only if this node has fallen behind it.
+            heard: state
+                .network_ledger
+                .filter(|number| number.saturating_sub(ledger.number) > 1),
+            protocol: as_u32(&info["ledger"]["version"])?,
+            earlier: state.seen.query(query),
             upgrades: UpgradeReport {
-                supported: info["protocol_version"]
-                    .as_u64()
-                    .and_then(|number| number.try_into().ok()),
+                supported: as_u32(&info["protocol_version"]),
                 armed: armed.map(|armed| truncate(armed.to_owned(), MAX_QUOTE_LENGTH)),
                 vote,
             },
@@ -118,7 +127,7 @@ mod tests {
         ] {
             let mut info = info(36);
             (info["state"], info["quorum"]) = (json!(state), json!({ "qset": { "ledger": slot } }));
-            ledgers.note(&core, &info).await;
+            ledgers.record(&core, &info).await;
             assert_eq!(ledgers.report(&info, None, "").unwrap().heard, heard, "{info}");
         }
     }

@@ -1,7 +1,8 @@
-//! The metrics of a validator: what its stellar-core says in `/info` and of its archives, and its connections.
+//! Renders a validator's Prometheus metrics.
 //!
-//! Names and labels of the first are those of SDF's stellar-core-prometheus-exporter, so its alert rules work. Of
-//! stellar-core's meters and timers only those of publishing are here.
+//! - `stellar_core_*` metrics come from stellar-core's `/info` and its meters for publishing checkpoints. They have the
+//!   same names and labels as in SDF's stellar-core-prometheus-exporter, so that existing alert rules keep working.
+//! - `stellar_health_*` metrics are the sidecar's own observations.
 
 use jiff::Timestamp;
 use prometheus_client::encoding::text::encode;
@@ -12,11 +13,12 @@ use prometheus_client::registry::Registry;
 use serde_json::Value;
 
 use super::connect::Connections;
+use super::stellar_core::status_messages;
 use crate::ledger::backup::Name;
 use crate::metrics::Format;
 
-/// Name, meaning, and place in `/info`, to which `history` was added.
-const FIELDS: [(&str, &str, &str); 20] = [
+/// The gauges that are copied from the `info` object: metric name, help text and JSON pointer.
+const INFO_GAUGES: [(&str, &str, &str); 20] = [
     ("ledger_num", "Number of the last closed ledger", "/ledger/num"),
     ("ledger_age", "Age of the last closed ledger in seconds", "/ledger/age"),
     (
@@ -103,7 +105,7 @@ const FIELDS: [(&str, &str, &str); 20] = [
     ),
 ];
 
-/// The states of stellar-core (`Application::getStateHuman`), as the exporter names them, and how `/info` begins them.
+/// The states of stellar-core (`Application::getStateHuman`): metric name, and prefix of the `state` field in `/info`.
 pub(crate) const STATES: [(&str, &str); 6] = [
     ("booting", "Booting"),
     ("connected", "Connected"),
@@ -115,102 +117,100 @@ pub(crate) const STATES: [(&str, &str); 6] = [
 
 type Labels = Vec<(&'static str, String)>;
 
-/// All metrics. `info` is the last answer of stellar-core; without one, only the program's own are known.
+/// Renders all metrics.
+///
+/// `info` is the `info` object of the last poll, with stellar-core's archive meters added under `history`. If it is
+/// `None`, only the sidecar's own metrics are rendered.
 pub(super) fn render(
     info: Option<&Value>,
     is_voting: bool,
     connections: Connections,
-    damaged: Option<Name>,
+    damaged_backup_file: Option<Name>,
     format: Format,
 ) -> String {
     let mut registry = Registry::default();
     if let Some(info) = info {
-        add_fields(&mut registry, info);
+        register_core_metrics(&mut registry, info);
     }
-    let own = registry.sub_registry_with_prefix("stellar_health");
+
+    let sidecar = registry.sub_registry_with_prefix("stellar_health");
     for (name, help, value) in [
         ("voting", "1 while the validator votes, else 0", i64::from(is_voting)),
         (
             "group_peers",
             "Other members in the list of the validator's group",
-            number(connections.listed),
+            gauge_value(connections.listed),
         ),
         (
             "group_peers_connected",
             "Those of them to which stellar-core has a connection",
-            number(connections.connected),
+            gauge_value(connections.connected),
         ),
         (
             "dialled",
             "How often stellar-core was told to dial a peer since this container started",
-            number(connections.dialled),
+            gauge_value(connections.dialled),
         ),
     ] {
         let gauge: Gauge = Gauge::default();
         gauge.set(value);
-        own.register(name, help, gauge);
+        sidecar.register(name, help, gauge);
     }
-    if let Some(file) = damaged {
+
+    if let Some(file) = damaged_backup_file {
         let family = Family::<Labels, Gauge>::default();
         family.get_or_create(&vec![("file", file.into())]).set(1);
         let help = "1 for a missing or damaged file of the backup that the validator cannot replace; the label file has its path";
-        own.register("backup_damaged", help, family);
+        sidecar.register("backup_damaged", help, family);
     }
+
     let mut text = String::new();
     // Writing into a string does not fail.
     let _ = encode(&mut text, &registry);
     format.of(text)
 }
 
-fn number(count: usize) -> i64 {
+fn gauge_value(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-fn add_fields(registry: &mut Registry, info: &Value) {
+fn register_core_metrics(registry: &mut Registry, info: &Value) {
     let registry = registry.sub_registry_with_prefix("stellar_core");
     let labels = labels(info);
-    let mut add = |name: &str, help: &str, value: i64| {
-        let family = Family::<Labels, Gauge>::default();
-        family.get_or_create(&labels).set(value);
-        registry.register(name, help, family);
-    };
-    for (name, help, place) in FIELDS {
-        let value = info.pointer(place);
+
+    for (name, help, pointer) in INFO_GAUGES {
+        let value = info.pointer(pointer);
         if let Some(value) = value.and_then(|value| value.as_i64().or(value.as_bool().map(i64::from))) {
-            add(name, help, value);
+            register_gauge(registry, &labels, name, help, value);
         }
     }
-    let started = info["startedOn"]
-        .as_str()
-        .and_then(|time| time.parse::<Timestamp>().ok());
-    if let Some(started) = started {
-        add(
-            "started_on",
-            "When stellar-core started, in seconds since 1970",
-            started.as_second(),
-        );
+
+    if let Some(text) = info["startedOn"].as_str()
+        && let Ok(started_on) = text.parse::<Timestamp>()
+    {
+        let help = "When stellar-core started, in seconds since 1970";
+        register_gauge(registry, &labels, "started_on", help, started_on.as_second());
     }
-    for phase in ["UNKNOWN", "PREPARE", "CONFIRM", "EXTERNALIZE"] {
-        if let Some(present) = info["quorum"]["qset"]["phase"].as_str() {
+
+    if let Some(current_phase) = info["quorum"]["qset"]["phase"].as_str() {
+        for phase in ["UNKNOWN", "PREPARE", "CONFIRM", "EXTERNALIZE"] {
             let name = format!("quorum_phase_{}", phase.to_lowercase());
-            add(
-                &name,
-                "1 while the last ballot is in this phase, else 0",
-                i64::from(present == phase),
-            );
+            let help = "1 while the last ballot is in this phase, else 0";
+            register_gauge(registry, &labels, &name, help, i64::from(current_phase == phase));
         }
     }
+
     let state = info["state"].as_str().unwrap_or_default();
-    for (name, begins) in STATES {
-        add(
-            name,
-            &format!("1 while stellar-core's state is \"{begins}\", else 0"),
-            i64::from(state.starts_with(begins)),
-        );
+    for (name, prefix) in STATES {
+        let help = format!("1 while stellar-core's state is \"{prefix}\", else 0");
+        register_gauge(registry, &labels, name, &help, i64::from(state.starts_with(prefix)));
     }
+
     let help = "Checkpoints that wait to be published to its history archives";
-    add("history_publish_queue", help, queued_checkpoints(info).unwrap_or(0));
-    // The exporter has these meters as counters.
+    let queued = queued_checkpoints(info).unwrap_or(0);
+    register_gauge(registry, &labels, "history_publish_queue", help, queued);
+
+    // These repeat two of the gauges above, because SDF's exporter has them as counters.
     for outcome in ["success", "failure"] {
         if let Some(count) = info["history"][format!("history.publish.{outcome}")]["count"].as_u64() {
             let family = Family::<Labels, Counter>::default();
@@ -221,26 +221,31 @@ fn add_fields(registry: &mut Registry, info: &Value) {
     }
 }
 
-/// stellar-core has no metric for its queue, only a note in `/info` (`HistoryManagerImpl::logAndUpdatePublishStatus`).
+fn register_gauge(registry: &mut Registry, labels: &Labels, name: &str, help: &str, value: i64) {
+    let family = Family::<Labels, Gauge>::default();
+    family.get_or_create(labels).set(value);
+    registry.register(name, help, family);
+}
+
+/// Returns the number of checkpoints that are waiting to be published.
+///
+/// stellar-core has no metric for this, only a status message (`HistoryManagerImpl::logAndUpdatePublishStatus`).
 pub(super) fn queued_checkpoints(info: &Value) -> Option<i64> {
-    let mut notes = info["status"].as_array()?.iter().filter_map(Value::as_str);
-    let (count, _) = notes.find_map(|note| note.strip_prefix("Publishing ")?.split_once(" queued checkpoints"))?;
+    let (count, _) = status_messages(info)
+        .find_map(|message| message.strip_prefix("Publishing ")?.split_once(" queued checkpoints"))?;
     count.parse().ok()
 }
 
-/// The labels of the exporter: the parts of the version, the whole of it, and the network.
+/// Returns the labels that SDF's exporter puts on every metric.
 fn labels(info: &Value) -> Labels {
     let build = info["build"].as_str().unwrap_or("unknown");
     let version = build.trim_start_matches("stellar-core ").trim_start_matches('v');
-    let mut parts = version.split(|sign: char| !sign.is_ascii_digit());
-    let mut part = || {
-        parts
-            .next()
-            .filter(|part| !part.is_empty())
-            .unwrap_or("unknown")
-            .to_owned()
-    };
-    let (major, minor, patch) = (part(), part(), part());
+    let mut numbers = version.split(|c: char| !c.is_ascii_digit());
+    let [major, minor, patch] = std::array::from_fn(|_| match numbers.next() {
+        None | Some("") => "unknown".to_owned(),
+        Some(number) => number.to_owned(),
+    });
+
     let build = build
         .to_lowercase()
         .replace(['(', ')'], "")

@@ -1,8 +1,11 @@
-//! The `health` sidecar: polls the stellar-core in its pod once a second, and reports over HTTP whether it votes. It
-//! also tells stellar-core of peers that join or move, and of the upgrades to vote for.
+//! The `health` sidecar, through which the kubelet and the operator observe the stellar-core in the same pod.
 //!
-//! Probes get the last verdict while it is valid, so more probes cause no more load on stellar-core. [`VotingJudge`]
-//! makes the verdict. No request parses or renders what another has: the container has a twentieth of a processor.
+//! It polls stellar-core's `/info` once a second, and [`VotingJudge`] decides from the responses whether the validator
+//! is voting. HTTP endpoints serve that verdict, reports for the operator, and metrics. Background tasks also make
+//! stellar-core dial peers that have joined or moved, and tell it which network upgrades to vote for.
+//!
+//! The endpoints share cached results, so that more clients cause no more load on stellar-core and little on the
+//! sidecar, whose container has only a twentieth of a CPU.
 
 mod arming;
 mod backup;
@@ -28,8 +31,9 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Bytes;
+use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -41,6 +45,7 @@ use crate::core_config::pod_paths::{DATA_DIR, LISTENING_PATH, VOTING_PATH};
 use crate::crd::default_peer_port;
 use crate::ledger::backup::{Name, Progress};
 use crate::ledger::diagnostics::{self, Diagnostics};
+use crate::ledger::upgrade::Vote;
 use crate::ledger::{live, maintenance, to_text};
 use crate::metrics::Format;
 use crate::util::http::{PlainLimits, limit_socket_buffers, listen, serve_within};
@@ -55,14 +60,14 @@ use upgrades::UpgradeVoter;
 
 pub use voting::{Silence, Verdict, VotingJudge};
 
-/// Interval between requests to stellar-core.
+/// How often stellar-core's `/info` is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between questions for what stellar-core published: a checkpoint takes minutes.
-const HISTORY_PERIOD: Duration = Duration::from_secs(15);
-/// Longest time until stellar-core accepts a connection; a kubelet waits a second for the answer.
-const CONNECTION: Duration = Duration::from_millis(500);
-/// Time for open connections at shutdown.
-const DRAIN: Duration = Duration::from_secs(1);
+/// How often stellar-core's archive metrics are polled. They change slowly, because a checkpoint takes minutes.
+const HISTORY_POLL_INTERVAL: Duration = Duration::from_secs(15);
+/// The time limit for connecting to the peer port. It must be below the kubelet's probe timeout of one second.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long open connections may continue at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Report over HTTP whether the stellar-core in the same pod takes part in consensus, GET /voting (200 or 503), and
 /// whether it accepts its peers, GET /listening; and GET /ledger, GET /checkup, GET /maintenance,
@@ -101,6 +106,7 @@ pub struct Health {
     pub log_format: LogFormat,
 }
 
+/// The sidecar cannot serve its endpoints.
 #[derive(Debug, thiserror::Error)]
 pub enum HealthError {
     /// The address is in use, or not one of this pod's.
@@ -115,12 +121,13 @@ pub enum HealthError {
 }
 
 impl Health {
-    /// Answers probes until a termination signal.
+    /// Runs the sidecar until it receives SIGTERM or SIGINT.
     pub async fn run(self) -> Result<(), HealthError> {
         let listener = listen(self.listen).map_err(|source| HealthError::Listen {
             address: self.listen,
             source,
         })?;
+
         let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
         tokio::select! {
             result = self.serve(listener) => result,
@@ -129,143 +136,188 @@ impl Health {
         }
     }
 
-    /// Polls and answers until it is dropped.
+    /// Runs the HTTP server and the background tasks, which publish their results through watch channels.
     async fn serve(self, listener: std::net::TcpListener) -> Result<(), HealthError> {
-        let begin = Instant::now();
+        let started_at = Instant::now();
         let core = StellarCore::new(self.info_url);
         let peer_port = Arc::new(PeerPort::new(self.peer_port));
-        let (sender, latest) = watch::channel(LatestPoll::default());
-        let (published, history) = watch::channel(Value::Null);
-        let (connected, connections) = watch::channel(Connections::default());
-        let connector = Connector::new(core.clone(), self.group);
-        let (probed, scraped) = (latest.clone(), latest.clone());
-        let ledgers = Arc::new(LedgerReporter::default());
-        let (seen, asked, followed) = (Arc::clone(&ledgers), latest.clone(), latest.clone());
-        let members = maintenance::parse_members(self.organisation.as_deref().unwrap_or_default());
-        let (organisation, judged) = (
-            Arc::new(OrganisationReporter::new(core.clone(), members)),
-            latest.clone(),
-        );
-        let (hearing, following) = (Arc::new(QuorumReporter::new(core.clone())), latest.clone());
-        let (examined, checked) = watch::channel(Diagnostics::default());
-        let following_protocols = protocols::monitor(&core, latest.clone(), &examined);
-        let following_start = starting::monitor(latest.clone(), history.clone(), &examined);
-        let following_backup = backup::monitor(backup::fetch_progress, latest.clone(), &examined);
-        let backed_up = checked.clone();
-        let introducer = Arc::new(IdentityReporter {
-            core: core.clone(),
-            peer_port: Arc::clone(&peer_port),
+        let org_members = maintenance::parse_members(self.organisation.as_deref().unwrap_or_default());
+
+        let (latest_tx, latest) = watch::channel(LatestPoll::default());
+        let (history_metrics_tx, history_metrics) = watch::channel(Value::Null);
+        let (connections_tx, connections) = watch::channel(Connections::default());
+        let (diagnostics_tx, diagnostics) = watch::channel(Diagnostics::default());
+        let (upgrade_vote_tx, upgrade_vote) = watch::channel(None);
+
+        let sidecar = Arc::new(Sidecar {
+            started_at,
             latest: latest.clone(),
+            history_metrics: history_metrics.clone(),
             connections: connections.clone(),
-            started_at: begin,
-            process: Mutex::default(),
+            diagnostics,
+            upgrade_vote,
+            peer_port: Arc::clone(&peer_port),
+            ledgers: LedgerReporter::default(),
+            organisation: OrganisationReporter::new(core.clone(), org_members),
+            quorum: QuorumReporter::new(core.clone()),
+            identity: IdentityReporter {
+                core: core.clone(),
+                peer_port,
+                latest: latest.clone(),
+                connections,
+                started_at,
+                process: Mutex::default(),
+            },
         });
-        let (voted, vote) = watch::channel(None);
-        let voter = self
-            .upgrades
-            .map(|file| UpgradeVoter::new(core.clone(), file).run(latest.clone(), voted));
-        let arming = async {
-            match voter {
-                Some(voter) => Box::pin(voter).await,
-                None => std::future::pending().await,
-            }
-        };
-        let connecting = async {
+
+        let connector = Connector::new(core.clone(), self.group);
+        let connect_peers = async {
             match connector {
-                Some(connector) => connector.run(begin, latest, connected).await,
+                Some(connector) => connector.run(started_at, latest.clone(), connections_tx).await,
                 None => std::future::pending().await,
             }
         };
-        let app = Router::new()
-            .route("/alive", get(|| async { "alive\n" }))
-            .route(LISTENING_PATH, get(move || listening(Arc::clone(&peer_port))))
-            .route(
-                VOTING_PATH,
-                get(move || std::future::ready(voting(&probed.borrow().verdict, begin.elapsed()))),
-            )
-            .route(
-                live::PATH,
-                get(move |uri: Uri| {
-                    let info = asked.borrow().info();
-                    std::future::ready(seen.respond(
-                        info.as_deref(),
-                        vote.borrow().clone(),
-                        uri.query().unwrap_or_default(),
-                    ))
-                }),
-            )
-            .route(
-                maintenance::PATH,
-                get(move || {
-                    let (voting, uploads) = judged.borrow().duties(begin.elapsed());
-                    async move { organisation.respond(voting, uploads).await }
-                }),
-            )
-            .route(
-                crate::ledger::identity_report::PATH,
-                get(move || async move {
-                    (
-                        [(header::CONTENT_TYPE, "application/json")],
-                        to_text(&introducer.report().await),
-                    )
-                }),
-            )
-            .route(
-                crate::ledger::quorum_report::PATH,
-                get(move || {
-                    let follows_ledger = following.borrow().verdict.at(begin.elapsed()).is_ok();
-                    async move { hearing.respond(follows_ledger).await }
-                }),
-            )
-            .route(
-                diagnostics::PATH,
-                get(move || {
-                    std::future::ready((
-                        [(header::CONTENT_TYPE, "application/json")],
-                        to_text(&*checked.borrow()),
-                    ))
-                }),
-            )
-            .route(
-                "/metrics",
-                get(move |headers: HeaderMap| {
-                    std::future::ready(scrape(
-                        &headers,
-                        &scraped.borrow(),
-                        &history.borrow(),
-                        *connections.borrow(),
-                        backed_up.borrow().backup.and_then(Progress::damaged_file),
-                        begin.elapsed(),
-                    ))
-                }),
-            );
-        let (handle, limits) = (axum_server::Handle::new(), PlainLimits::default());
+        let voter = self.upgrades.map(|file| UpgradeVoter::new(core.clone(), file));
+        let vote_for_upgrades = async {
+            match voter {
+                Some(voter) => Box::pin(voter.run(latest.clone(), upgrade_vote_tx)).await,
+                None => std::future::pending().await,
+            }
+        };
+
+        let handle = axum_server::Handle::new();
+        let limits = PlainLimits::default();
         limit_socket_buffers(&listener, limits.buffer)?;
         tokio::select! {
-            result = serve_within(listener, app, handle.clone(), limits) => result?,
-            () = poll(&core, VotingJudge::new(self.alone), begin, sender) => handle.graceful_shutdown(Some(DRAIN)),
-            () = connecting => {}
-            () = arming => {}
-            () = ledgers.monitor(&core, followed) => {}
-            () = following_protocols => {}
-            () = following_start => {}
-            () = volume::monitor(self.data_dir, &examined) => {}
-            () = following_backup, if self.backup.is_some() => {}
-            () = follow_history(&core, published) => {}
+            result = serve_within(listener, router(Arc::clone(&sidecar)), handle.clone(), limits) => result?,
+            () = poll_info(&core, VotingJudge::new(self.alone), started_at, latest_tx) => {
+                handle.graceful_shutdown(Some(SHUTDOWN_TIMEOUT));
+            }
+            () = connect_peers => {}
+            () = vote_for_upgrades => {}
+            () = sidecar.ledgers.monitor(&core, latest.clone()) => {}
+            () = protocols::monitor(&core, latest.clone(), &diagnostics_tx) => {}
+            () = starting::monitor(latest.clone(), history_metrics, &diagnostics_tx) => {}
+            () = volume::monitor(self.data_dir, &diagnostics_tx) => {}
+            () = backup::monitor(backup::fetch_progress, latest.clone(), &diagnostics_tx), if self.backup.is_some() => {}
+            () = poll_history_metrics(&core, history_metrics_tx) => {}
         }
         Ok(())
     }
 }
 
-/// What the last request to `/info` gave.
+/// The state that the HTTP handlers share.
+struct Sidecar {
+    /// The instant from which the times in a [`Verdict`] are measured.
+    started_at: Instant,
+    latest: watch::Receiver<LatestPoll>,
+    history_metrics: watch::Receiver<Value>,
+    connections: watch::Receiver<Connections>,
+    diagnostics: watch::Receiver<Diagnostics>,
+    upgrade_vote: watch::Receiver<Option<Vote>>,
+    peer_port: Arc<PeerPort>,
+    ledgers: LedgerReporter,
+    organisation: OrganisationReporter,
+    quorum: QuorumReporter,
+    identity: IdentityReporter,
+}
+
+impl Sidecar {
+    /// Returns the last ledger if the validator is voting, or else the reason why it is not.
+    fn voting_ledger(&self) -> Result<u64, String> {
+        self.latest.borrow().verdict.at(self.started_at.elapsed())
+    }
+}
+
+fn router(sidecar: Arc<Sidecar>) -> Router {
+    Router::new()
+        .route("/alive", get(|| async { "alive\n" }))
+        .route(LISTENING_PATH, get(get_listening))
+        .route(VOTING_PATH, get(get_voting))
+        .route(live::PATH, get(get_ledger_report))
+        .route(maintenance::PATH, get(get_maintenance_report))
+        .route(crate::ledger::identity_report::PATH, get(get_identity_report))
+        .route(crate::ledger::quorum_report::PATH, get(get_quorum_report))
+        .route(diagnostics::PATH, get(get_diagnostics))
+        .route("/metrics", get(get_metrics))
+        .with_state(sidecar)
+}
+
+async fn get_listening(State(sidecar): State<Arc<Sidecar>>) -> (StatusCode, &'static str) {
+    if sidecar.peer_port.is_open().await {
+        (StatusCode::OK, "listening\n")
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "stellar-core accepts no peers\n")
+    }
+}
+
+async fn get_voting(State(sidecar): State<Arc<Sidecar>>) -> (StatusCode, String) {
+    match sidecar.voting_ledger() {
+        Ok(ledger) => (StatusCode::OK, format!("voting, ledger {ledger}\n")),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+    }
+}
+
+async fn get_ledger_report(State(sidecar): State<Arc<Sidecar>>, uri: Uri) -> Response {
+    let info = sidecar.latest.borrow().info();
+    let vote = sidecar.upgrade_vote.borrow().clone();
+    sidecar
+        .ledgers
+        .respond(info.as_deref(), vote, uri.query().unwrap_or_default())
+}
+
+async fn get_maintenance_report(State(sidecar): State<Arc<Sidecar>>) -> Response {
+    let (voting_ledger, has_pending_uploads) = {
+        let latest = sidecar.latest.borrow();
+        let ledger = latest.verdict.at(sidecar.started_at.elapsed()).ok();
+        (
+            ledger.and_then(|ledger| ledger.try_into().ok()),
+            latest.has_pending_uploads(),
+        )
+    };
+    sidecar.organisation.respond(voting_ledger, has_pending_uploads).await
+}
+
+async fn get_identity_report(State(sidecar): State<Arc<Sidecar>>) -> Response {
+    json_response(to_text(&sidecar.identity.report().await))
+}
+
+async fn get_quorum_report(State(sidecar): State<Arc<Sidecar>>) -> Response {
+    let is_in_sync = sidecar.voting_ledger().is_ok();
+    sidecar.quorum.respond(is_in_sync).await
+}
+
+async fn get_diagnostics(State(sidecar): State<Arc<Sidecar>>) -> Response {
+    json_response(to_text(&*sidecar.diagnostics.borrow()))
+}
+
+async fn get_metrics(State(sidecar): State<Arc<Sidecar>>, headers: HeaderMap) -> Response {
+    let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
+    let format = Format::accepted(accept.unwrap_or_default());
+
+    let body = sidecar.latest.borrow().metrics(
+        format,
+        &sidecar.history_metrics.borrow(),
+        *sidecar.connections.borrow(),
+        sidecar.diagnostics.borrow().backup.and_then(Progress::damaged_file),
+        sidecar.started_at.elapsed(),
+    );
+    ([(header::CONTENT_TYPE, format.content_type())], body).into_response()
+}
+
+fn json_response(body: String) -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+/// The result of the most recent request to stellar-core's `/info`.
 #[derive(Debug)]
 struct LatestPoll {
     verdict: Verdict,
-    /// The object `info` of the answer; `None` while stellar-core boots or does not answer.
+    /// The `info` object of the response, or `None` while stellar-core is booting or not responding.
     info: Option<Arc<Value>>,
-    /// Whether no stellar-core listens on the command port.
+    /// Whether stellar-core is not listening on its HTTP port at all, as opposed to being slow.
     is_gone: bool,
-    /// The metrics in each format, once somebody has asked for them.
+    // The metrics in each format, rendered on first use.
     open_metrics: OnceLock<Bytes>,
     prometheus: OnceLock<Bytes>,
 }
@@ -277,9 +329,9 @@ impl Default for LatestPoll {
 }
 
 impl LatestPoll {
-    fn new(verdict: Verdict, answer: Option<&str>) -> Self {
-        let answer = answer.and_then(|answer| serde_json::from_str::<Value>(answer).ok());
-        let info = answer.and_then(|mut answer| answer.get_mut("info").map(Value::take));
+    fn new(verdict: Verdict, body: Option<&str>) -> Self {
+        let response = body.and_then(|body| serde_json::from_str::<Value>(body).ok());
+        let info = response.and_then(|mut response| response.get_mut("info").map(Value::take));
         Self {
             verdict,
             info: info.map(Arc::new),
@@ -293,72 +345,46 @@ impl LatestPoll {
         self.info.clone()
     }
 
-    /// Renders the metrics once, however many ask. The next poll replaces them.
+    /// Returns the metrics. They are rendered at most once per poll and format, however many clients scrape them.
     fn metrics(
         &self,
         format: Format,
-        history: &Value,
+        history_metrics: &Value,
         connections: Connections,
-        damaged: Option<Name>,
+        damaged_backup_file: Option<Name>,
         now: Duration,
     ) -> Bytes {
-        let rendered = match format {
+        let cache = match format {
             Format::OpenMetrics => &self.open_metrics,
             Format::Prometheus => &self.prometheus,
         };
-        let render = || {
+
+        let rendered = cache.get_or_init(|| {
             let mut info = self.info.as_deref().cloned();
             if let Some(Value::Object(info)) = &mut info {
-                info.insert("history".to_owned(), history.clone());
+                info.insert("history".to_owned(), history_metrics.clone());
             }
-            metrics::render(
-                info.as_ref(),
-                self.verdict.at(now).is_ok(),
-                connections,
-                damaged,
-                format,
-            )
-            .into()
-        };
-        rendered.get_or_init(render).clone()
+            let is_voting = self.verdict.at(now).is_ok();
+            metrics::render(info.as_ref(), is_voting, connections, damaged_backup_file, format).into()
+        });
+        rendered.clone()
     }
 
-    /// The last ledger if the validator votes, and whether a checkpoint waits to be published.
-    fn duties(&self, now: Duration) -> (Option<u32>, bool) {
-        let ledger = self.verdict.at(now).ok().and_then(|ledger| ledger.try_into().ok());
-        let queued = self.info().as_deref().and_then(metrics::queued_checkpoints);
-        (ledger, queued.is_some_and(|queued| queued > 0))
+    /// Returns `true` if checkpoints are waiting to be published to a history archive.
+    fn has_pending_uploads(&self) -> bool {
+        let queued = self.info.as_deref().and_then(metrics::queued_checkpoints);
+        queued.is_some_and(|count| count > 0)
     }
 }
 
-fn voting(verdict: &Verdict, now: Duration) -> (StatusCode, String) {
-    match verdict.at(now) {
-        Ok(ledger) => (StatusCode::OK, format!("voting, ledger {ledger}\n")),
-        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
-    }
-}
-
-fn scrape(
-    headers: &HeaderMap,
-    latest: &LatestPoll,
-    history: &Value,
-    connections: Connections,
-    damaged: Option<Name>,
-    now: Duration,
-) -> impl IntoResponse + use<> {
-    let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
-    let format = Format::accepted(accept.unwrap_or_default());
-    let text = latest.metrics(format, history, connections, damaged, now);
-    ([(header::CONTENT_TYPE, format.content_type())], text)
-}
-
-/// The port on which stellar-core accepts its peers.
+/// Probes the port on which stellar-core accepts peers.
 ///
-/// A kubelet cannot connect to it where the first address of a pod is an IPv6 one: stellar-core serves IPv4 alone.
+/// The kubelet's own TCP probe would fail on a pod whose primary address is IPv6, because stellar-core only serves
+/// IPv4.
 #[derive(Debug)]
 struct PeerPort {
     number: u16,
-    /// The last answer, and when it was found.
+    /// The time and the result of the last probe.
     last: Mutex<Option<(Instant, bool)>>,
 }
 
@@ -370,63 +396,61 @@ impl PeerPort {
         }
     }
 
-    /// Connects at most once a second, however many ask.
+    /// Returns `true` if the port accepts connections. The result is cached for one [`POLL_INTERVAL`].
     async fn is_open(&self) -> bool {
         let mut last = self.last.lock().await;
-        if let Some((found, is_open)) = *last
-            && found.elapsed() < POLL_INTERVAL
+        if let Some((probed_at, is_open)) = *last
+            && probed_at.elapsed() < POLL_INTERVAL
         {
             return is_open;
         }
+
         let connection = TcpStream::connect((Ipv4Addr::LOCALHOST, self.number));
-        let is_open = matches!(tokio::time::timeout(CONNECTION, connection).await, Ok(Ok(_)));
+        let is_open = matches!(tokio::time::timeout(CONNECT_TIMEOUT, connection).await, Ok(Ok(_)));
         *last = Some((Instant::now(), is_open));
         is_open
     }
 }
 
-async fn listening(peer_port: Arc<PeerPort>) -> (StatusCode, &'static str) {
-    if peer_port.is_open().await {
-        (StatusCode::OK, "listening\n")
-    } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "stellar-core accepts no peers\n")
-    }
-}
-
-/// Asks for the metrics of stellar-core's history archives until the receiver is dropped.
-async fn follow_history(core: &StellarCore, published: watch::Sender<Value>) {
+/// Polls stellar-core's metrics about its history archives, until all receivers are dropped.
+async fn poll_history_metrics(core: &StellarCore, sender: watch::Sender<Value>) {
     loop {
-        tokio::time::sleep(HISTORY_PERIOD).await;
-        let answer = core.command("/metrics?enable=history").await.unwrap_or_default();
-        let mut answer: Value = serde_json::from_str(&answer).unwrap_or_default();
-        let metrics = answer.get_mut("metrics").map(Value::take);
-        if published.send(metrics.unwrap_or_default()).is_err() {
+        tokio::time::sleep(HISTORY_POLL_INTERVAL).await;
+
+        let body = core.command("/metrics?enable=history").await.unwrap_or_default();
+        let mut response: Value = serde_json::from_str(&body).unwrap_or_default();
+        let metrics = response.get_mut("metrics").map(Value::take);
+        if sender.send(metrics.unwrap_or_default()).is_err() {
             return;
         }
     }
 }
 
-/// Polls until the receiver is dropped. Times count from `begin`.
-async fn poll(core: &StellarCore, mut judge: VotingJudge, begin: Instant, latest: watch::Sender<LatestPoll>) {
+/// Polls `/info` and publishes each result with its verdict, until all receivers are dropped.
+async fn poll_info(core: &StellarCore, mut judge: VotingJudge, started_at: Instant, sender: watch::Sender<LatestPoll>) {
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let heard = match core.info().await {
-            Ok(answer) => {
-                let now = begin.elapsed();
-                let mut verdict = judge.answer(now, &answer);
+
+        let poll = match core.info().await {
+            Ok(body) => {
+                let now = started_at.elapsed();
+                let mut verdict = judge.answer(now, &body);
+                // `/info` can hide that the validator is behind its network. The queue of consensus messages reveals
+                // that.
                 if judge.needs_queue() {
-                    verdict = judge.answer_with_queue(now, &answer, core.scp_queue().await);
+                    verdict = judge.answer_with_queue(now, &body, core.scp_queue().await);
                 }
-                LatestPoll::new(verdict, Some(&answer))
+                LatestPoll::new(verdict, Some(&body))
             }
-            Err(silence) => LatestPoll {
-                is_gone: matches!(silence, Silence::Gone(_)),
-                ..LatestPoll::new(judge.silence(begin.elapsed(), silence), None)
+            Err(failure) => LatestPoll {
+                is_gone: matches!(failure, Silence::Gone(_)),
+                ..LatestPoll::new(judge.silence(started_at.elapsed(), failure), None)
             },
         };
-        if latest.send(heard).is_err() {
+
+        if sender.send(poll).is_err() {
             return;
         }
     }

@@ -1,43 +1,51 @@
-//! Answers what the stellar-core in the same pod sees of the other validators of its organisation.
+//! Serves the maintenance report, which tells the operator whether the rest of this validator's organisation is voting.
 //!
-//! It asks stellar-core only when it is asked itself, and at most twice a second, however many ask.
+//! An organisation's validators may run in different clusters, whose operators cannot see each other's pods. Each
+//! operator restarts a validator only while that validator receives votes from all other members. The operators take
+//! turns by ledger number, which requires them to agree on the membership. So each member is reported as one of:
+//!
+//! - [`Presence::Present`]: it is voting, and its quorum set lists the same organisation members.
+//! - [`Presence::OtherMembers`]: it is voting, but its list of members is different or unknown.
+//! - [`Presence::Missing`]: it is not voting.
+//!
+//! stellar-core is queried only on demand, and a short-lived cache limits the load however many clients there are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::stellar_core::StellarCore;
+use super::json_response;
+use super::stellar_core::{StellarCore, as_u32};
 use crate::ledger::maintenance::{MaintenanceReport, Presence};
 use crate::ledger::to_text;
 
-/// How long one answer serves all who ask.
-const SHARED_FOR: Duration = Duration::from_millis(500);
+const CACHE_TTL: Duration = Duration::from_millis(500);
 
-/// How long it counts that a colleague had the same members. stellar-core knows the quorum set of another validator
-/// only from its ballot for the newest ledger, so for a part of each round it knows none.
-const SAME_FOR: Duration = Duration::from_secs(10);
+/// How long a member's matching quorum set is remembered. stellar-core learns another validator's quorum set only from
+/// its ballot for the newest ledger, so the set is unknown during part of every consensus round.
+const MEMBERSHIP_TTL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct OrganisationReporter {
     core: StellarCore,
-    /// The public keys of its home domain; they may lack the validator's own.
+    /// The public keys of the organisation's validators, with or without this validator's.
     members: BTreeSet<String>,
-    memory: Mutex<Memory>,
+    state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
-struct Memory {
-    /// When stellar-core was last asked, and what followed.
-    last: Option<(Instant, Option<MaintenanceReport>)>,
-    /// When each colleague last showed the same members.
-    same: BTreeMap<String, Instant>,
-    /// The last ledger at which each was missing. It is kept here, so that a new leader knows it too.
-    missed: BTreeMap<String, u32>,
+struct State {
+    /// The time of the last request to stellar-core, and the report if that request succeeded.
+    cache: Option<(Instant, Option<MaintenanceReport>)>,
+    /// When each member was last seen to agree on the membership.
+    agreed_at: BTreeMap<String, Instant>,
+    /// The last ledger at which each member was missing. Keeping this in the pod lets it survive a change of leader.
+    last_missed_ledger: BTreeMap<String, u32>,
 }
 
 impl OrganisationReporter {
@@ -45,101 +53,117 @@ impl OrganisationReporter {
         Self {
             core,
             members,
-            memory: Mutex::default(),
+            state: Mutex::default(),
         }
     }
 
-    /// `voting` is the last closed ledger of a validator that votes.
-    pub(super) async fn respond(&self, voting: Option<u32>, uploads: bool) -> Response {
-        match self.report(voting).await {
-            Some(report) => {
-                let text = to_text(&MaintenanceReport { uploads, ..report });
-                ([(header::CONTENT_TYPE, "application/json")], text).into_response()
-            }
-            None => (StatusCode::SERVICE_UNAVAILABLE, "stellar-core does not answer\n").into_response(),
-        }
+    /// Responds with the report. `voting_ledger` is this validator's last closed ledger, or `None` if it is not voting.
+    pub(super) async fn respond(&self, voting_ledger: Option<u32>, has_pending_uploads: bool) -> Response {
+        let Some(mut report) = self.report(voting_ledger).await else {
+            return (StatusCode::SERVICE_UNAVAILABLE, "stellar-core does not answer\n").into_response();
+        };
+
+        report.uploads = has_pending_uploads;
+        json_response(to_text(&report))
     }
 
-    async fn report(&self, voting: Option<u32>) -> Option<MaintenanceReport> {
-        if voting.is_none() || self.members.is_empty() {
+    async fn report(&self, voting_ledger: Option<u32>) -> Option<MaintenanceReport> {
+        if voting_ledger.is_none() || self.members.is_empty() {
             return Some(MaintenanceReport {
-                ledger: voting,
+                ledger: voting_ledger,
                 ..MaintenanceReport::default()
             });
         }
-        let mut memory = self.memory.lock().await;
-        if let Some((asked, report)) = &memory.last
-            && asked.elapsed() < SHARED_FOR
+
+        let mut state = self.state.lock().await;
+        if let Some((requested_at, report)) = &state.cache
+            && requested_at.elapsed() < CACHE_TTL
         {
             return report.clone();
         }
-        let asked = Instant::now();
-        // A client that hangs up ends this call, and must not cause a new round by that.
-        memory.last = Some((asked, None));
-        let report = self.ask(&mut memory, asked).await;
-        memory.last = Some((asked, report.clone()));
+
+        // Cache a failure first. This future is dropped if the client disconnects, which must not bypass the rate
+        // limit.
+        let requested_at = Instant::now();
+        state.cache = Some((requested_at, None));
+
+        let report = self.fetch_report(&mut state, requested_at).await;
+        state.cache = Some((requested_at, report.clone()));
         report
     }
 
-    async fn ask(&self, memory: &mut Memory, now: Instant) -> Option<MaintenanceReport> {
-        let Memory { same, missed, .. } = memory;
-        let own = self.quorum("").await?;
-        // The ledger of consensus, and not the last closed one: a validator that is slow to apply has the same clock.
-        let ledger = own["qset"]["ledger"].as_u64()?.try_into().ok()?;
-        let own_key = own["node"].as_str()?;
-        let members: BTreeSet<&str> = self.members.iter().map(String::as_str).chain([own_key]).collect();
-        let mut colleagues = BTreeMap::new();
-        for key in members.iter().copied().filter(|key| *key != own_key) {
-            let presence = if takes_part(&own, key) {
-                match self.quorum(&format!("&node={key}")).await.as_ref().and_then(set_of) {
-                    Some(set) if beside(set, key).as_ref() == Some(&members) => _ = same.insert(key.to_owned(), now),
-                    Some(_) => _ = same.remove(key),
-                    None => {}
-                }
-                match same.get(key) {
-                    Some(seen) if now.duration_since(*seen) < SAME_FOR => Presence::Present,
-                    _ => Presence::OtherMembers,
-                }
-            } else {
-                same.remove(key);
-                missed.insert(key.to_owned(), ledger);
+    async fn fetch_report(&self, state: &mut State, now: Instant) -> Option<MaintenanceReport> {
+        let quorum = self.fetch_quorum("").await?;
+        // This is the ledger under consensus rather than the last closed ledger, so a slow validator reports the same.
+        let ledger = as_u32(&quorum["qset"]["ledger"])?;
+        let local_key = quorum["node"].as_str()?;
+        let members: BTreeSet<&str> = self.members.iter().map(String::as_str).chain([local_key]).collect();
+
+        let mut presences = BTreeMap::new();
+        for key in members.iter().copied().filter(|key| *key != local_key) {
+            let presence = if !is_voting(&quorum, key) {
+                state.agreed_at.remove(key);
+                state.last_missed_ledger.insert(key.to_owned(), ledger);
                 Presence::Missing
+            } else if self.agrees_on_members(state, key, &members, now).await {
+                Presence::Present
+            } else {
+                Presence::OtherMembers
             };
-            colleagues.insert(key.to_owned(), presence);
+            presences.insert(key.to_owned(), presence);
         }
+
         Some(MaintenanceReport {
             ledger: Some(ledger),
-            colleagues,
-            missed: missed.clone(),
+            colleagues: presences,
+            missed: state.last_missed_ledger.clone(),
             uploads: false,
         })
     }
 
-    async fn quorum(&self, more: &str) -> Option<Value> {
-        let answer = self.core.command(&format!("/quorum?fullkeys=true{more}")).await;
-        serde_json::from_str(&answer.ok()?).ok()
+    /// Returns `true` if the quorum set of validator `key` has recently listed exactly `members` as its organisation.
+    async fn agrees_on_members(&self, state: &mut State, key: &str, members: &BTreeSet<&str>, now: Instant) -> bool {
+        if let Some(quorum) = self.fetch_quorum(&format!("&node={key}")).await
+            && let Some(quorum_set) = quorum["qset"].get("value")
+        {
+            if find_organisation(quorum_set, key).as_ref() == Some(members) {
+                state.agreed_at.insert(key.to_owned(), now);
+            } else {
+                state.agreed_at.remove(key);
+            }
+        }
+
+        let agreed_at = state.agreed_at.get(key);
+        agreed_at.is_some_and(|at| now.duration_since(*at) < MEMBERSHIP_TTL)
+    }
+
+    async fn fetch_quorum(&self, extra_query: &str) -> Option<Value> {
+        let body = self.core.command(&format!("/quorum?fullkeys=true{extra_query}")).await;
+        serde_json::from_str(&body.ok()?).ok()
     }
 }
 
-/// A healthy validator is often `delayed`. One that is stopped or catches up is `missing` (`SCP::getState`).
-fn takes_part(answer: &Value, key: &str) -> bool {
-    let lists = ["agree", "delayed"].map(|state| answer["qset"][state].as_array());
-    lists.into_iter().flatten().flatten().any(|one| one == key)
+/// Returns `true` if a `/quorum` response shows votes from `key`.
+///
+/// A healthy validator is often `delayed`, while one that is stopped or catching up is `missing` (`SCP::getState`).
+fn is_voting(quorum: &Value, key: &str) -> bool {
+    ["agree", "delayed"]
+        .into_iter()
+        .filter_map(|list| quorum["qset"][list].as_array())
+        .flatten()
+        .any(|voter| voter == key)
 }
 
-fn set_of(answer: &Value) -> Option<&Value> {
-    answer["qset"].get("value")
-}
-
-/// The keys of the inner set that holds `key`. stellar-core makes one inner set of each home domain
-/// (`Config::generateQuorumSetHelper`).
-fn beside<'a>(set: &'a Value, key: &str) -> Option<BTreeSet<&'a str>> {
-    let entries = set["v"].as_array()?;
+/// Returns the keys of the (possibly nested) set that directly contains `key`.
+///
+/// stellar-core generates one inner set for each home domain (`Config::generateQuorumSetHelper`).
+fn find_organisation<'a>(quorum_set: &'a Value, key: &str) -> Option<BTreeSet<&'a str>> {
+    let entries = quorum_set["v"].as_array()?;
     let keys: BTreeSet<&str> = entries.iter().filter_map(Value::as_str).collect();
     if keys.contains(key) {
         return Some(keys);
     }
-    entries.iter().find_map(|inner| beside(inner, key))
+    entries.iter().find_map(|inner| find_organisation(inner, key))
 }
 
 #[cfg(test)]
@@ -193,7 +217,7 @@ mod tests {
         let no_ballot = json!({ "qset": { "phase": "expired" } });
         let answers = Answers::default();
         let organisation = organisation(Arc::clone(&answers), Arc::default()).await;
-        let (mut memory, start) = (Memory::default(), Instant::now());
+        let (mut state, start) = (State::default(), Instant::now());
         for (second, own, other, expected) in [
             (0, &all, &no_ballot, [OtherMembers, OtherMembers]),
             (0, &all, &all, [Present, Present]),
@@ -207,14 +231,14 @@ mod tests {
         ] {
             *answers.lock().unwrap() = (own.clone(), other.clone());
             let now = start + Duration::from_secs(second);
-            let report = organisation.ask(&mut memory, now).await.unwrap();
+            let report = organisation.fetch_report(&mut state, now).await.unwrap();
             assert_eq!([FIRST, SECOND].map(|key| report.colleagues[key]), expected, "{second}");
             assert_eq!(json!(report.ledger), own["qset"]["ledger"]);
             let missed = (second >= 12).then(|| json!({ SECOND: one_missing["qset"]["ledger"] }));
             assert_eq!(json!(report.missed), missed.unwrap_or(json!({})), "{second}");
         }
         *answers.lock().unwrap() = (json!({ "exception": "booting" }), all);
-        assert_eq!(organisation.ask(&mut memory, start).await, None);
+        assert_eq!(organisation.fetch_report(&mut state, start).await, None);
     }
 
     #[tokio::test]
@@ -225,7 +249,7 @@ mod tests {
         assert_eq!(requests.load(Ordering::Relaxed), 0);
         let start = Instant::now();
         futures::future::join_all((0..200).map(|_| organisation.report(Some(3)))).await;
-        let periods = 1 + start.elapsed().div_duration_f64(SHARED_FOR) as usize;
+        let periods = 1 + start.elapsed().div_duration_f64(CACHE_TTL) as usize;
         assert!((3..=3 * periods).contains(&requests.load(Ordering::Relaxed)));
     }
 }

@@ -1,12 +1,14 @@
-//! Finds out whether the stellar-core in the same pod is too old for its network.
+//! Collects the evidence that the stellar-core in this pod is too old for its network's protocol.
 //!
-//! It does not say so over HTTP. It stays at the last ledger before the upgrade, fails to catch up, and tries no more:
-//! its state is then `Catching up`, without a note on how (`LedgerApplyManagerImpl::processLedger`). Its peers name their
-//! releases, which are numbered by the newest protocol that they support. Newer peers alone mean nothing: they upgrade
-//! weeks before their network does.
+//! stellar-core does not report that over HTTP. It stalls at the last ledger before the upgrade, in one of two states:
 //!
-//! If the upgrade changes the format of votes, as CAP-88 does, it discards them all
-//! (`PendingEnvelopes::recvSCPEnvelope`). It then never learns that it is behind, and stays in `Joining SCP`.
+//! - `Catching up` with no status message about the progress, because it has given up
+//!   (`LedgerApplyManagerImpl::processLedger`).
+//! - `Joining SCP`, if the upgrade changed the format of votes, as CAP-88 does. It then discards all votes and never
+//!   learns that it is behind (`PendingEnvelopes::recvSCPEnvelope`).
+//!
+//! During such a stall, this module reports which protocol most peers support, judging by their major versions. Without
+//! a stall that would mean nothing, because nodes are upgraded weeks before their network is.
 
 use std::time::Duration;
 
@@ -15,50 +17,53 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::LatestPoll;
-use super::stellar_core::StellarCore;
+use super::stellar_core::{StellarCore, as_u32, inbound_and_outbound, status_messages};
 use crate::core_config::supported_protocol;
 use crate::ledger::diagnostics::{Diagnostics, Protocols};
 
-/// How long it must seem to have given up, and the time between two questions for its peers from then on.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// How long an idle `Catching up` must last to count as a stall. The peers are then polled at the same interval.
+const CATCH_UP_STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The same for `Joining SCP`, in which any validator waits for its peers after a start.
-const PATIENCE_TO_JOIN: Duration = Duration::from_secs(300);
+/// The equivalent for `Joining SCP`. It is longer, because every starting validator waits for its peers in that state.
+const JOIN_STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How the notes in `/info` begin that are not about catching up. An unknown note may be.
-const OTHER_NOTES: [&str; 2] = ["Publishing ", "Armed with "];
+/// The prefixes of status messages that are unrelated to catching up. Any other message is taken as a sign of progress.
+const UNRELATED_STATUS_PREFIXES: [&str; 2] = ["Publishing ", "Armed with "];
 
-/// Follows the answers of `/info`, until their sender is dropped.
+/// Updates `diagnostics.protocols` after each poll of `/info`.
 pub(super) async fn monitor(
     core: &StellarCore,
     mut latest: watch::Receiver<LatestPoll>,
-    checkup: &watch::Sender<Diagnostics>,
+    diagnostics: &watch::Sender<Diagnostics>,
 ) {
-    let mut standstill = Standstill::default();
+    let mut stall = Stall::default();
     while latest.changed().await.is_ok() {
         let Some(info) = latest.borrow_and_update().info() else {
             continue;
         };
-        if standstill.is_time_to_ask(&info, Instant::now())
-            && let Ok(answer) = core.command("/peers").await
+
+        if stall.should_poll_peers(&info, Instant::now())
+            && let Ok(response) = core.command("/peers").await
         {
-            standstill.peers = of_most_peers(&serde_json::from_str(&answer).unwrap_or_default());
+            stall.peer_protocol = majority_protocol(&serde_json::from_str(&response).unwrap_or_default());
         }
-        checkup.send_modify(|checkup| checkup.protocols = standstill.protocols(&info));
+        diagnostics.send_modify(|diagnostics| diagnostics.protocols = stall.protocols(&info));
     }
 }
 
-/// What is known since the ledger last moved. It outlasts a restart of stellar-core, which then fails in the same way.
+/// What has been observed since the ledger last changed. A restart of stellar-core does not reset it, as it cannot
+/// help.
 #[derive(Debug, Default)]
-struct Standstill {
+struct Stall {
     ledger: Option<u64>,
-    /// Since when it seems to have given up, or when its peers were last asked for.
-    since: Option<Instant>,
-    peers: Option<u32>,
+    /// When stellar-core began to look stalled, or when its peers were last polled.
+    timer_started_at: Option<Instant>,
+    peer_protocol: Option<u32>,
 }
 
-impl Standstill {
-    fn is_time_to_ask(&mut self, info: &Value, now: Instant) -> bool {
+impl Stall {
+    /// Records a poll of `/info`. Returns `true`, and restarts the timer, if the stall has lasted for its timeout.
+    fn should_poll_peers(&mut self, info: &Value, now: Instant) -> bool {
         let ledger = info["ledger"]["num"].as_u64();
         if ledger != self.ledger {
             *self = Self {
@@ -66,52 +71,62 @@ impl Standstill {
                 ..Self::default()
             };
         }
-        let Some(patience) = patience(info) else {
-            self.since = None;
+
+        let Some(timeout) = stall_timeout(info) else {
+            self.timer_started_at = None;
             return false;
         };
-        let is_time = now >= *self.since.get_or_insert(now) + patience;
-        if is_time {
-            self.since = Some(now);
+        let started_at = *self.timer_started_at.get_or_insert(now);
+        if now < started_at + timeout {
+            return false;
         }
-        is_time
+
+        self.timer_started_at = Some(now);
+        true
     }
 
     fn protocols(&self, info: &Value) -> Option<Protocols> {
-        let number = |value: &Value| u32::try_from(value.as_u64()?).ok();
         Some(Protocols {
-            supported: number(&info["protocol_version"])?,
-            ledger: number(&info["ledger"]["version"])?,
-            peers: self.peers,
+            supported: as_u32(&info["protocol_version"])?,
+            ledger: as_u32(&info["ledger"]["version"])?,
+            peers: self.peer_protocol,
         })
     }
 }
 
-/// How long this state may last; `None` if stellar-core is at work.
-fn patience(info: &Value) -> Option<Duration> {
-    let mut notes = info["status"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str);
-    let is_idle = notes.all(|note| OTHER_NOTES.iter().any(|other| note.starts_with(other)));
-    match info["state"].as_str().filter(|_| is_idle)? {
-        "Catching up" => Some(PATIENCE),
-        "Joining SCP" => Some(PATIENCE_TO_JOIN),
+/// Returns how long the current state may last before it counts as a stall, or `None` if stellar-core is working.
+fn stall_timeout(info: &Value) -> Option<Duration> {
+    let is_idle = status_messages(info).all(|message| {
+        UNRELATED_STATUS_PREFIXES
+            .iter()
+            .any(|prefix| message.starts_with(prefix))
+    });
+    if !is_idle {
+        return None;
+    }
+
+    match info["state"].as_str()? {
+        "Catching up" => Some(CATCH_UP_STALL_TIMEOUT),
+        "Joining SCP" => Some(JOIN_STALL_TIMEOUT),
         _ => None,
     }
 }
 
-/// The newest protocol that more than half of the peers in an answer of `/peers` support.
-fn of_most_peers(answer: &Value) -> Option<u32> {
-    let directions = ["inbound", "outbound"].map(|direction| answer["authenticated_peers"][direction].as_array());
-    let protocol = |peer: &Value| {
-        let build = peer["ver"].as_str()?.trim_start_matches("stellar-core ");
-        supported_protocol(build.split(' ').next()?)
-    };
-    let mut protocols: Vec<Option<u32>> = directions.into_iter().flatten().flatten().map(protocol).collect();
+/// Returns the newest protocol that more than half of the peers in a `/peers` response support.
+fn majority_protocol(response: &Value) -> Option<u32> {
+    let peers = inbound_and_outbound(&response["authenticated_peers"]);
+    let mut protocols: Vec<Option<u32>> = peers.map(peer_protocol).collect();
+
+    // Peers with an unrecognised version sort first, so they count as supporting nothing.
     protocols.sort_unstable();
-    *protocols.get(protocols.len().checked_sub(1)? / 2)?
+    let lower_median = protocols.len().checked_sub(1)? / 2;
+    *protocols.get(lower_median)?
+}
+
+/// Derives the newest protocol of a peer from its version, such as `v26.1.0` or `stellar-core 27.1.0 (1a2b3c)`.
+fn peer_protocol(peer: &Value) -> Option<u32> {
+    let build = peer["ver"].as_str()?.trim_start_matches("stellar-core ");
+    supported_protocol(build.split(' ').next()?)
 }
 
 #[cfg(test)]
@@ -121,20 +136,20 @@ mod tests {
     use super::*;
     use crate::util::recorded::recorded;
 
-    fn answer(name: &str) -> Value {
+    fn response(name: &str) -> Value {
         serde_json::from_str(&recorded(name)).unwrap()
     }
 
     #[test]
     fn peers_count_from_the_end_of_its_attempts_until_its_ledger_moves() {
-        let info = |name: &str| answer(&format!("core-info-{name}.json"))["info"].take();
+        let info = |name: &str| response(&format!("core-info-{name}.json"))["info"].take();
         let (stuck, tries) = (info("too-old-given-up"), info("too-old-catching-up"));
         let (restarted, publishes) = (info("too-old-restarted"), info("too-old-publishing"));
         let mut moved = stuck.clone();
         moved["ledger"]["num"] = json!(11);
         let mut joins = moved.clone();
         joins["state"] = json!("Joining SCP");
-        let (mut standstill, begin) = (Standstill::default(), Instant::now());
+        let (mut stall, begin) = (Stall::default(), Instant::now());
         for (second, info, asks, peers) in [
             (0, &restarted, false, None),
             (100, &restarted, false, None),
@@ -151,9 +166,9 @@ mod tests {
             (1298, &joins, false, None),
             (1299, &joins, true, Some(27)),
         ] {
-            let is_time = standstill.is_time_to_ask(info, begin + Duration::from_secs(second));
+            let is_time = stall.should_poll_peers(info, begin + Duration::from_secs(second));
             if is_time {
-                standstill.peers = of_most_peers(&answer("core-peers-too-old.json"));
+                stall.peer_protocol = majority_protocol(&response("core-peers-too-old.json"));
             }
             let expected = Protocols {
                 supported: 26,
@@ -161,7 +176,7 @@ mod tests {
                 peers,
             };
             assert_eq!(
-                (is_time, standstill.protocols(info)),
+                (is_time, stall.protocols(info)),
                 (asks, Some(expected)),
                 "at {second} s"
             );
@@ -181,8 +196,8 @@ mod tests {
             (&[new, "1a2b3c-dirty", ""], None),
         ] {
             let peers: Vec<Value> = builds.iter().map(|build| json!({ "ver": build })).collect();
-            let answer = json!({ "authenticated_peers": { "inbound": null, "outbound": peers } });
-            assert_eq!(of_most_peers(&answer), expected, "{builds:?}");
+            let response = json!({ "authenticated_peers": { "inbound": null, "outbound": peers } });
+            assert_eq!(majority_protocol(&response), expected, "{builds:?}");
         }
     }
 }

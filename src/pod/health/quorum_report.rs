@@ -1,99 +1,110 @@
-//! Answers which validators of its quorum set the stellar-core in the same pod does not hear.
+//! Serves the quorum report: stellar-core's quorum set, and the validators in it from which no votes are arriving.
 //!
-//! It asks stellar-core only when it is asked itself, and at most twice a second, however many ask.
+//! Before the operator stops a validator, it checks in these reports that the other nodes would still have a quorum.
+//! stellar-core is queried only on demand, and a short-lived cache limits the load however many clients there are.
 
 use std::time::Duration;
 
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::json_response;
 use super::stellar_core::StellarCore;
 use crate::ledger::quorum_report::{QuorumReport, Set};
 use crate::ledger::{from_text, to_text};
 
-/// How long one answer serves all who ask.
-const SHARED_FOR: Duration = Duration::from_millis(500);
+const CACHE_TTL: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(super) struct QuorumReporter {
     core: StellarCore,
-    /// When stellar-core was last asked, and the report that followed.
-    last: Mutex<Option<(Instant, Option<String>)>>,
+    /// The time of the last request to stellar-core, and the report as JSON if that request succeeded.
+    cache: Mutex<Option<(Instant, Option<String>)>>,
 }
 
 impl QuorumReporter {
     pub(super) fn new(core: StellarCore) -> Self {
         Self {
             core,
-            last: Mutex::default(),
+            cache: Mutex::default(),
         }
     }
 
-    pub(super) async fn respond(&self, follows_ledger: bool) -> Response {
-        if follows_ledger && let Some(report) = self.report().await {
-            return ([(header::CONTENT_TYPE, "application/json")], report).into_response();
+    /// Responds with the report, or with status 503 if stellar-core is out of sync or does not respond.
+    pub(super) async fn respond(&self, is_in_sync: bool) -> Response {
+        if is_in_sync && let Some(report) = self.report().await {
+            return json_response(report);
         }
-        (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "stellar-core does not follow the ledger, or does not answer\n",
-        )
-            .into_response()
+
+        let message = "stellar-core does not follow the ledger, or does not answer\n";
+        (StatusCode::SERVICE_UNAVAILABLE, message).into_response()
     }
 
     async fn report(&self) -> Option<String> {
-        let mut last = self.last.lock().await;
-        if let Some((asked, report)) = &*last
-            && asked.elapsed() < SHARED_FOR
+        let mut cache = self.cache.lock().await;
+        if let Some((requested_at, report)) = &*cache
+            && requested_at.elapsed() < CACHE_TTL
         {
             return report.clone();
         }
-        let asked = Instant::now();
-        // A client that hangs up ends this call, and must not cause a new request by that.
-        *last = Some((asked, None));
-        let answer = self.core.command("/quorum?fullkeys=true").await.ok()?;
-        let report = to_text(&from_text::<Quorum>(&answer)?.into_report());
-        *last = Some((asked, Some(report.clone())));
+
+        // Cache a failure first. This future is dropped if the client disconnects, which must not bypass the rate
+        // limit.
+        let requested_at = Instant::now();
+        *cache = Some((requested_at, None));
+
+        let body = self.core.command("/quorum?fullkeys=true").await.ok()?;
+        let report = to_text(&from_text::<Quorum>(&body)?.into_report());
+        *cache = Some((requested_at, Some(report.clone())));
         Some(report)
     }
 }
 
-/// stellar-core's `/quorum`, without the costs that are most of it.
+/// The relevant fields of stellar-core's `/quorum` response.
 #[derive(Deserialize)]
 struct Quorum {
+    /// The public key of this node.
     node: String,
     qset: Ballot,
 }
 
-/// `SCP::getJsonQuorumInfo` writes an empty list as null.
+/// The state of consensus on the latest ledger. stellar-core writes an empty list as `null` (`SCP::getJsonQuorumInfo`).
 #[derive(Deserialize)]
 struct Ballot {
+    /// This node's quorum set.
     value: Set,
     agree: Option<Vec<String>>,
-    /// Heard for the ledger before, as a healthy validator often is.
+    /// Validators whose last vote was for the previous ledger. This is common for healthy validators.
     delayed: Option<Vec<String>>,
+    /// Whether this node has validated the ledger. A watcher omits the field.
     validated: Option<bool>,
 }
 
 impl Quorum {
     fn into_report(self) -> QuorumReport {
-        let Ballot {
-            value: set,
-            agree,
-            delayed,
-            validated,
-        } = self.qset;
-        let is_heard = |key: &String| {
-            // A node agrees with itself even as a watcher.
-            if *key == self.node {
-                return validated == Some(true);
-            }
-            agree.iter().chain(&delayed).any(|keys| keys.contains(key))
-        };
-        let missing = set.keys().into_iter().filter(|key| !is_heard(key)).cloned().collect();
-        QuorumReport { set, missing }
+        let keys = self.qset.value.keys();
+        let missing = keys
+            .into_iter()
+            .filter(|key| !self.receives_votes_from(key))
+            .cloned()
+            .collect();
+        QuorumReport {
+            set: self.qset.value,
+            missing,
+        }
+    }
+
+    fn receives_votes_from(&self, key: &str) -> bool {
+        // A node lists itself as agreeing even if it is a watcher, which does not vote.
+        if key == self.node {
+            return self.qset.validated == Some(true);
+        }
+
+        let mut voters = self.qset.agree.iter().chain(&self.qset.delayed).flatten();
+        voters.any(|voter| voter == key)
     }
 }
 

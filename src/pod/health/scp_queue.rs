@@ -1,35 +1,39 @@
-//! Reads from the answer of `/scp` how far the network is.
+//! Works out how far the network has got from the consensus (SCP) messages that are queued in stellar-core.
 //!
-//! Since 27.0.0, stellar-core queues the messages of later ledgers while it applies one (`HerderImpl::processSCPQueue`). So
-//! `/info` shows only its own ledger, and says `Synced!` at any distance.
+//! Since 27.0.0, stellar-core queues the messages for later ledgers while it is applying a ledger
+//! (`HerderImpl::processSCPQueue`). A slow validator's `/info` therefore says `Synced!` however far behind it is. Only
+//! the queue, which the `/scp` command lists, reveals the distance.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Deserialize;
 
-/// Two ledgers, because the newest may have only its leader's nomination yet.
+/// Requests two ledgers, because only one validator may have sent a message for the newest so far.
 pub(super) const COMMAND: &str = "/scp?limit=2";
-/// Largest accepted answer in bytes. It has each statement of the transitive quorum for up to four ledgers.
+/// The response is large, because it has every statement of the transitive quorum for up to four ledgers.
 pub(super) const MAX_RESPONSE_BYTES: usize = 4 << 20;
-/// The age of the own ledger from which one validator's claim counts: four ledgers at the usual pace.
-const OVERDUE: Duration = Duration::from_secs(20);
+/// The age at which the local ledger is overdue. The network normally closes four ledgers in this time.
+const OVERDUE_LEDGER_AGE: Duration = Duration::from_secs(20);
 
-/// The last ledger that other validators have decided; 0 if no message waits.
+/// The newest ledgers that other validators have decided, according to their queued messages, or 0 without any.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ScpQueue {
-    by_one: u64,
-    by_two: u64,
+    /// The newest ledger that at least one validator has decided.
+    decided_by_one: u64,
+    /// The newest ledger that at least two validators have decided.
+    decided_by_two: u64,
 }
 
 #[derive(Deserialize)]
-struct Answer {
-    /// `null` if it is empty, and absent in the answer to a failed command.
+struct ScpResponse {
+    /// The messages by ledger number, or `null` if there are none. The attribute makes the field required, so that an
+    /// error response is not mistaken for an empty queue.
     #[serde(deserialize_with = "Option::deserialize")]
     queue: Option<BTreeMap<u64, Envelopes>>,
 }
 
-/// Each has the form `{ENV@NODE |  i: 27 | EXTERNALIZE | …}` (`SCP::envToStr`).
+/// The messages for one ledger. Each has the form `{ENV@NODE |  i: 27 | EXTERNALIZE | …}` (`SCP::envToStr`).
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Envelopes {
@@ -38,32 +42,43 @@ struct Envelopes {
 }
 
 impl ScpQueue {
+    /// Parses the response to [`COMMAND`].
     pub(super) fn parse(json: &str) -> Option<Self> {
-        let queue = serde_json::from_str::<Answer>(json).ok()?.queue.unwrap_or_default();
-        let mut by_sender: BTreeMap<&str, u64> = BTreeMap::new();
-        for (&slot, envelopes) in &queue {
+        let response: ScpResponse = serde_json::from_str(json).ok()?;
+        let queue = response.queue.unwrap_or_default();
+
+        let mut newest_by_sender: BTreeMap<&str, u64> = BTreeMap::new();
+        for (&ledger, envelopes) in &queue {
             for envelope in envelopes.pending.iter().chain(&envelopes.fetching) {
                 let mut fields = envelope.split('|').map(str::trim);
-                let newest = by_sender.entry(fields.next().unwrap_or_default()).or_default();
-                let decided = if fields.any(|field| field == "EXTERNALIZE") {
-                    slot
-                } else {
-                    slot.saturating_sub(1)
-                };
+                let sender = fields.next().unwrap_or_default();
+
+                // EXTERNALIZE announces a decision. Any other message implies that the previous ledger is decided.
+                let is_decision = fields.any(|field| field == "EXTERNALIZE");
+                let decided = if is_decision { ledger } else { ledger.saturating_sub(1) };
+
+                let newest = newest_by_sender.entry(sender).or_default();
                 *newest = decided.max(*newest);
             }
         }
-        let mut ledgers: Vec<u64> = by_sender.into_values().collect();
+
+        let mut ledgers: Vec<u64> = newest_by_sender.into_values().collect();
         ledgers.sort_unstable();
         Some(Self {
-            by_one: ledgers.pop().unwrap_or(0),
-            by_two: ledgers.pop().unwrap_or(0),
+            decided_by_one: ledgers.pop().unwrap_or(0),
+            decided_by_two: ledgers.pop().unwrap_or(0),
         })
     }
 
-    /// The ledger of the network, given the age of the own one. Any member of the transitive quorum can send a message for
-    /// a later ledger, and one faulty member must not make all validators unready.
-    pub(super) fn network_ledger(self, age: Duration) -> u64 {
-        if age >= OVERDUE { self.by_one } else { self.by_two }
+    /// Returns the ledger that the network has reached.
+    ///
+    /// One faulty validator could send messages for a far later ledger, and must not make all others unready. A single
+    /// sender is therefore believed only if the local ledger is overdue as well.
+    pub(super) fn network_ledger(self, local_ledger_age: Duration) -> u64 {
+        if local_ledger_age >= OVERDUE_LEDGER_AGE {
+            self.decided_by_one
+        } else {
+            self.decided_by_two
+        }
     }
 }

@@ -1,43 +1,51 @@
-//! Tells how far the start of a validator is, up to the end of stellar-core's own catch-up.
+//! Adds the progress of a starting validator to the diagnostics that the operator polls.
+//!
+//! Two phases of a start can take a long time. First, the main container may have tasks such as a restore, whose
+//! current step it writes to the [`Handover`] file. Then stellar-core catches up with its network, which it shows in
+//! `/info`.
 
 use serde_json::Value;
 use tokio::sync::watch;
 
 use super::LatestPoll;
+use super::stellar_core::status_messages;
 use crate::core_config::pod_paths::HANDOVER;
 use crate::ledger::diagnostics::{Diagnostics, StartupProgress, Step};
 use crate::ledger::from_text;
 use crate::pod::start::handover::Handover;
 use crate::util::text::truncate;
 
-/// Follows the answers of `/info`, until their sender is dropped.
+/// Updates `diagnostics.starting` after each poll of `/info`.
 pub(super) async fn monitor(
     mut latest: watch::Receiver<LatestPoll>,
-    history: watch::Receiver<Value>,
-    checkup: &watch::Sender<Diagnostics>,
+    history_metrics: watch::Receiver<Value>,
+    diagnostics: &watch::Sender<Diagnostics>,
 ) {
     while latest.changed().await.is_ok() {
         let info = latest.borrow_and_update().info().unwrap_or_default();
-        // Only the pod of a private network mounts it.
+
+        // The file is mounted only in the pods of private networks.
         let handover = tokio::fs::read_to_string(HANDOVER).await.unwrap_or_default();
         let step = from_text::<Handover>(&handover).and_then(|handover| handover.step);
-        let starting = starting(step, &info, &history.borrow());
-        checkup.send_modify(|checkup| checkup.starting = starting);
+
+        let progress = startup_progress(step, &info, &history_metrics.borrow());
+        diagnostics.send_modify(|diagnostics| diagnostics.starting = progress);
     }
 }
 
-fn starting(step: Option<Step>, info: &Value, history: &Value) -> Option<StartupProgress> {
-    let step = step.or((info["state"] == "Catching up").then_some(Step::CatchUp))?;
-    let notes: Vec<&str> = info["status"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-        .collect();
+/// Returns `None` if the validator is in neither phase.
+fn startup_progress(handover_step: Option<Step>, info: &Value, history_metrics: &Value) -> Option<StartupProgress> {
+    let step = match handover_step {
+        Some(step) => step,
+        None if info["state"] == "Catching up" => Step::CatchUp,
+        None => return None,
+    };
+
+    let messages: Vec<&str> = status_messages(info).collect();
     Some(StartupProgress {
         step,
-        failed_downloads: history["history.get.failure"]["count"].as_u64().unwrap_or(0),
-        note: truncate(notes.join("; "), StartupProgress::MAX_NOTE_LENGTH),
+        failed_downloads: history_metrics["history.get.failure"]["count"].as_u64().unwrap_or(0),
+        note: truncate(messages.join("; "), StartupProgress::MAX_NOTE_LENGTH),
     })
 }
 
@@ -53,13 +61,13 @@ mod tests {
         let info = serde_json::from_str::<Value>(recorded).unwrap()["info"].take();
         let failures = json!({ "history.get.failure": { "count": 7 } });
         for (step, expected) in [(None, Step::CatchUp), (Some(Step::Restore), Step::Restore)] {
-            let told = starting(step, &info, &failures).unwrap();
-            assert_eq!((told.step, told.failed_downloads), (expected, 7));
-            assert!(told.note.contains("Catching up to ledger"), "{}", told.note);
+            let progress = startup_progress(step, &info, &failures).unwrap();
+            assert_eq!((progress.step, progress.failed_downloads), (expected, 7));
+            assert!(progress.note.contains("Catching up to ledger"), "{}", progress.note);
         }
-        assert_eq!(starting(None, &json!({ "state": "Synced!" }), &failures), None);
+        assert_eq!(startup_progress(None, &json!({ "state": "Synced!" }), &failures), None);
         assert_eq!(
-            starting(Some(Step::ForgetVote), &Value::Null, &Value::Null),
+            startup_progress(Some(Step::ForgetVote), &Value::Null, &Value::Null),
             Some(StartupProgress::at(Step::ForgetVote))
         );
     }

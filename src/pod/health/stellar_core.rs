@@ -1,22 +1,23 @@
-//! The HTTP commands of the stellar-core in the same pod, with limits on time and size.
+//! A client for the HTTP commands of the stellar-core in the same pod. Every request is limited in time and size.
 
 use axum::http::{Method, Uri};
+use serde_json::Value;
 
 use super::scp_queue::{self, ScpQueue};
 use super::voting::Silence;
 use crate::util::error_chain::on_one_line;
 use crate::util::http::client::{RequestError, request};
 
-/// Largest accepted answer in bytes; `/info` is below 4 KiB, and `/peers` has 600 bytes for each peer.
-const LARGEST: usize = 256 * 1024;
+/// The default size limit. `/info` takes less than 4 KiB, and `/peers` about 600 bytes for each peer.
+const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 
-/// stellar-core's HTTP port, by the URL of its `/info`.
+/// The client. All commands go to the host and port of `info_url`.
 #[derive(Clone, Debug)]
 pub(super) struct StellarCore {
     info_url: Uri,
 }
 
-/// A command got no usable answer.
+/// A command did not get a usable response.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CommandError {
     #[error("the URL has no host: give one such as http://127.0.0.1:11626/info with --info-url")]
@@ -30,33 +31,35 @@ impl StellarCore {
         Self { info_url }
     }
 
-    /// The answer of `/info`.
+    /// Returns the body of `/info`. The error tells whether stellar-core is not running or may only be busy.
     pub(super) async fn info(&self) -> Result<String, Silence> {
         let path = self.info_url.path_and_query().map_or("/", |path| path.as_str());
-        self.command(path).await.map_err(|error| error.silence())
+        self.command(path).await.map_err(|error| error.classify())
     }
 
-    /// The answer of a command, such as `/peers`. It is one GET.
+    /// Sends a command, such as `/peers`, and returns the response body.
     pub(super) async fn command(&self, path: &str) -> Result<String, CommandError> {
-        self.get(path, LARGEST).await
+        self.get(path, MAX_RESPONSE_BYTES).await
     }
 
-    /// `None` without a usable answer; with `RUN_STANDALONE`, stellar-core lacks the command.
+    /// Fetches the queue of consensus messages. Returns `None` on any error; `RUN_STANDALONE` disables the command.
     pub(super) async fn scp_queue(&self) -> Option<ScpQueue> {
         ScpQueue::parse(&self.get(scp_queue::COMMAND, scp_queue::MAX_RESPONSE_BYTES).await.ok()?)
     }
 
-    async fn get(&self, path: &str, largest: usize) -> Result<String, CommandError> {
+    async fn get(&self, path: &str, max_bytes: usize) -> Result<String, CommandError> {
         let host = self.info_url.host().ok_or(CommandError::NoHost)?;
         let port = self.info_url.port_u16().unwrap_or(80);
-        Ok(request(Method::GET, (host, port), path, largest).await?)
+        Ok(request(Method::GET, (host, port), path, max_bytes).await?)
     }
 }
 
 impl CommandError {
-    /// A connection that breaks off may belong to a process that ends; the next one is then refused. A busy main thread
-    /// does not refuse connections, since the kernel accepts them.
-    fn silence(&self) -> Silence {
+    /// Decides whether this error means that stellar-core is not running (`Gone`) or may only be busy (`Unanswered`).
+    ///
+    /// A busy process never refuses a connection, because the kernel accepts it. A broken connection is inconclusive,
+    /// but if the process has exited, the next connection is refused. An invalid response also counts as not running.
+    fn classify(&self) -> Silence {
         let reason = format!("stellar-core's /info cannot be read: {}", on_one_line(self));
         match self {
             Self::Request(RequestError::Connect(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
@@ -68,6 +71,27 @@ impl CommandError {
             _ => Silence::Gone(reason),
         }
     }
+}
+
+pub(super) fn as_u32(value: &Value) -> Option<u32> {
+    u32::try_from(value.as_u64()?).ok()
+}
+
+/// Returns the status messages in the `info` object, such as `Publishing 3 queued checkpoints`.
+pub(super) fn status_messages(info: &Value) -> impl Iterator<Item = &str> {
+    info["status"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+}
+
+/// Returns all peers in one section of the `/peers` response, such as `authenticated_peers`.
+pub(super) fn inbound_and_outbound(section: &Value) -> impl Iterator<Item = &Value> {
+    [&section["inbound"], &section["outbound"]]
+        .into_iter()
+        .filter_map(Value::as_array)
+        .flatten()
 }
 
 #[cfg(test)]
@@ -112,9 +136,9 @@ pub(super) mod tests {
         let core = StellarCore::new(stand_in(Arc::clone(&answer)).await);
         assert_eq!(core.info().await, Ok("{}".to_owned()));
         for (text, reason) in [
-            (ok(&"x".repeat(LARGEST + 1)), "length limit"),
+            (ok(&"x".repeat(MAX_RESPONSE_BYTES + 1)), "length limit"),
             (
-                Some(format!("HTTP/1.1 200 OK\r\n\r\n{}", "x".repeat(2 * LARGEST))),
+                Some(format!("HTTP/1.1 200 OK\r\n\r\n{}", "x".repeat(2 * MAX_RESPONSE_BYTES))),
                 "length limit",
             ),
             (
@@ -126,17 +150,17 @@ pub(super) mod tests {
             (None, "did not answer within 2 s"),
         ] {
             *answer.lock().unwrap() = text;
-            let heard = core.info().await.unwrap_err();
-            assert!(heard.reason().contains(reason), "{reason}: {heard:?}");
+            let failure = core.info().await.unwrap_err();
+            assert!(failure.reason().contains(reason), "{reason}: {failure:?}");
             // Only a complete silence may mean a busy process.
-            let busy = matches!(heard, Silence::Unanswered(_));
-            assert_eq!(busy, !reason.contains("length") && reason != "404", "{heard:?}");
+            let busy = matches!(failure, Silence::Unanswered(_));
+            assert_eq!(busy, !reason.contains("length") && reason != "404", "{failure:?}");
         }
         let closed = StellarCore::new("http://127.0.0.1:1/info".parse().unwrap());
-        let heard = closed.info().await.unwrap_err();
+        let failure = closed.info().await.unwrap_err();
         assert!(
-            matches!(&heard, Silence::Gone(reason) if reason.contains("cannot be read")),
-            "{heard:?}"
+            matches!(&failure, Silence::Gone(reason) if reason.contains("cannot be read")),
+            "{failure:?}"
         );
     }
 }

@@ -1,6 +1,10 @@
-//! Keeps the stellar-core in the same pod armed with the upgrades of a file. [`arming`] decides.
+//! Keeps stellar-core *armed* with (set to vote for) the network upgrades that the operator has requested.
 //!
-//! Without that file, and after its vote has expired, it changes no vote, except that it withdraws its own.
+//! The operator puts the desired upgrades into a pod annotation, which the kubelet mounts as a file. Once a second,
+//! [`arming`] works out which of them are still *due*, and this module sends stellar-core the necessary command.
+//!
+//! A user can also arm stellar-core by hand. While no upgrade is requested, or after the request has expired, the
+//! sidecar withdraws its own vote but leaves any other vote alone.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,116 +22,143 @@ use crate::util::error_chain::on_one_line;
 use crate::util::http::client::encode_query_value;
 use crate::util::text::{plain, truncate};
 
-const PERIOD: Duration = Duration::from_secs(1);
-/// Longest part of an answer in a report.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The length limit for text from stellar-core that is quoted in a report.
 pub(super) const MAX_QUOTE_LENGTH: usize = 250;
 
 #[derive(Debug)]
 pub(super) struct UpgradeVoter {
     core: StellarCore,
     file: PathBuf,
-    /// The last parameters that were due.
-    own: Option<Parameters>,
+    /// The parameters that this sidecar last tried to arm. They identify its own vote when that has to be withdrawn.
+    last_due: Option<Parameters>,
 }
 
 impl UpgradeVoter {
     pub(super) fn new(core: StellarCore, file: PathBuf) -> Self {
-        Self { core, file, own: None }
+        Self {
+            core,
+            file,
+            last_due: None,
+        }
     }
 
-    /// Works until it is dropped.
+    /// Runs forever, publishing the state of the vote after each round.
     pub(super) async fn run(mut self, latest: watch::Receiver<LatestPoll>, vote: watch::Sender<Option<Vote>>) {
         loop {
-            tokio::time::sleep(PERIOD).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let Some(info) = latest.borrow().info() else { continue };
             match self.round(&info).await {
-                Ok(now) => drop(vote.send_replace(now)),
+                Ok(state) => drop(vote.send_replace(state)),
                 Err(error) => debug!("stellar-core's upgrades cannot be checked: {}", on_one_line(&error)),
             }
         }
     }
 
+    /// Brings stellar-core in line with the file. Returns `None` if nothing is requested or there is no ledger yet.
     async fn round(&mut self, info: &Value) -> Result<Option<Vote>, CommandError> {
         // The kubelet leaves the file empty while the pod has no such annotation.
         let text = tokio::fs::read_to_string(&self.file).await;
         if text.as_deref().is_ok_and(str::is_empty) {
             self.withdraw(Parameters::has_values_of).await?;
         }
-        let wanted: Option<Parameters> = text.ok().and_then(|text| from_text(&text));
-        let Some((wanted, header)) = wanted.zip(LedgerInfo::from_info(info)) else {
+
+        let Some(desired) = text.ok().and_then(|text| from_text::<Parameters>(&text)) else {
             return Ok(None);
         };
-        let (due, progress) = arming::due_parameters(&wanted, &header, self.settings(&wanted, &header).await?);
-        let has_expired = header.has_expired(&wanted);
+        let Some(ledger_info) = LedgerInfo::from_info(info) else {
+            return Ok(None);
+        };
+        let settings = self.fetch_soroban_settings(&desired, &ledger_info).await?;
+        let (due, progress) = arming::due_parameters(&desired, &ledger_info, settings);
+
+        let has_expired = ledger_info.has_expired(&desired);
         let progress = if has_expired {
-            // The file may have had a later time before. A person may try the same values again at another time.
+            // The sidecar's vote may still be armed, if the requested time was moved into the past. The time has to
+            // match too, because the user may have armed the same values by hand for a second attempt.
             self.withdraw(Parameters::eq).await?;
             match progress {
                 Progress::Applied => progress,
                 Progress::Armed | Progress::Refused(_) => Progress::Refused(EXPIRED_MESSAGE.to_owned()),
             }
         } else {
-            self.own = Some(due.clone());
-            self.arm(&due, &header).await?.map_or(progress, Progress::Refused)
+            self.last_due = Some(due.clone());
+            match self.arm(&due, &ledger_info).await? {
+                Some(refusal) => Progress::Refused(refusal),
+                None => progress,
+            }
         };
+
         Ok(Some(Vote {
-            parameters: wanted.digest(),
+            parameters: desired.digest(),
             expired: has_expired && progress != Progress::Applied,
             progress,
         }))
     }
 
-    /// Returns why stellar-core does not have these parameters afterwards. It answers each command with 200.
-    async fn arm(&self, due: &Parameters, header: &LedgerInfo) -> Result<Option<String>, CommandError> {
-        let Some(armed) = self.armed().await? else {
+    /// Arms stellar-core with `due` if necessary. Returns `None` on success, or else a message that explains the
+    /// refusal.
+    async fn arm(&self, due: &Parameters, ledger_info: &LedgerInfo) -> Result<Option<String>, CommandError> {
+        let Some(armed) = self.fetch_armed().await? else {
             return Ok(Some("stellar-core does not say what it votes for".to_owned()));
         };
-        let Some(command) = arming::update_command(due, &armed, header) else {
+        let Some(command) = arming::update_command(due, &armed, ledger_info) else {
             return Ok(None);
         };
-        let answer = self.core.command(&command).await?;
-        if !answer.is_empty() {
+
+        // stellar-core always responds with status 200. Only an empty body means success.
+        let response = self.core.command(&command).await?;
+        if !response.is_empty() {
             return Ok(Some(format!(
                 "stellar-core answers: {}",
-                truncate(plain(&answer), MAX_QUOTE_LENGTH)
+                truncate(plain(&response), MAX_QUOTE_LENGTH)
             )));
         }
-        // Only the time is compared: a ledger may have applied the values meanwhile.
-        let is_kept = |now: Parameters| due.is_empty() || now.time == due.time;
-        if !self.armed().await?.is_some_and(is_kept) {
+
+        // Read the vote back. Only the time is compared, because a ledger may have applied the values in the meantime.
+        let armed = self.fetch_armed().await?;
+        let was_stored = armed.is_some_and(|armed| due.is_empty() || armed.time == due.time);
+        if !was_stored {
             return Ok(Some(
                 "stellar-core accepts the upgrades, and does not keep them".to_owned(),
             ));
         }
+
         info!(command, "stellar-core's upgrades changed");
         Ok(None)
     }
 
-    /// Clears what this process armed, unless a person has armed something else since.
+    /// Clears stellar-core's vote if, according to `is_same`, it is still the vote that this sidecar armed.
     async fn withdraw(&mut self, is_same: fn(&Parameters, &Parameters) -> bool) -> Result<(), CommandError> {
-        if let Some(own) = self.own.as_ref().filter(|own| !own.is_empty())
-            && self.armed().await?.is_some_and(|armed| is_same(&armed, own))
+        if let Some(last_due) = &self.last_due
+            && !last_due.is_empty()
+            && self.fetch_armed().await?.is_some_and(|armed| is_same(&armed, last_due))
         {
             self.core.command(CLEAR_COMMAND).await?;
             info!("the upgrades are withdrawn");
         }
-        self.own = None;
+
+        self.last_due = None;
         Ok(())
     }
 
-    async fn armed(&self) -> Result<Option<Parameters>, CommandError> {
+    async fn fetch_armed(&self) -> Result<Option<Parameters>, CommandError> {
         Ok(arming::parse_armed(&self.core.command("/upgrades?mode=get").await?))
     }
 
-    async fn settings(&self, wanted: &Parameters, header: &LedgerInfo) -> Result<SorobanSettings, CommandError> {
-        match &wanted.soroban_settings_key {
+    async fn fetch_soroban_settings(
+        &self,
+        desired: &Parameters,
+        ledger_info: &LedgerInfo,
+    ) -> Result<SorobanSettings, CommandError> {
+        match &desired.soroban_settings_key {
             None => Ok(SorobanSettings::InForce),
-            Some(_) if !header.has_soroban() => Ok(SorobanSettings::Missing),
+            Some(_) if !ledger_info.has_soroban() => Ok(SorobanSettings::Missing),
             Some(key) => {
-                let proposed = format!("/dumpproposedsettings?blob={}", encode_query_value(key));
-                let proposed = self.core.command(&proposed).await?;
-                let present = self.core.command("/sorobaninfo?format=detailed").await?;
-                Ok(SorobanSettings::compare(&proposed, &present))
+                let command = format!("/dumpproposedsettings?blob={}", encode_query_value(key));
+                let proposed = self.core.command(&command).await?;
+                let current = self.core.command("/sorobaninfo?format=detailed").await?;
+                Ok(SorobanSettings::compare(&proposed, &current))
             }
         }
     }

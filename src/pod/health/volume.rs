@@ -1,4 +1,4 @@
-//! Measures the room on the validator's volume.
+//! Measures the free bytes and inodes on the validator's volume, so that the operator can warn before it is full.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,31 +7,35 @@ use tokio::sync::watch;
 
 use crate::ledger::diagnostics::{Capacity, Diagnostics};
 
-const PERIOD: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Measures until it is dropped. Nothing is known in a pod that does not mount the directory.
-pub(super) async fn monitor(directory: PathBuf, checkup: &watch::Sender<Diagnostics>) {
+/// Keeps the measurements in `diagnostics` up to date. They stay `None` if the pod does not mount `directory`.
+pub(super) async fn monitor(directory: PathBuf, diagnostics: &watch::Sender<Diagnostics>) {
     loop {
         let directory = directory.clone();
-        // A volume over the network can hang, and probes must go on.
+        // A network volume can hang, which must not block the readiness probe.
         let measured = tokio::task::spawn_blocking(move || measure(&directory)).await;
         let (bytes, inodes) = measured.ok().flatten().unzip();
-        checkup.send_modify(|checkup| (checkup.bytes, checkup.inodes) = (bytes, inodes));
-        tokio::time::sleep(PERIOD).await;
+        diagnostics.send_modify(|diagnostics| {
+            diagnostics.bytes = bytes;
+            diagnostics.inodes = inodes;
+        });
+
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Bytes and inodes.
+/// Returns the capacity of the file system in bytes and in inodes.
 fn measure(directory: &Path) -> Option<(Capacity, Capacity)> {
-    let found = rustix::fs::statvfs(directory).ok()?;
+    let stats = rustix::fs::statvfs(directory).ok()?;
     Some((
-        room(found.f_blocks, found.f_bfree, found.f_bavail, found.f_frsize),
-        room(found.f_files, found.f_ffree, found.f_favail, 1),
+        capacity(stats.f_blocks, stats.f_bfree, stats.f_bavail, stats.f_frsize),
+        capacity(stats.f_files, stats.f_ffree, stats.f_favail, 1),
     ))
 }
 
-/// Counts as `df` does: what is reserved for root is neither free nor part of the total.
-fn room(all: u64, unused: u64, available: u64, unit: u64) -> Capacity {
+/// Computes a capacity as `df` does: space that is reserved for root counts neither as free nor towards the total.
+fn capacity(all: u64, unused: u64, available: u64, unit: u64) -> Capacity {
     let total = all.saturating_sub(unused).saturating_add(available);
     Capacity {
         free: available.saturating_mul(unit),
@@ -45,9 +49,9 @@ mod tests {
 
     #[test]
     fn the_reserve_of_root_is_no_room() {
-        assert_eq!(room(100, 24, 19, 4096).percent_free(), Some(20));
-        assert_eq!(room(100, 5, 0, 4096).percent_free(), Some(0));
-        assert_eq!(room(0, 0, 0, 1).percent_free(), None, "btrfs counts no inodes");
+        assert_eq!(capacity(100, 24, 19, 4096).percent_free(), Some(20));
+        assert_eq!(capacity(100, 5, 0, 4096).percent_free(), Some(0));
+        assert_eq!(capacity(0, 0, 0, 1).percent_free(), None, "btrfs counts no inodes");
     }
 
     #[test]

@@ -1,16 +1,14 @@
-//! Decides from the answers of `/info` whether a validator votes, or a watcher follows the ledger.
+//! Decides from stellar-core's `/info` whether a validator is voting, or a watcher is keeping up with its network.
 //!
-//! `info.state == "Synced!"` alone does not prove it. A starting validator forces SCP and reports this state for up to
-//! 35 s without any message from peers (`CONSENSUS_STUCK_TIMEOUT_SECONDS`), and while it replays the ledgers that they
-//! send. Nor does a high `ledger.age` disprove it: that is the node's wall clock minus the start of the nomination.
+//! No single response can show this. A starting validator reports `Synced!` for up to 35 s without any message from its
+//! peers (`CONSENSUS_STUCK_TIMEOUT_SECONDS`), and also while it replays old ledgers. Conversely, a high `ledger.age`
+//! proves nothing, because it depends on the local clock. [`VotingJudge`] therefore follows the responses over time:
 //!
-//! So a validator starts to vote when it is connected and has closed two ledgers in sync, the second in real time. It
-//! stops when it loses sync or its peers, falls behind its network, or has closed no ledger for [`STALL_TIMEOUT`].
+//! - A validator starts voting once it is connected and has closed two ledgers in sync, the second in real time.
+//! - It stops when it loses sync or its peers, falls behind its network, or closes no ledger for [`STALL_TIMEOUT`].
+//! - A missed poll changes nothing by itself, because a DNS lookup can block stellar-core's main thread for seconds.
 //!
-//! A main thread that resolves names answers no request for seconds. So a missing answer alone changes nothing; the
-//! last ledger just gets older.
-//!
-//! Pure: no client and no clock. Times are durations since one fixed moment, the same for all calls.
+//! No I/O happens here. Times are durations since an arbitrary instant, which must be the same for all calls.
 
 use std::time::Duration;
 
@@ -19,34 +17,37 @@ use serde_json::Value;
 use super::scp_queue::ScpQueue;
 use crate::ledger::live::STALL_TIMEOUT;
 
-/// By how much close times may outrun our clock in real time: they are whole seconds, and a poll takes another.
-const ROUNDING: Duration = Duration::from_secs(2);
-/// Age up to which the ledger of the first answer counts as one of the two. That saves a restarted sidecar a ledger.
-const JUST_CLOSED: Duration = Duration::from_secs(5);
-/// Most decided ledgers that a voter has yet to apply. With parallel apply, stellar-core says `Synced!` further behind.
-const MOST_UNAPPLIED: u64 = 4;
-/// Interval between requests for `/scp`, whose answer is large. A young ledger does not end them: the clock may be behind.
-const QUEUE_PERIOD: Duration = Duration::from_secs(15);
-/// The same while the last ledger is older than [`LATE`].
-const QUEUE_PERIOD_IF_LATE: Duration = Duration::from_secs(3);
-const LATE: Duration = Duration::from_secs(10);
-/// Longest quoted part of a text from stellar-core.
-const LONGEST_TEXT: usize = 160;
+/// The tolerance for comparing close times with local time. They are in whole seconds, and polling adds another second.
+const REAL_TIME_TOLERANCE: Duration = Duration::from_secs(2);
+/// A ledger this recent in the first response counts as the first of the two, so a restarted sidecar is ready sooner.
+const FRESH_LEDGER_AGE: Duration = Duration::from_secs(5);
+/// How far a voting validator may lag behind consensus. With parallel apply, stellar-core says `Synced!` beyond this.
+const MAX_UNAPPLIED_LEDGERS: u64 = 4;
+/// How often the large [`ScpQueue`] is fetched. This continues while ledgers look recent, as the clock may be behind.
+const QUEUE_POLL_INTERVAL: Duration = Duration::from_secs(15);
+/// The shorter interval that applies while the last ledger is older than [`LATE_LEDGER_AGE`].
+const LATE_QUEUE_POLL_INTERVAL: Duration = Duration::from_secs(3);
+const LATE_LEDGER_AGE: Duration = Duration::from_secs(10);
+/// The length limit for text from stellar-core that is quoted in a verdict.
+const MAX_QUOTE_LENGTH: usize = 160;
 
+/// Whether a validator is voting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The validator votes; without a further answer, this ends at `until`.
+    /// The validator is voting.
     Voting {
+        /// The last closed ledger.
         ledger: u64,
-        /// Time at which that ledger is too old.
+        /// The time at which this verdict expires, unless another ledger closes.
         until: Duration,
     },
-    /// The validator does not vote, for this reason.
+    /// The validator is not voting. The text explains why.
     NotVoting(String),
 }
 
 impl Verdict {
-    /// The ledger with which it votes at this time, or the reason why it does not vote, in words for people.
+    /// Returns the last ledger if the validator still counts as voting at `now`, or else a message that explains why
+    /// not.
     pub fn at(&self, now: Duration) -> Result<u64, String> {
         match self {
             Self::Voting { ledger, until } if now < *until => Ok(*ledger),
@@ -59,12 +60,12 @@ impl Verdict {
     }
 }
 
-/// `/info` gave no answer.
+/// The way in which a request to `/info` failed, with a message for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Silence {
-    /// Nothing listens on the port, or another program does: stellar-core does not run.
+    /// stellar-core is not running: the port is closed, or another program is listening on it.
     Gone(String),
-    /// No answer in time: the main thread may be busy.
+    /// There was no response in time. stellar-core may only be busy.
     Unanswered(String),
 }
 
@@ -77,33 +78,34 @@ impl Silence {
     }
 }
 
-/// Makes a verdict from each answer of `/info`.
+/// Turns a series of polls of `/info` into verdicts.
 #[derive(Clone, Debug)]
 pub struct VotingJudge {
     alone: bool,
     process: Option<Process>,
 }
 
-/// State of one process of stellar-core.
+/// What has been observed of one stellar-core process. It is discarded when stellar-core restarts.
 #[derive(Clone, Debug)]
 struct Process {
-    /// Start time that it reports.
+    /// The start time from `/info`, which identifies the process.
     started_on: Option<String>,
-    voting: bool,
-    last: Ledger,
-    /// The last usable answer of `/scp`.
+    is_voting: bool,
+    last_ledger: Ledger,
+    /// The last queue of consensus messages that was fetched successfully.
     queue: ScpQueue,
-    queue_asked: Duration,
+    queue_requested_at: Duration,
     needs_queue: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Ledger {
     number: u64,
+    /// The close time that the network agreed on.
     close_time: Duration,
-    /// Time of the first answer with it.
-    seen: Duration,
-    /// Whether stellar-core closed it in sync, and has stayed so.
+    /// The local time of the first poll that showed this ledger.
+    first_seen_at: Duration,
+    /// Whether stellar-core was in sync when it closed this ledger, and has been ever since.
     in_sync: bool,
 }
 
@@ -112,37 +114,45 @@ impl Ledger {
         Self {
             number: info.ledger,
             close_time: info.close_time,
-            seen: now,
+            first_seen_at: now,
             in_sync,
         }
     }
 
     fn age(self, now: Duration) -> Duration {
-        now.saturating_sub(self.seen)
+        now.saturating_sub(self.first_seen_at)
     }
 
-    /// Whether `next` took as long here as in its network. A replay is faster. Only differences count, so the clocks need
-    /// not agree.
-    fn leads_in_real_time_to(self, next: Self) -> bool {
-        next.close_time.saturating_sub(self.close_time) <= self.age(next.seen) + ROUNDING
+    /// Returns `true` unless this ledger followed `previous` faster than it did on the network, as it would in a
+    /// replay.
+    ///
+    /// Only intervals are compared, so the local clock need not agree with the network's.
+    fn followed_in_real_time(self, previous: Self) -> bool {
+        let network_interval = self.close_time.saturating_sub(previous.close_time);
+        let local_interval = self.first_seen_at.saturating_sub(previous.first_seen_at);
+        network_interval <= local_interval + REAL_TIME_TOLERANCE
     }
 }
 
-/// Whether the quorum set in the object `info` has a single key. A validator that trusts only itself needs no peer. If
-/// the key is another's, its ledgers stop without one.
+/// Returns `true` if the quorum set in the `info` object consists of a single key, which agrees.
+///
+/// A validator that trusts only itself needs no peer. If the key is another validator's, losing that peer stops the
+/// ledgers, which is detected anyway.
 pub(super) fn trusts_one_key(info: &Value) -> bool {
-    let count = |state| info["quorum"]["qset"][state].as_u64().unwrap_or(0);
-    ["agree", "delayed", "disagree", "missing"].map(count) == [1, 0, 0, 0]
+    let ballot = &info["quorum"]["qset"];
+    let counts = ["agree", "delayed", "disagree", "missing"].map(|state| ballot[state].as_u64().unwrap_or(0));
+    counts == [1, 0, 0, 0]
 }
 
-/// The relevant fields of an answer.
+/// The relevant fields of an `/info` response.
 struct Info<'a> {
     state: &'a str,
     started_on: Option<&'a str>,
-    /// What stellar-core waits for, if reported.
+    /// The first status message, which says what stellar-core is waiting for.
     status: Option<&'a str>,
+    /// The last ledger that this node has closed.
     ledger: u64,
-    /// The last ledger that consensus has decided.
+    /// The last ledger that the network has decided.
     decided: u64,
     close_time: Duration,
     age: Duration,
@@ -150,194 +160,217 @@ struct Info<'a> {
 }
 
 impl<'a> Info<'a> {
-    fn read(answer: &'a Value) -> Result<Self, &'static str> {
-        let info = answer
+    fn parse(response: &'a Value) -> Result<Self, &'static str> {
+        const INCOMPLETE: &str = "stellar-core's /info lacks state, ledger.num or ledger.age";
+
+        let info = response
             .get("info")
             .ok_or("stellar-core is booting: /info holds no info yet")?;
-        let text = |path: &str| info.pointer(path).and_then(Value::as_str);
-        let number = |path: &str| info.pointer(path).and_then(Value::as_u64);
-        let incomplete = "stellar-core's /info lacks state, ledger.num or ledger.age";
+        let ledger = &info["ledger"];
+        // `/info` describes the consensus round before the last decided ledger (`ApplicationImpl::getJsonInfo`).
+        let described_round = info["quorum"]["qset"]["ledger"].as_u64();
+        // Older versions have no `peers` object.
+        let peer_count = info["peers"]["authenticated_count"].as_u64().unwrap_or(0);
+
         Ok(Self {
-            state: text("/state").ok_or(incomplete)?,
-            started_on: text("/startedOn"),
-            status: text("/status/0"),
-            ledger: number("/ledger/num").ok_or(incomplete)?,
-            // The answer describes the slot before that one (`ApplicationImpl::getJsonInfo`).
-            decided: number("/quorum/qset/ledger").map_or(0, |slot| slot.saturating_add(1)),
-            close_time: Duration::from_secs(number("/ledger/closeTime").unwrap_or(0)),
-            age: number("/ledger/age").map(Duration::from_secs).ok_or(incomplete)?,
-            // Older versions have no block `peers`.
-            lacks_peers: number("/peers/authenticated_count").unwrap_or(0) == 0 && !trusts_one_key(info),
+            state: info["state"].as_str().ok_or(INCOMPLETE)?,
+            started_on: info["startedOn"].as_str(),
+            status: info.pointer("/status/0").and_then(Value::as_str),
+            ledger: ledger["num"].as_u64().ok_or(INCOMPLETE)?,
+            decided: described_round.map_or(0, |round| round.saturating_add(1)),
+            close_time: Duration::from_secs(ledger["closeTime"].as_u64().unwrap_or(0)),
+            age: Duration::from_secs(ledger["age"].as_u64().ok_or(INCOMPLETE)?),
+            lacks_peers: peer_count == 0 && !trusts_one_key(info),
         })
     }
 
-    /// The reason why this state does not vote; `None` if synced.
-    fn unsynced(&self) -> Option<String> {
-        let (ledger, decided) = (self.ledger, self.decided);
+    /// Explains why the node is out of sync, or returns `None` if it is in sync.
+    fn out_of_sync_reason(&self) -> Option<String> {
+        let Self { ledger, decided, .. } = *self;
         match (self.state, self.status) {
-            ("Synced!", _) if decided.saturating_sub(ledger) <= MOST_UNAPPLIED => None,
+            ("Synced!", _) if decided.saturating_sub(ledger) <= MAX_UNAPPLIED_LEDGERS => None,
             ("Synced!", _) => Some(format!("catching up, ledger {ledger}: its network is at {decided}")),
             ("Catching up", None) => Some(format!("catching up, ledger {ledger}")),
-            ("Catching up", Some(status)) => Some(format!("catching up, ledger {ledger}: {}", clipped(status))),
+            ("Catching up", Some(status)) => Some(format!("catching up, ledger {ledger}: {}", excerpt(status))),
             (state, _) => Some(format!(
                 "stellar-core's state is \"{}\", ledger {ledger}",
-                clipped(state)
+                excerpt(state)
             )),
         }
     }
 }
 
-/// The start of a text, on one line.
-fn clipped(text: &str) -> String {
+/// Returns the beginning of `text`, without control characters.
+fn excerpt(text: &str) -> String {
     let printable = text.chars().filter(|letter| !letter.is_control());
-    printable.take(LONGEST_TEXT).collect()
+    printable.take(MAX_QUOTE_LENGTH).collect()
 }
 
 impl Process {
     fn new(now: Duration, info: &Info<'_>) -> Self {
         Self {
             started_on: info.started_on.map(str::to_owned),
-            voting: false,
-            last: Ledger::new(now, info, info.age <= JUST_CLOSED),
+            is_voting: false,
+            last_ledger: Ledger::new(now, info, info.age <= FRESH_LEDGER_AGE),
             queue: ScpQueue::default(),
-            queue_asked: now,
+            queue_requested_at: now,
             needs_queue: false,
         }
     }
 
-    fn note(&mut self, now: Duration, info: &Info<'_>) {
-        self.lapse(now);
+    fn update(&mut self, now: Duration, info: &Info<'_>) {
+        self.expire_if_stalled(now);
         self.needs_queue = self.is_queue_due(now, info);
-        let before = self.last;
-        if info.ledger != before.number {
-            self.last = Ledger::new(now, info, info.ledger > before.number);
-            self.voting |= before.in_sync && before.leads_in_real_time_to(self.last);
+
+        let previous = self.last_ledger;
+        if info.ledger != previous.number {
+            let has_advanced = info.ledger > previous.number;
+            self.last_ledger = Ledger::new(now, info, has_advanced);
+            if previous.in_sync && self.last_ledger.followed_in_real_time(previous) {
+                self.is_voting = true;
+            }
         }
-        self.last.in_sync &= info.unsynced().is_none();
-        self.voting &= self.last.in_sync;
+
+        if info.out_of_sync_reason().is_some() {
+            self.last_ledger.in_sync = false;
+        }
+        if !self.last_ledger.in_sync {
+            self.is_voting = false;
+        }
     }
 
+    /// Returns `true` if `Synced!` should be checked against the queue: before voting starts, and periodically.
     fn is_queue_due(&self, now: Duration, info: &Info<'_>) -> bool {
-        let may_start_voting = !self.voting && info.ledger != self.last.number;
-        let period = if info.age > LATE {
-            QUEUE_PERIOD_IF_LATE
+        let may_start_voting = !self.is_voting && info.ledger != self.last_ledger.number;
+        let interval = if info.age > LATE_LEDGER_AGE {
+            LATE_QUEUE_POLL_INTERVAL
         } else {
-            QUEUE_PERIOD
+            QUEUE_POLL_INTERVAL
         };
-        info.state == "Synced!" && (may_start_voting || now >= self.queue_asked + period)
+        info.state == "Synced!" && (may_start_voting || now >= self.queue_requested_at + interval)
     }
 
-    /// The reason why it does not vote at this time, after this answer.
-    fn obstacle(&self, now: Duration, info: &Info<'_>, alone: bool) -> Option<String> {
-        let (number, age) = (self.last.number, self.last.age(now));
-        if let Some(reason) = info.unsynced() {
+    /// Explains why the validator is not voting, or returns `None` if it is.
+    fn not_voting_reason(&self, now: Duration, info: &Info<'_>, alone: bool) -> Option<String> {
+        if let Some(reason) = info.out_of_sync_reason() {
             return Some(reason);
         }
         if info.lacks_peers && !alone {
             return Some("no peer is connected".to_owned());
         }
+
+        let number = self.last_ledger.number;
+        let age = self.last_ledger.age(now);
         if age >= STALL_TIMEOUT {
             return Some(format!(
                 "no ledger has closed for {} s, since ledger {number}",
                 age.as_secs()
             ));
         }
-        (!self.voting).then(|| format!("no ledger has closed yet in step with its network, at ledger {number}"))
+        if !self.is_voting {
+            return Some(format!(
+                "no ledger has closed yet in step with its network, at ledger {number}"
+            ));
+        }
+
+        None
     }
 
-    /// Stops voting if the last ledger has become too old.
-    fn lapse(&mut self, now: Duration) {
-        if self.last.age(now) >= STALL_TIMEOUT {
-            (self.voting, self.last.in_sync) = (false, false);
+    fn expire_if_stalled(&mut self, now: Duration) {
+        if self.last_ledger.age(now) >= STALL_TIMEOUT {
+            self.is_voting = false;
+            self.last_ledger.in_sync = false;
         }
     }
 
-    fn stop(&mut self) {
-        self.voting = false;
-    }
-
-    fn settle(&mut self, obstacle: Option<String>) -> Verdict {
-        if let Some(reason) = obstacle {
-            self.stop();
-            return Verdict::NotVoting(reason);
-        }
-        self.verdict()
-    }
-
-    fn verdict(&self) -> Verdict {
+    fn voting_verdict(&self) -> Verdict {
         Verdict::Voting {
-            ledger: self.last.number,
-            until: self.last.seen + STALL_TIMEOUT,
+            ledger: self.last_ledger.number,
+            until: self.last_ledger.first_seen_at + STALL_TIMEOUT,
         }
     }
 }
 
 impl VotingJudge {
-    /// A judge without any answer yet. `alone`: the validator is its own quorum and needs no peer.
+    /// Creates a judge. `alone` means that the validator forms a quorum by itself, and so needs no peer.
     pub fn new(alone: bool) -> Self {
         Self { alone, process: None }
     }
 
+    /// Records a successful poll, where `json` is the body of `/info`, and returns the new verdict.
     pub fn answer(&mut self, now: Duration, json: &str) -> Verdict {
-        let Ok(answer) = serde_json::from_str::<Value>(json) else {
-            return self.not_an_answer("stellar-core's /info is not JSON");
+        let Ok(response) = serde_json::from_str::<Value>(json) else {
+            return self.stop_voting("stellar-core's /info is not JSON");
         };
-        let mut info = match Info::read(&answer) {
+        let mut info = match Info::parse(&response) {
             Ok(info) => info,
-            Err(reason) => return self.not_an_answer(reason),
+            Err(reason) => return self.stop_voting(reason),
         };
-        let known = self.process.take();
-        let same = known.filter(|known| known.started_on.as_deref() == info.started_on);
-        let mut process = same.unwrap_or_else(|| Process::new(now, &info));
+
+        let mut process = match self.process.take() {
+            Some(process) if process.started_on.as_deref() == info.started_on => process,
+            _ => Process::new(now, &info),
+        };
         info.decided = info.decided.max(process.queue.network_ledger(info.age));
-        process.note(now, &info);
-        let obstacle = process.obstacle(now, &info, self.alone);
-        let verdict = process.settle(obstacle);
+        process.update(now, &info);
+
+        let verdict = match process.not_voting_reason(now, &info, self.alone) {
+            Some(reason) => {
+                process.is_voting = false;
+                Verdict::NotVoting(reason)
+            }
+            None => process.voting_verdict(),
+        };
         self.process = Some(process);
         verdict
     }
 
-    /// Whether the verdict on the last answer must be confirmed by [`Self::answer_with_queue`].
+    /// Returns `true` if the last verdict must be confirmed with [`Self::answer_with_queue`].
     pub(super) fn needs_queue(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.needs_queue)
     }
 
-    /// Judges the same answer again, with that of `/scp`. Without one, the network is at least where it last was.
+    /// Judges the same response again, using the queued consensus messages to see how far ahead the network is.
+    ///
+    /// If the queue could not be fetched, the previous queue still gives a lower bound.
     pub(super) fn answer_with_queue(&mut self, now: Duration, json: &str, queue: Option<ScpQueue>) -> Verdict {
         if let Some(process) = &mut self.process {
             process.queue = queue.unwrap_or(process.queue);
-            process.queue_asked = now;
+            process.queue_requested_at = now;
         }
         self.answer(now, json)
     }
 
+    /// Records a failed poll, and returns the new verdict. A busy validator counts as voting until its ledger is too
+    /// old.
     pub fn silence(&mut self, now: Duration, silence: Silence) -> Verdict {
         let reason = match silence {
-            Silence::Gone(reason) => return self.not_an_answer(reason),
+            Silence::Gone(reason) => return self.stop_voting(reason),
             Silence::Unanswered(reason) => reason,
         };
-        if let Some(process) = self.dated() {
-            process.lapse(now);
-            if process.voting {
-                return process.verdict();
+
+        self.forget_unidentified_process();
+        if let Some(process) = &mut self.process {
+            process.expire_if_stalled(now);
+            if process.is_voting {
+                return process.voting_verdict();
             }
         }
         Verdict::NotVoting(reason)
     }
 
-    /// The verdict if stellar-core does not run, or gives no usable answer.
-    fn not_an_answer(&mut self, reason: impl Into<String>) -> Verdict {
-        if let Some(process) = self.dated() {
-            process.stop();
+    /// Records that stellar-core is not running, or that its response is unusable.
+    fn stop_voting(&mut self, reason: impl Into<String>) -> Verdict {
+        self.forget_unidentified_process();
+        if let Some(process) = &mut self.process {
+            process.is_voting = false;
         }
         Verdict::NotVoting(reason.into())
     }
 
-    /// The process, if its start time identifies it. Without a start time it is dropped: the next answer may come from
-    /// another process.
-    fn dated(&mut self) -> Option<&mut Process> {
+    /// Forgets a process without a start time, because after a failed poll it could have restarted unnoticed.
+    fn forget_unidentified_process(&mut self) {
         self.process.take_if(|process| process.started_on.is_none());
-        self.process.as_mut()
     }
 }
 

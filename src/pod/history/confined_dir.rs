@@ -1,8 +1,8 @@
 //! A backend for tower-http's `ServeDir` that serves only the regular files inside one directory.
 //!
-//! A symbolic link in the history archive must not expose other files of the pod. Checking a path before opening it would
-//! be racy, so cap-std enforces the confinement while it opens the file: with `openat2` and `RESOLVE_BENEATH`, or one path
-//! component at a time on older kernels.
+//! A symbolic link in the history archive must not expose other files of the pod. Checking a path before opening it
+//! would be racy, so cap-std enforces the confinement while it opens the file: with `openat2` and `RESOLVE_BENEATH`, or
+//! one path component at a time on older kernels.
 
 use std::future::Future;
 use std::io;

@@ -1,8 +1,9 @@
 //! The file paths of a history archive, and the format of its state files (see `docs/history.md` in stellar-core).
 //!
-//! An archive stores ledgers in checkpoints, each numbered by its last ledger. A checkpoint has one compressed XDR file per
-//! *category* (`ledger`, `transactions`, `results`, `scp`), and a JSON *state* file. The state lists the *buckets* that hold
-//! all ledger entries at that point. Bucket files are named after their hashes, and shared between checkpoints.
+//! An archive stores ledgers in checkpoints, each numbered by its last ledger. A checkpoint has one compressed XDR file
+//! per *category* (`ledger`, `transactions`, `results`, `scp`), and a JSON *state* file. The state lists the *buckets*
+//! that hold all ledger entries at that point. Bucket files are named after their hashes, and shared between
+//! checkpoints.
 
 use std::path::Path;
 
@@ -67,7 +68,8 @@ impl State {
     }
 }
 
-/// Computes the hash as `HistoryArchiveState::getBucketListHash` does. A malformed state gives a hash that no ledger has.
+/// Computes the hash as `HistoryArchiveState::getBucketListHash` does. A malformed state gives a hash that no ledger
+/// has.
 fn combined_bucket_hash(state: &Value) -> Option<Hash> {
     match state["version"].as_u64()? {
         1 => Some(bucket_list_hash(&state["currentBuckets"])),

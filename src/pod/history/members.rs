@@ -1,10 +1,11 @@
 //! Presents the history archives of all other group members as a single archive to the programs in this pod.
 //!
-//! stellar-core reads its list of archives only at startup, and picks one at random for each download. That works badly in
-//! a group: members come and go, and a member that joined late or lost its volume lacks some checkpoints. This proxy instead
-//! fetches each file from a current member that has it.
+//! stellar-core reads its list of archives only at startup, and picks one at random for each download. That works badly
+//! in a group: members come and go, and a member that joined late or lost its volume lacks some checkpoints. This proxy
+//! instead fetches each file from a current member that has it.
 //!
-//! It also serves `/checkpoint`, a probe that keeps Horizon and Stellar RPC waiting until there is history to start from.
+//! It also serves `/checkpoint`, a probe that keeps Horizon and Stellar RPC waiting until there is history to start
+//! from.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,8 +40,9 @@ type Server = (String, u16);
 
 /// Returns the routes that contact other members.
 ///
-/// One request can cause many, which a client outside the pod must not be able to exploit. Files are therefore served only
-/// over loopback. The probe has to accept any client, because the kubelet's address is unknown, so its result is cached.
+/// One request can cause many, which a client outside the pod must not be able to exploit. Files are therefore served
+/// only over loopback. The probe has to accept any client, because the kubelet's address is unknown, so its result is
+/// cached.
 pub(super) fn router(group: GroupArgs) -> Router {
     let cache = CheckpointCache::default();
     let probed_group = group.clone();
@@ -174,7 +176,8 @@ async fn request_one((host, port): Server, method: Method, path: String) -> Opti
     Some(((host, port), body))
 }
 
-/// Returns `true` for a path inside an archive. Other paths are not forwarded, as they could reach a member's own proxy.
+/// Returns `true` for a path inside an archive. Other paths are not forwarded, as they could reach a member's own
+/// proxy.
 fn is_archive_file(path: &str) -> bool {
     let directories = ["history", "ledger", "transactions", "results", "scp", "bucket"];
     let mut segments = path.split('/').skip(1);

@@ -1,7 +1,7 @@
 //! The `history` sidecar, which serves the history archive on a validator's volume to the other members of its group.
 //!
-//! The server is read-only. It supports GET and HEAD requests for regular files inside the archive, with ranges but without
-//! directory listings. Until the directory exists, every file is a 404. The sidecar also:
+//! The server is read-only. It supports GET and HEAD requests for regular files inside the archive, with ranges but
+//! without directory listings. Until the directory exists, every file is a 404. The sidecar also:
 //!
 //! - Proxies the other members' archives for the programs in its own pod.
 //! - With `--backup`, uploads checkpoints to an object store, and downloads the older history after a restore.
@@ -36,8 +36,8 @@ use crate::util::http::{self, PlainLimits, serve_within};
 use crate::util::telemetry::LogFormat;
 use confined_dir::ConfinedDir;
 
-/// Connection limits for a group whose members each run a few `curl` downloads at once. Even if all clients are slow, their
-/// buffers in this process and in the kernel must fit into the container's 64 MiB.
+/// Connection limits for a group whose members each run a few `curl` downloads at once. Even if all clients are slow,
+/// their buffers in this process and in the kernel must fit into the container's 64 MiB.
 const LIMITS: PlainLimits = PlainLimits {
     connections: 128,
     per_client: 32,

@@ -3,8 +3,8 @@
 //! A new node starts from the buckets of a recent checkpoint, and needs no earlier history (stellar-core's
 //! `calculateCatchupRange`). Age is measured in ledgers rather than time, so a halted network loses nothing.
 //!
-//! Each checkpoint has a state file that lists its buckets. Checkpoints share bucket files, so a bucket is deleted only if
-//! no remaining state lists it. A pass can be interrupted at any point, and the next pass finishes the work.
+//! Each checkpoint has a state file that lists its buckets. Checkpoints share bucket files, so a bucket is deleted only
+//! if no remaining state lists it. A pass can be interrupted at any point, and the next pass finishes the work.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read as _};

@@ -1,7 +1,8 @@
 //! Streams a file from another member's history archive to a client in this pod.
 //!
-//! Redirecting the client to the member would be cheaper, but unsafe. Horizon and Stellar RPC follow further redirects, so
-//! a malicious member could send them to the command port of their captive stellar-core, where a GET request can ban peers.
+//! Redirecting the client to the member would be cheaper, but unsafe. Horizon and Stellar RPC follow further redirects,
+//! so a malicious member could send them to the command port of their captive stellar-core, where a GET request can ban
+//! peers.
 
 use std::time::Duration;
 
