@@ -110,6 +110,19 @@ pub(super) fn describe_conflict(group: &RecoveryGroup<'_>, member: &Participant<
     (LedgerReason::ArchiveAhead, message)
 }
 
+/// Returns the reason under which a problem of the whole group is reported on `member`.
+///
+/// A foreign backup is reported as `ForeignArchive`. On a validator with an external archive, [`is_foreign`] would read
+/// that back as a verdict on the archive, so such a validator gets `ArchiveAhead` instead.
+pub(super) fn reason_for(member: &Participant<'_>, group_reason: LedgerReason) -> LedgerReason {
+    let has_external_archive = member.details.volume.has_external_archive || member.archives().checkpoint > 0;
+    if group_reason == LedgerReason::ForeignArchive && has_external_archive {
+        return LedgerReason::ArchiveAhead;
+    }
+
+    group_reason
+}
+
 /// Returns `true` if the validator's archive is known to contain a different history from the network's.
 ///
 /// The proof is that the network closed a ledger below the archive's checkpoint after the pod had read the archive.

@@ -225,6 +225,7 @@ fn report_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut Re
 /// Sets the group's `Ledger` conditions. Each message begins with the state of that validator's volume.
 fn report(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, recovery: &mut Recovery) {
     group.set_conditions(recovery, |member| {
+        let reason = archives::reason_for(member, reason);
         LedgerCondition::new(reason, &format!("{}; {message}", conditions::describe_volume(member)))
     });
 }

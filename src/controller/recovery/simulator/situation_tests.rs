@@ -701,6 +701,28 @@ fn a_backup_that_does_not_reach_back_to_a_volume_waits_until_that_is_suspended_o
 }
 
 #[test]
+fn a_foreign_backup_does_not_mark_a_healthy_external_archive_as_foreign() {
+    // The first validator has a backup, and the last has an external archive.
+    let mut world = World::applied(4, Written).with_archives(1);
+    world.instances[0].has_backup = true;
+    let mut world = world.started().after(&[Suspend(All)]);
+    let head = world.oracle.head;
+
+    world.backup.newest = world.oracle.add(GENESIS, super::disturbance::EARLIER_LENGTH);
+    let mut world = world.after(&[Recover, Resume(All)]);
+    let reasons_while_blocked = world.reasons(1);
+    assert_eq!(world.cores(), 0, "the foreign backup blocks the plan");
+
+    // Giving the backup a new path is enough. The external archive does not have to move.
+    world.backup.newest = GENESIS;
+    world.restart(0);
+    world.after(&[]).needs(&[LOSSY]).keeps(head);
+
+    assert_eq!(reasons_while_blocked[..3], [LedgerReason::ForeignArchive; 3]);
+    assert_eq!(reasons_while_blocked[3], LedgerReason::ArchiveAhead);
+}
+
+#[test]
 fn a_backup_that_is_down_holds_no_join_and_no_restart() {
     let world = BackedUp(4, Generated).world().after(&[StopStore]);
     assert!(world.clone().after(&[Wipe(Last)]).all_vote());
