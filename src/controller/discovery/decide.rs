@@ -128,7 +128,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         user_managed_budgets: _,
         rollouts: _,
         quorum_reports: _,
-        programs,
+        node_versions,
         probes,
         shared_keys,
         consumer_pods,
@@ -139,7 +139,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     } = observed;
 
     let (mut plan, group_decisions, quorum_blockers) = plan_groups(observed, options);
-    plan.upgrades = upgrades::plan(snapshot, roster, programs);
+    plan.upgrades = upgrades::plan(snapshot, roster, node_versions);
 
     // Add what the pods have reported to each node's status.
     shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);

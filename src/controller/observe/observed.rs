@@ -47,7 +47,7 @@ pub struct Observed {
     /// The Horizon and RPC nodes of private networks, sorted by namespace and name.
     pub(crate) consumers: Vec<Consumer>,
     /// The software versions that run on private networks. A protocol upgrade must not leave any of them behind.
-    pub(crate) programs: Vec<NodeVersion>,
+    pub(crate) node_versions: Vec<NodeVersion>,
     /// The number of evictions allowed by each disruption budget that also protects pods that are not Ready.
     pub(crate) strict_budgets: BTreeMap<ListId, u32>,
     /// The `minAvailable` of each disruption budget that covers user-managed pods.
@@ -79,7 +79,7 @@ impl Observed {
             roster,
             volumes: Volumes::Ignored,
             consumers: Vec::new(),
-            programs: Vec::new(),
+            node_versions: Vec::new(),
             strict_budgets: BTreeMap::new(),
             user_managed_budgets: BTreeMap::new(),
             rollouts: BTreeMap::new(),
@@ -136,7 +136,7 @@ impl Observed {
         let mut observed = Self {
             rollouts: rollouts.collect(),
             consumers: consumers::find(nodes, &objects.pods),
-            programs: votes::node_versions(nodes, &objects.pods),
+            node_versions: votes::node_versions(nodes, &objects.pods),
             strict_budgets: organisations::strict_budgets(&snapshot, objects),
             user_managed_budgets: user_managed::budgets(objects),
             shared_keys: shared_keys::find(&objects.nodes, &objects.stateful_sets, &objects.pods),
@@ -145,7 +145,7 @@ impl Observed {
             ..Self::new(snapshot, roster)
         };
 
-        observed.programs.extend(user_managed::node_versions(&observed));
+        observed.node_versions.extend(user_managed::node_versions(&observed));
         observed.shared_keys.extend(user_managed::shared_keys(&observed));
         observed
     }
@@ -245,7 +245,7 @@ impl Observed {
         Self {
             snapshot: newer.snapshot,
             roster: newer.roster,
-            programs: newer.programs,
+            node_versions: newer.node_versions,
             strict_budgets: newer.strict_budgets,
             user_managed_budgets: newer.user_managed_budgets,
             shared_keys: newer.shared_keys,

@@ -234,5 +234,5 @@ fn no_module_parses_toml_past_the_bounded_reader() {
         .into_iter()
         .filter(|file| file.ends_with(".rs") && !is_test(file));
     let found: Vec<String> = sources.filter(|file| parses.is_match(&program(&read(file)))).collect();
-    assert!(found.is_empty(), "use core_config::parse_given in {found:?}");
+    assert!(found.is_empty(), "use core_config::parse_untrusted in {found:?}");
 }
