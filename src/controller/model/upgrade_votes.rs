@@ -34,6 +34,8 @@ pub(crate) struct NodeVersion {
     pub(crate) version: String,
     /// Whether a pod from an older spec still exists. That pod may run a different version.
     pub(crate) has_outdated_pod: bool,
+    /// Whether fewer pods are Ready than should be running. Always `false` for a suspended node.
+    pub(crate) lacks_ready_pods: bool,
 }
 
 /// The part of a status that concerns upgrades.

@@ -34,7 +34,8 @@ use crate::controller::model::snapshot::{self, ListId, Validator, Workload};
 use crate::controller::model::template;
 use crate::controller::model::upgrade_votes::NodeVersion;
 use crate::controller::model::user_managed::{
-    DELETE_POD_SPEC_HASH, LedgerRetention, Protection, RecordedStatus, UserManagedNode, UserManagedStatefulSet,
+    Availability, DELETE_POD_SPEC_HASH, LedgerRetention, Protection, RecordedStatus, UserManagedNode,
+    UserManagedStatefulSet,
 };
 use crate::controller::model::verdict::Verdict;
 use crate::controller::resources::user_managed_disruption_budget;
@@ -559,12 +560,16 @@ pub(super) fn node_versions(observed: &Observed) -> Vec<NodeVersion> {
             && let Some(protocol) = node.identity().and_then(|identity| identity.protocol)
             && validator.network.is_private()
         {
+            // The user's probes may pass while stellar-core is out of sync.
+            let is_down = matches!(node.availability(validator.pod.as_ref()), Availability::Down);
+            let is_ready = node.ready_since.is_some() && !is_down;
             versions.push(NodeVersion {
                 // Only the supported protocol is known, which corresponds to the major version.
                 version: format!("{protocol}.0.0"),
                 node: validator.id.clone(),
                 network: validator.network.clone(),
                 has_outdated_pod: false,
+                lacks_ready_pods: node.is_active && !is_ready,
             });
         }
     }

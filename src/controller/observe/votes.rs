@@ -4,25 +4,25 @@
 //! annotation, and the `health` sidecar *arms* stellar-core, which makes it vote for them. Pods from earlier releases
 //! cannot do that, and are recognised by the absence of the [`labels::ARMS_UPGRADES`] annotation.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kube::ResourceExt as _;
 use strum::VariantArray as _;
 
+use super::blocked::is_ready;
 use super::cached_node::CachedNode;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::upgrade_votes::{
     CONDITION, NodeVersion, UpgradeState, UpgradeStatus, UpgradedCondition, UpgradedReason,
 };
-use crate::crd::{AddedFields, Network, StellarNode};
+use crate::crd::{AddedFields, Network, NodeType, StellarNode};
 use crate::kubernetes::stored::StoredStatefulSet as _;
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::peers::NodeId;
 
-/// The hashes of the specs from which each node's pods were built.
-type PodSpecHashes<'a> = BTreeMap<NodeId, BTreeSet<&'a String>>;
+type PodsByNode<'a> = BTreeMap<NodeId, Vec<&'a Pod>>;
 
 /// Returns the upgrade that a validator's spec requests, and how far its status and pod reflect it.
 ///
@@ -53,10 +53,10 @@ pub(super) fn node_versions(nodes: &[Arc<CachedNode>], pods: &[Arc<Pod>]) -> Vec
         return Vec::new();
     }
 
-    let pod_hashes = pod_spec_hashes(pods);
+    let pods_by_node = group_by_node(pods);
     nodes
         .iter()
-        .filter_map(|node| node_version(node, &pod_hashes))
+        .filter_map(|node| node_version(node, &pods_by_node))
         .collect()
 }
 
@@ -73,21 +73,43 @@ fn stored_condition(node: &StellarNode) -> Option<UpgradedCondition> {
     })
 }
 
-fn pod_spec_hashes(pods: &[Arc<Pod>]) -> PodSpecHashes<'_> {
-    let mut hashes = PodSpecHashes::new();
+fn group_by_node(pods: &[Arc<Pod>]) -> PodsByNode<'_> {
+    let mut pods_by_node = PodsByNode::new();
     // Kubernetes keeps pods that have ended, but their version no longer matters.
     for pod in pods.iter().filter(|pod| !pod.has_ended()) {
-        if let Some(node_name) = pod.labels().get(labels::INSTANCE)
-            && let Some(hash) = pod.annotations().get(labels::SPEC_HASH)
-        {
+        if let Some(node_name) = pod.labels().get(labels::INSTANCE) {
             let node = NodeId::new(pod.namespace().unwrap_or_default(), node_name);
-            hashes.entry(node).or_default().insert(hash);
+            pods_by_node.entry(node).or_default().push(pod);
         }
     }
-    hashes
+    pods_by_node
 }
 
-fn node_version(cached: &CachedNode, pod_hashes: &PodSpecHashes<'_>) -> Option<NodeVersion> {
+/// Returns `true` if fewer of the node's `pods` are Ready than its spec asks for.
+pub(super) fn lacks_ready_pods<'a>(node: &StellarNode, pods: impl IntoIterator<Item = &'a Pod>) -> bool {
+    if node.spec.suspended {
+        return false;
+    }
+
+    let desired = match node.spec.node_type {
+        NodeType::Validator => 1,
+        NodeType::Horizon | NodeType::SorobanRpc => usize::try_from(node.spec.replicas).unwrap_or(0),
+    };
+    // Another application may use the same instance label.
+    let ready = pods
+        .into_iter()
+        .filter(|pod| {
+            pod.labels()
+                .get(labels::NAME)
+                .is_some_and(|name| name == labels::STELLAR_NODE)
+        })
+        .filter(|pod| is_ready(pod) && pod.metadata.deletion_timestamp.is_none())
+        .count();
+
+    ready < desired
+}
+
+fn node_version(cached: &CachedNode, pods_by_node: &PodsByNode<'_>) -> Option<NodeVersion> {
     let node = cached.parsed()?;
     let network = Network::parse(&node.spec.network);
     if !network.is_private() {
@@ -95,12 +117,15 @@ fn node_version(cached: &CachedNode, pod_hashes: &PodSpecHashes<'_>) -> Option<N
     }
 
     let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
-    let has_outdated_pod = pod_hashes
-        .get(&id)
-        .is_some_and(|hashes| hashes.iter().any(|hash| *hash != cached.spec_hash()));
+    let pods = pods_by_node.get(&id).map(Vec::as_slice).unwrap_or_default();
+    let has_outdated_pod = pods
+        .iter()
+        .filter_map(|pod| pod.annotations().get(labels::SPEC_HASH))
+        .any(|hash| hash != cached.spec_hash());
 
     Some(NodeVersion {
         has_outdated_pod,
+        lacks_ready_pods: lacks_ready_pods(node, pods.iter().copied()),
         node: id,
         network,
         version: node.spec.version.clone(),

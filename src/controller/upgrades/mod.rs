@@ -7,6 +7,9 @@
 //! When a vote expires, the operator removes the annotation, because the sidecars of older operator releases would
 //! keep arming it. A sidecar without the annotation withdraws only a vote that it armed itself.
 
+mod baseline;
+#[cfg(test)]
+mod readiness_tests;
 mod support;
 #[cfg(test)]
 mod tests;

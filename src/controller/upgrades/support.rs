@@ -1,10 +1,17 @@
-//! The newest protocol that all nodes of a private network support.
+//! Decides which protocol a private network can safely vote for.
 //!
-//! stellar-core, Horizon and Stellar RPC number their releases by that protocol. A stellar-core that is too old stays
-//! behind for good, and an older Horizon stops ingesting.
+//! A protocol upgrade cannot be undone. Afterwards, an older stellar-core can no longer follow the ledger, and an older
+//! Horizon stops ingesting, so the user cannot roll back a broken release. A vote therefore has two preconditions:
+//!
+//! 1. Every node's release supports the protocol. stellar-core, Horizon and RPC all use the newest protocol that they
+//!    support as their major version. Suspended nodes count too, because they may be resumed.
+//! 2. The release has been seen to work: every node that should run is Ready, and no validator is restarting.
+//!
+//! The second precondition applies only to a protocol above the [`Baseline`], so ordinary restarts change no vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::baseline::Baseline;
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::model::upgrade_votes::NodeVersion;
@@ -13,78 +20,163 @@ use crate::crd::upgrades::Protocol;
 use crate::peers::NodeId;
 use crate::util::text::truncate;
 
-/// Most nodes that a message names.
-const MOST_NAMED: usize = 5;
+/// The maximum number of nodes that a message names.
+const MAX_NAMED_NODES: usize = 5;
+const MAX_QUOTED_TAG_LENGTH: usize = 40;
 
-#[derive(Debug, Default)]
+const NOT_READY: &str = "which is not Ready: repair or suspend that node, or revert the version change";
+const RESTARTING: &str = "which is still restarting: if the restart does not complete, fix or revert its spec";
+
+/// The protocols that the nodes of one network can run. A public network has no known nodes, and so no limits.
+#[derive(Debug)]
 pub(super) struct ProtocolSupport {
-    /// The newest protocol of each node, or why it is unknown. Empty on a public network, whose nodes run elsewhere.
-    nodes: BTreeMap<NodeId, Result<u32, String>>,
-    /// Whether one of its validators asks for a protocol.
+    /// The newest protocol that each node supports, or a clause that explains why it is unknown.
+    supported: BTreeMap<NodeId, Result<u32, String>>,
+    /// The nodes whose release has not been seen to work, each with a clause for the status.
+    unproven: BTreeMap<NodeId, &'static str>,
+    baseline: Baseline,
+    /// Whether any validator's spec requests a protocol.
     pub(super) is_protocol_requested: bool,
 }
 
 impl ProtocolSupport {
-    /// Of the nodes on a validator's network, those count that are in its namespace or in a joined one: no other tenant
-    /// can hold up a vote.
-    pub(super) fn new(own: &Validator, snapshot: &Snapshot, roster: &Roster, programs: &[NodeVersion]) -> Self {
-        let namespaces = snapshot.with_joined_namespaces(BTreeSet::from([own.id.namespace.clone()]));
-        let counts = |one: &&NodeVersion| one.network == own.network && namespaces.contains(&one.node.namespace);
-        let reported = |node: &NodeId| roster.get(node).polled.ledger_report.as_ref()?.upgrades.supported;
-        let programs = programs.iter().filter(counts);
-        let nodes: BTreeMap<_, _> = programs
-            .map(|one| (one.node.clone(), supported(one, reported(&one.node))))
-            .collect();
-        let wants = |node: &NodeId| matches!(&roster.get(node).upgrades.desired, Some(Ok(wish)) if wish.protocol_version.is_some());
-        let is_protocol_requested = nodes.keys().any(wants);
+    /// Examines the nodes on the voter's network. Only its own and joined namespaces count, so that another tenant
+    /// cannot block the vote.
+    pub(super) fn new(voter: &Validator, snapshot: &Snapshot, roster: &Roster, versions: &[NodeVersion]) -> Self {
+        let namespaces = snapshot.with_joined_namespaces(BTreeSet::from([voter.id.namespace.clone()]));
+        let mut supported = BTreeMap::new();
+        let mut unproven = BTreeMap::new();
+        let mut is_protocol_requested = false;
+
+        for version in versions {
+            if version.network != voter.network || !namespaces.contains(&version.node.namespace) {
+                continue;
+            }
+
+            let details = roster.get(&version.node);
+            let report = details.polled.ledger_report.as_ref();
+            let reported = report.and_then(|report| report.upgrades.supported);
+            supported.insert(version.node.clone(), supported_protocol(version, reported));
+
+            if version.lacks_ready_pods {
+                unproven.insert(version.node.clone(), NOT_READY);
+            }
+            if let Some(Ok(upgrades)) = &details.upgrades.desired {
+                is_protocol_requested |= upgrades.protocol_version.is_some();
+            }
+        }
+
+        // A validator keeps its slot until its new pod has voted for `--min-ready`.
+        if let Some(lease) = snapshot.slots.get(voter.network.short_hash()) {
+            for slot in lease.slots.iter().filter(|slot| supported.contains_key(&slot.node)) {
+                unproven.entry(slot.node.clone()).or_insert(RESTARTING);
+            }
+        }
+
+        let validators = snapshot.validators.iter().map(|validator| &**validator);
+        let baseline = Baseline::new(
+            validators.filter(|validator| supported.contains_key(&validator.id)),
+            roster,
+        );
+
         Self {
-            nodes,
+            supported,
+            unproven,
+            baseline,
             is_protocol_requested,
         }
     }
 
-    /// The protocol to vote for now.
-    pub(super) fn allowed_protocol(&self, wanted: Protocol) -> Option<u32> {
-        let lowest = self
-            .nodes
-            .values()
-            .map(|supported| supported.as_ref().ok().copied())
-            .min();
-        match wanted {
-            Protocol::Newest => lowest.flatten(),
-            Protocol::Number(number) => lowest.is_none_or(|lowest| lowest >= Some(number)).then_some(number),
+    /// Returns the protocol to vote for now, or `None` if the vote has to wait.
+    pub(super) fn allowed_protocol(&self, desired: Protocol) -> Option<u32> {
+        let protocol = self.supported_by_all(desired)?;
+        if !self.awaits_proof(protocol) {
+            return Some(protocol);
+        }
+
+        match (desired, self.baseline) {
+            (Protocol::Newest, Baseline::Protocol(current)) => Some(current),
+            _ => None,
         }
     }
 
-    /// Says for whom a protocol waits that the ledger does not have yet.
-    pub(super) fn describe_wait(&self, wanted: Protocol, ledger: Option<u32>) -> Option<String> {
-        let goal = match wanted {
+    /// Names the nodes that delay the desired protocol. Returns `None` if there are none, or the ledger has the protocol.
+    pub(super) fn describe_wait(&self, desired: Protocol, ledger_protocol: Option<u32>) -> Option<String> {
+        let target = match desired {
             Protocol::Number(number) => Some(number),
-            Protocol::Newest => self.nodes.values().flatten().copied().max(),
+            Protocol::Newest => self.supported.values().flatten().copied().max(),
         };
-        if goal.is_some() && goal <= ledger {
+        if target.is_some() && target <= ledger_protocol {
             return None;
         }
-        let late = self.nodes.iter().filter_map(|(node, supported)| match supported {
-            Ok(protocol) if Some(*protocol) >= goal => None,
-            Ok(protocol) => Some(format!(
-                "{node}, which supports only protocol {protocol}: raise its version"
-            )),
-            Err(why) => Some(format!("{node}, {why}")),
-        });
-        let late: Vec<String> = late.take(MOST_NAMED).collect();
-        let goal = goal.map_or_else(|| "the vote".to_owned(), |goal| format!("protocol {goal}"));
-        (!late.is_empty()).then(|| format!("{goal} waits for {}", late.join("; and for ")))
+
+        let blockers = match self.supported_by_all(desired) {
+            Some(protocol) if self.awaits_proof(protocol) => self.describe_unproven_nodes(),
+            _ => self.describe_nodes_below(target),
+        };
+        if blockers.is_empty() {
+            return None;
+        }
+
+        let blockers = blockers.join("; and for ");
+        match target {
+            Some(protocol) => Some(format!("protocol {protocol} waits for {blockers}")),
+            None => Some(format!("the protocol vote waits for {blockers}")),
+        }
+    }
+
+    /// Resolves `desired` to a protocol that every node's release supports.
+    fn supported_by_all(&self, desired: Protocol) -> Option<u32> {
+        let mut protocols = self.supported.values().map(|protocol| protocol.as_ref().ok().copied());
+
+        // `None` sorts below every number, so a single unknown release blocks the vote.
+        match desired {
+            Protocol::Newest => protocols.min().flatten(),
+            Protocol::Number(number) if protocols.all(|protocol| protocol >= Some(number)) => Some(number),
+            Protocol::Number(_) => None,
+        }
+    }
+
+    fn awaits_proof(&self, protocol: u32) -> bool {
+        !self.unproven.is_empty() && !self.baseline.covers(protocol)
+    }
+
+    fn describe_unproven_nodes(&self) -> Vec<String> {
+        self.unproven
+            .iter()
+            .take(MAX_NAMED_NODES)
+            .map(|(node, clause)| format!("{node}, {clause}"))
+            .collect()
+    }
+
+    fn describe_nodes_below(&self, target: Option<u32>) -> Vec<String> {
+        self.supported
+            .iter()
+            .filter_map(|(node, supported)| match supported {
+                Ok(protocol) if Some(*protocol) >= target => None,
+                Ok(protocol) => Some(format!(
+                    "{node}, which supports only protocol {protocol}: raise its version"
+                )),
+                Err(clause) => Some(format!("{node}, {clause}")),
+            })
+            .take(MAX_NAMED_NODES)
+            .collect()
     }
 }
 
-fn supported(program: &NodeVersion, reported: Option<u32>) -> Result<u32, String> {
-    match (core_config::supported_protocol(&program.version), reported) {
+/// Returns the newest protocol that a node supports, from its image tag and from what its running pod has `reported`.
+fn supported_protocol(node: &NodeVersion, reported: Option<u32>) -> Result<u32, String> {
+    match (core_config::supported_protocol(&node.version), reported) {
         (Some(tagged), Some(reported)) => Ok(tagged.min(reported)),
-        _ if program.has_outdated_pod => Err("whose pods are being replaced".to_owned()),
-        (tagged, reported) => tagged.or(reported).ok_or_else(|| {
-            let version = truncate(program.version.clone(), 40);
-            format!("whose version {version:?} names no release: write a tag that begins with it")
-        }),
+        _ if node.has_outdated_pod => {
+            Err("whose pods are being replaced: if the rollout does not complete, fix or revert its spec".to_owned())
+        }
+        (Some(protocol), None) | (None, Some(protocol)) => Ok(protocol),
+        (None, None) => {
+            let tag = truncate(node.version.clone(), MAX_QUOTED_TAG_LENGTH);
+            Err(format!(
+                "whose version {tag:?} names no release: use a tag that starts with the release number"
+            ))
+        }
     }
 }

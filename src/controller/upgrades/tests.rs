@@ -46,6 +46,7 @@ impl World {
             network: own.network.clone(),
             version: version.to_owned(),
             has_outdated_pod: false,
+            lacks_ready_pods: false,
         });
         self
     }

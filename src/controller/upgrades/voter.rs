@@ -157,7 +157,7 @@ impl Voter<'_> {
 
         let reported_vote = self.report.and_then(|report| report.upgrades.vote.as_ref());
         let Some(vote) = reported_vote.filter(|vote| vote.parameters == parameters.digest()) else {
-            return self.describe_unreported_vote();
+            return self.describe_unreported_vote(protocol_wait);
         };
         if vote.expired {
             return self.describe_expired_vote(upgrades, ledger_protocol);
@@ -195,13 +195,14 @@ impl Voter<'_> {
         }
     }
 
-    fn describe_unreported_vote(&self) -> (UpgradedReason, String) {
-        if let Some(stored) = self.stored_applied_condition() {
-            return (UpgradedReason::Applied, stored.message.clone());
+    fn describe_unreported_vote(&self, protocol_wait: Option<String>) -> (UpgradedReason, String) {
+        if self.stored_applied_condition().is_some() {
+            return (UpgradedReason::Applied, with_wait(APPLIED_MESSAGE, protocol_wait));
         }
 
-        let message = "its pod has not reported on these upgrades yet; the operator asks it at port 11628";
-        (UpgradedReason::NotReported, message.to_owned())
+        let message = "the pod has not reported on these upgrades yet; if this persists, check that the operator can \
+                       reach its port 11628";
+        (UpgradedReason::NotReported, with_wait(message, protocol_wait))
     }
 
     /// Returns the stored condition if it says that the upgrades of the current spec were applied. That remains true

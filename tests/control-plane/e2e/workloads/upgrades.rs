@@ -38,7 +38,25 @@ async fn a_vote_restarts_nobody_and_waits_for_a_server_that_is_too_old() {
     vote(&env, "validator-1", &json!({ "protocolVersion": 26, "baseFee": 200 }));
     says(&env, "validator-1", "Upgraded", "/rpc, which supports only protocol 25").await;
     is_armed_with(&env, "validator-1", Some(r#"{"baseFee":200,"time":0}"#)).await;
-    try_patch(&env, "rpc", &json!({ "version": "26.0.0" })).ok("the version");
+
+    let unschedulable = json!({ "version": "26.0.0", "nodeSelector": { "no-such": "machine" } });
+    try_patch(&env, "rpc", &json!({ "suspended": true })).ok("the suspension");
+    vote(&env, "validator-1", &json!({ "protocolVersion": 25 }));
+    wait_for("the old pod of the RPC to end", SOON, async || {
+        let pods = env.kubectl(&["get", "pods", "-l", "app.kubernetes.io/instance=rpc", "-o", "name"]);
+        pods.ok("the pods").is_empty().then_some(())
+    })
+    .await;
+    let old_protocol = r#"{"protocolVersion":25,"baseFee":200,"time":0}"#;
+    is_armed_with(&env, "validator-1", Some(old_protocol)).await;
+
+    try_patch(&env, "rpc", &unschedulable).ok("the version");
+    try_patch(&env, "rpc", &json!({ "suspended": false })).ok("the resumption");
+    vote(&env, "validator-1", &json!({ "protocolVersion": "Newest" }));
+    says(&env, "validator-1", "Upgraded", "/rpc, which is not Ready").await;
+    is_armed_with(&env, "validator-1", Some(old_protocol)).await;
+
+    try_patch(&env, "rpc", &json!({ "suspended": true })).ok("the advice");
     is_armed_with(
         &env,
         "validator-1",

@@ -1,0 +1,89 @@
+//! Finds the protocol that a private network has already reached, so that only a vote above it has to wait.
+//!
+//! No single validator can be relied on for this. A validator with a wiped volume reports protocol 0 while it catches
+//! up, a restored validator has no stored status, and a NetworkPolicy may block every report.
+
+use crate::controller::model::roster::{Details, Roster};
+use crate::controller::model::snapshot::Validator;
+use crate::ledger::start::Role;
+use crate::ledger::upgrade::Parameters;
+use crate::ledger::{Ledger, from_text};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Baseline {
+    /// The network is at protocol 0. It is unusable until its first upgrade, and has no release to roll back to.
+    NewNetwork,
+    /// The highest protocol that the network is known to have reached.
+    Protocol(u32),
+    /// Any vote may be an upgrade.
+    Unknown,
+}
+
+impl Baseline {
+    pub(super) fn new<'a>(validators: impl Iterator<Item = &'a Validator> + Clone, roster: &Roster) -> Self {
+        let mut highest = 0;
+        let mut highest_vote = 0;
+        let mut has_voter_report = false;
+
+        for validator in validators.clone() {
+            let details = roster.get(&validator.id);
+            if let Some(report) = &details.polled.ledger_report {
+                highest = highest.max(report.protocol);
+                has_voter_report |= validator.is_voting() && !report.ledger.is_genesis();
+            }
+            if let Some(stored) = &details.upgrades.stored_status.ledger {
+                highest = highest.max(stored.protocol_version);
+            }
+            highest_vote = highest_vote.max(annotated_protocol(details).unwrap_or(0));
+        }
+
+        // Without a report, assume that an earlier vote has passed. That vote met the preconditions when it began.
+        if !has_voter_report {
+            highest = highest.max(highest_vote);
+        }
+
+        if highest > 0 {
+            Self::Protocol(highest)
+        } else if has_voter_report || started_from_genesis(validators, roster) {
+            Self::NewNetwork
+        } else {
+            Self::Unknown
+        }
+    }
+
+    /// Returns `true` if a vote for `protocol` cannot take away the user's option to roll back.
+    pub(super) fn covers(self, protocol: u32) -> bool {
+        match self {
+            Self::NewNetwork => true,
+            Self::Protocol(current) => protocol <= current,
+            Self::Unknown => false,
+        }
+    }
+}
+
+/// Returns the protocol that the operator has told the validator's current pod to vote for.
+fn annotated_protocol(details: &Details) -> Option<u32> {
+    let parameters: Parameters = from_text(details.upgrades.parameters.as_deref()?)?;
+    parameters.protocol_version
+}
+
+/// Returns `true` if at least one pod has started, and all that have started began with an empty volume.
+///
+/// This reads the start permits in the pods' annotations, so it works while the sidecars are unreachable.
+fn started_from_genesis<'a>(validators: impl Iterator<Item = &'a Validator>, roster: &Roster) -> bool {
+    let mut has_genesis_start = false;
+
+    for validator in validators {
+        let start = roster.get(&validator.id).volume.start.as_ref();
+        let is_running = validator.pod.as_ref().is_some_and(|pod| pod.started.is_some());
+        match start.and_then(|start| start.permit.as_ref()) {
+            Some(permit) if permit.role == Role::Start && permit.ledger.is_some_and(Ledger::is_genesis) => {
+                has_genesis_start = true;
+            }
+            None if !is_running => {}
+            _ => return false,
+        }
+    }
+
+    has_genesis_start
+}

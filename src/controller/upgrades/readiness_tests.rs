@@ -1,0 +1,218 @@
+//! A vote for a newer protocol waits until the new release has been seen to work.
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::controller::model::roster::Details;
+use crate::controller::model::snapshot::{Cause, Slot};
+use crate::controller::model::starts::StartState;
+use crate::controller::samples::{member, snapshot};
+use crate::crd::Network;
+use crate::crd::upgrades::LedgerStatus;
+use crate::ledger::live::{Report, UpgradeReport};
+use crate::ledger::start::{Role, StartPermit};
+use crate::ledger::upgrade::Parameters;
+use crate::ledger::{Ledger, from_text};
+
+const RPC: usize = 2;
+
+/// Two voting validators and an RPC, all with release 28. The RPC is not Ready, and no ledger is known.
+struct Cluster {
+    snapshot: Snapshot,
+    roster: Roster,
+    versions: Vec<NodeVersion>,
+}
+
+fn ledger(number: u32) -> Ledger {
+    format!("{number}:ab").try_into().unwrap()
+}
+
+impl Cluster {
+    fn new(protocol: impl Into<Value>) -> Self {
+        let network = Network::parse("Orchard ; 2026");
+        let upgrades = json!({ "protocolVersion": protocol.into() });
+        let mut validators = vec![member("a", "10.0.0.1"), member("b", "10.0.0.2")];
+        let mut roster = Roster::default();
+        for validator in &mut validators {
+            validator.network = network.clone();
+            let state = &mut roster.get_mut(&validator.id).upgrades;
+            state.can_arm = true;
+            state.desired = Some(Ok(serde_json::from_value(upgrades.clone()).unwrap()));
+        }
+
+        let versions = ["a", "b", "rpc"].map(|name| NodeVersion {
+            node: NodeId::new(&validators[0].id.namespace, name),
+            network: network.clone(),
+            version: "28.0.0".to_owned(),
+            has_outdated_pod: false,
+            lacks_ready_pods: name == "rpc",
+        });
+        Self {
+            snapshot: snapshot(validators),
+            roster,
+            versions: versions.to_vec(),
+        }
+    }
+
+    fn details(&mut self, index: usize) -> &mut Details {
+        self.roster.get_mut(&self.versions[index].node)
+    }
+
+    fn report(&mut self, index: usize, protocol: u32) {
+        self.details(index).polled.ledger_report = Some(Report {
+            ledger: ledger(9),
+            protocol,
+            earlier: Vec::new(),
+            heard: None,
+            upgrades: UpgradeReport::default(),
+        });
+    }
+
+    fn start_with_empty_volume(&mut self, index: usize, role: Role) {
+        let permit = StartPermit {
+            pod: String::new(),
+            ledger: Some(ledger(1)),
+            claim: None,
+            role,
+            request: None,
+            reached: None,
+        };
+        self.details(index).volume.start = Some(StartState {
+            permit: Some(permit),
+            ..StartState::default()
+        });
+        self.snapshot.validators[index].pod.as_mut().unwrap().voting_since = None;
+        self.versions[index].lacks_ready_pods = true;
+    }
+
+    fn hold_slot(&mut self, namespace: &str) {
+        let holder = &self.snapshot.validators[1];
+        let lease = self
+            .snapshot
+            .slots
+            .entry(holder.network.short_hash().to_owned())
+            .or_default();
+        lease.slots = vec![Slot {
+            node: NodeId::new(namespace, "b"),
+            uid: holder.uid.clone(),
+            group: holder.list.clone(),
+            since: self.snapshot.now,
+            began: None,
+            cause: Cause::SpecChanged,
+            spec_hash: None,
+            pod_uid: None,
+            voting: true,
+        }];
+    }
+
+    fn plan(&self) -> UpgradePlan {
+        plan(&self.snapshot, &self.roster, &self.versions)
+    }
+
+    /// Applies the plan, and returns the protocol that the first validator then votes for.
+    fn vote(&mut self) -> Option<u32> {
+        for (id, annotation) in self.plan().parameters {
+            self.roster.get_mut(&id).upgrades.parameters = annotation;
+        }
+        assert_eq!(self.plan().parameters, [], "the vote is stable");
+        from_text::<Parameters>(self.details(0).upgrades.parameters.as_deref()?)?.protocol_version
+    }
+
+    fn message(&self) -> String {
+        self.plan().statuses[&self.versions[0].node]
+            .condition
+            .clone()
+            .unwrap()
+            .message
+    }
+}
+
+#[test]
+fn a_newer_protocol_waits_for_each_node_and_for_the_last_restart() {
+    for (desired, meanwhile) in [(json!(28), None), (json!("Newest"), Some(27))] {
+        let mut cluster = Cluster::new(desired);
+        cluster.report(0, 27);
+        assert_eq!(cluster.vote(), meanwhile);
+        assert!(
+            cluster
+                .message()
+                .contains("stellar/rpc, which is not Ready: repair or suspend")
+        );
+
+        cluster.versions[RPC].lacks_ready_pods = false;
+        cluster.hold_slot("stellar");
+        assert_eq!(cluster.vote(), meanwhile);
+        assert!(cluster.message().contains("stellar/b, which is still restarting"));
+
+        cluster.hold_slot("another-tenant");
+        assert_eq!(cluster.vote(), Some(28));
+
+        cluster.versions[RPC].lacks_ready_pods = true;
+        assert_eq!(cluster.vote(), meanwhile, "a vote that has not passed is withdrawn");
+    }
+}
+
+#[test]
+fn an_ordinary_restart_changes_neither_vote_nor_status() {
+    for desired in [json!(28), json!("Newest")] {
+        for is_port_blocked in [false, true] {
+            let mut cluster = Cluster::new(desired.clone());
+            cluster.versions[RPC].lacks_ready_pods = false;
+            if !is_port_blocked {
+                cluster.report(0, 28);
+            }
+            assert_eq!(cluster.vote(), Some(28));
+            let before = cluster.plan();
+
+            cluster.hold_slot("stellar");
+            cluster.versions[1].lacks_ready_pods = true;
+            assert_eq!(cluster.plan(), before);
+        }
+    }
+}
+
+#[test]
+fn a_new_network_does_not_wait_for_rpc() {
+    let mut reporting = Cluster::new("Newest");
+    reporting.report(0, 0);
+    assert_eq!(reporting.vote(), Some(28));
+
+    let mut port_blocked = Cluster::new("Newest");
+    port_blocked.start_with_empty_volume(0, Role::Start);
+    port_blocked.start_with_empty_volume(1, Role::Start);
+    assert_eq!(port_blocked.vote(), Some(28));
+}
+
+#[test]
+fn a_wiped_volume_is_not_a_new_network() {
+    let mut cluster = Cluster::new("Newest");
+    cluster.start_with_empty_volume(0, Role::Start);
+    cluster.report(0, 0);
+    assert_eq!(cluster.vote(), None);
+
+    cluster.details(1).upgrades.stored_status.ledger = Some(LedgerStatus {
+        protocol_version: 27,
+        armed: None,
+    });
+    assert_eq!(cluster.vote(), Some(27));
+}
+
+#[test]
+fn a_restore_is_not_a_new_network() {
+    let mut cluster = Cluster::new("Newest");
+    for index in [0, 1] {
+        cluster.start_with_empty_volume(index, Role::Restore(ledger(639)));
+        cluster.report(index, 0);
+    }
+    assert_eq!(cluster.vote(), None);
+}
+
+#[test]
+fn with_a_blocked_port_the_vote_waits_only_until_all_nodes_are_ready() {
+    let mut cluster = Cluster::new("Newest");
+    assert_eq!(cluster.vote(), None);
+    assert!(cluster.message().contains("stellar/rpc, which is not Ready"));
+
+    cluster.versions[RPC].lacks_ready_pods = false;
+    assert_eq!(cluster.vote(), Some(28));
+}
