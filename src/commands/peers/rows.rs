@@ -280,6 +280,7 @@ fn most_important<'a>(conditions: &'a [Condition<'a>]) -> Option<&'a Condition<'
 fn rank(condition: &Condition<'_>) -> usize {
     let order = [
         ConditionType::SeedInUse.as_str(),
+        problems::MACHINE,
         ledger_condition::CONDITION,
         ConditionType::PodBlocked.as_str(),
         problems::PROTOCOL,

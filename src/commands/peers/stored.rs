@@ -10,7 +10,7 @@ use kube::ResourceExt as _;
 
 use crate::controller::discovery::decide::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, Reason};
-use crate::controller::model::problems::Problem;
+use crate::controller::model::problems::{Problem, ProblemReason};
 use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::upgrade_votes::UpgradedReason;
 use crate::controller::observe::observed::Observed;
@@ -51,7 +51,11 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
     report
         .conditions
         .extend(stored_findings(node, &[ConditionType::Reachable]));
-    plan.problems.insert(id.clone(), Problem::all_from_node(node));
+
+    // A lost machine shows in the pod itself, even if the operator was lost with that machine.
+    let problems = plan.problems.entry(id.clone()).or_default();
+    problems.retain(|problem| problem.reason == ProblemReason::MachineUnreachable);
+    problems.extend(Problem::all_from_node(node));
 
     // If only the pod can see the rest of its organisation, the local plan blocks the restart for lack of a report.
     let needs_pod_report = plan.organisations.reporters.contains(&id);

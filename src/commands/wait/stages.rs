@@ -10,6 +10,7 @@ use strum::VariantArray as _;
 use crate::commands::network::{self, Component, Role, SelectedNetwork};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::ledger_condition::{self, LedgerCondition, LedgerReason};
+use crate::controller::model::problems;
 use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::upgrade_votes;
 use crate::controller::observe::blocked::find_blocker;
@@ -286,6 +287,7 @@ fn most_relevant_condition(node: &CompleteNode) -> Option<Condition<'_>> {
         .max_by_key(|condition| {
             (
                 condition.severity,
+                condition.r#type == problems::MACHINE,
                 condition.has_type(ConditionType::Stalled),
                 condition.has_type(ConditionType::PodBlocked),
             )

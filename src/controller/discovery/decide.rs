@@ -13,7 +13,7 @@ use jiff::Timestamp;
 
 use super::rollouts::RolloutPlanner;
 use super::voting::{self, QuorumBlockers};
-use super::{backup, confine, group_metrics, horizon_rpc, probing, problems, shared_seeds, starting};
+use super::{backup, confine, group_metrics, horizon_rpc, machines, probing, problems, shared_seeds, starting};
 use crate::controller::model::budget::ExpectedPods;
 use crate::controller::model::conditions::{PeersReady, PodBlocked};
 use crate::controller::model::ledger_condition::LedgerReason;
@@ -131,6 +131,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         node_versions,
         probes,
         shared_keys,
+        lost_machines,
         consumer_pods,
         consumers_to_diagnose: _,
         diagnostics,
@@ -150,6 +151,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     }
     horizon_rpc::report(consumer_pods, &mut plan);
     plan.problems = problems::find(observed.nodes_to_diagnose(), diagnostics);
+    machines::report(lost_machines, &mut plan);
     voting::explain(
         &plan.problems,
         &plan.recovery.conditions,
@@ -384,7 +386,7 @@ impl Plan {
         self.views.get(&validator.list)?.get(&validator.id)
     }
 
-    fn wake_no_later_than(&mut self, time: Timestamp) {
+    pub(super) fn wake_no_later_than(&mut self, time: Timestamp) {
         if self.wake.is_none_or(|wake| time < wake) {
             self.wake = Some(time);
         }

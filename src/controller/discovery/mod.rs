@@ -23,6 +23,7 @@ mod horizon_rpc;
 mod identity_reports;
 mod ledger_progress;
 mod ledger_reports;
+mod machines;
 mod maintenance;
 mod node_metrics;
 #[doc(hidden)]

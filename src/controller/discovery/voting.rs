@@ -17,7 +17,7 @@ pub(super) type QuorumBlockers = BTreeMap<NodeId, String>;
 
 /// Replaces the message of each `Voting=False` condition with the first of these causes that applies:
 ///
-/// 1. A problem with the volume or the release.
+/// 1. A problem with the machine, the volume or the release.
 /// 2. The `Ledger` condition.
 /// 3. A blocked quorum set.
 ///

@@ -1,4 +1,4 @@
-//! The `StorageHealthy`, `ProtocolSupported` and `BackupCurrent` conditions, and the data that they are derived from.
+//! The `MachineReachable`, `StorageHealthy`, `ProtocolSupported` and `BackupCurrent` conditions, and their inputs.
 //!
 //! Each condition is `False` while there is a problem, and absent otherwise. They only inform the user, so a false
 //! report from a pod cannot cause a restart.
@@ -16,19 +16,21 @@ use crate::ledger::diagnostics::Diagnostics;
 use crate::peers::NodeId;
 use crate::util::text::{plain, truncate};
 
+pub(crate) const MACHINE: &str = "MachineReachable";
 pub(crate) const STORAGE: &str = "StorageHealthy";
 pub(crate) const PROTOCOL: &str = "ProtocolSupported";
 pub(crate) const BACKUP: &str = "BackupCurrent";
 
 /// The types of the conditions.
-pub(crate) const CONDITIONS: [&str; 3] = [STORAGE, PROTOCOL, BACKUP];
+pub(crate) const CONDITIONS: [&str; 4] = [MACHINE, STORAGE, PROTOCOL, BACKUP];
 
 /// Messages are truncated because they may be read back from a status, which tenants can write.
 const MAX_MESSAGE_LENGTH: usize = 700;
 
-/// The reasons of the three conditions. `docs/status.md` explains each of them.
+/// The reasons of these conditions. `docs/status.md` explains each of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, IntoStaticStr, VariantArray)]
 pub(crate) enum ProblemReason {
+    MachineUnreachable,
     BytesLow,
     InodesLow,
     VolumeFull,
@@ -48,6 +50,7 @@ impl ProblemReason {
 
     pub(crate) fn condition_type(self) -> &'static str {
         match self {
+            Self::MachineUnreachable => MACHINE,
             Self::BytesLow | Self::InodesLow | Self::VolumeFull | Self::DataCorrupt => STORAGE,
             Self::ReleaseTooOld | Self::PeersAreNewer => PROTOCOL,
             Self::BackupStale | Self::ForeignBackup | Self::BackupMisconfigured | Self::BackupDamaged => BACKUP,
@@ -63,6 +66,7 @@ impl ProblemReason {
             | Self::ForeignBackup
             | Self::BackupMisconfigured
             | Self::BackupDamaged => None,
+            Self::MachineUnreachable => Some("the pod's machine may be unreachable"),
             Self::VolumeFull => Some("its volume is full"),
             Self::DataCorrupt => Some("its data is corrupt"),
             Self::ReleaseTooOld => Some("its release is too old"),

@@ -42,8 +42,7 @@ const VOLUME_WRITERS: [&str; 4] = [
 ];
 
 pub(super) fn is_ready(pod: &Pod) -> bool {
-    let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
-    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+    pod.condition("Ready", "True").is_some()
 }
 
 /// Returns what prevents a pod from running, or `None` if the pod is Ready, terminating or starting normally.

@@ -92,7 +92,7 @@ pub(crate) fn stored_fault(node: &StellarNode) -> Option<(Condition<'_>, Timesta
     Some((fault, stored.last_transition_time.as_ref()?.0))
 }
 
-fn has_consumer_labels(pod: &Pod) -> bool {
+pub(super) fn has_consumer_labels(pod: &Pod) -> bool {
     let name = pod.labels().get(labels::NAME).map(String::as_str);
     let component = pod.labels().get(labels::COMPONENT).map(String::as_str);
     name == Some(labels::STELLAR_NODE) && matches!(component, Some(labels::HORIZON | labels::SOROBAN_RPC))

@@ -26,6 +26,7 @@
 //! | `instances`, `conversions` | avoid converting unchanged objects again |
 //! | `consumers`, `consumer_pods` | summarise Horizon and RPC nodes and their pods |
 //! | `blocked` | explains why a pod is not running |
+//! | `machines` | infers from a pod that its machine has stopped reporting |
 //! | `problems` | selects the nodes to check for a full volume, corrupt data or an outdated release |
 //! | `starts` | reads what a starting pod reports about the ledger on its volume |
 //! | `votes` | reads the state of network upgrades |
@@ -48,6 +49,7 @@ mod conversions;
 pub mod convert;
 mod details;
 mod instances;
+pub(crate) mod machines;
 #[cfg(test)]
 mod memory_tests;
 pub(crate) mod namespaces;

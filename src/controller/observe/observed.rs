@@ -12,6 +12,7 @@ use kube::ResourceExt as _;
 use super::assemble::Objects;
 use super::cached_node::CachedNode;
 use super::consumer_pods::{self, ConsumerPods};
+use super::machines::LostMachines;
 use super::{consumers, convert, organisations, problems, user_managed, votes};
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::conditions::Finding;
@@ -60,6 +61,7 @@ pub struct Observed {
     pub(crate) probes: Option<BTreeMap<NodeId, Finding>>,
     /// The validators whose pod reports the same public key as another pod.
     pub(crate) shared_keys: BTreeMap<NodeId, SharedKey>,
+    pub(crate) lost_machines: LostMachines,
     /// A summary of the pods of each Horizon and RPC node.
     pub(crate) consumer_pods: BTreeMap<NodeId, ConsumerPods>,
     /// The Horizon and RPC nodes to check for a problem with their volume or release.
@@ -86,6 +88,7 @@ impl Observed {
             quorum_reports: None,
             probes: None,
             shared_keys: BTreeMap::new(),
+            lost_machines: LostMachines::default(),
             consumer_pods: BTreeMap::new(),
             consumers_to_diagnose: Vec::new(),
             diagnostics: Shared::default(),
@@ -147,6 +150,7 @@ impl Observed {
 
         observed.node_versions.extend(user_managed::node_versions(&observed));
         observed.shared_keys.extend(user_managed::shared_keys(&observed));
+        observed.lost_machines = LostMachines::find(&observed, objects);
         observed
     }
 
@@ -249,6 +253,7 @@ impl Observed {
             strict_budgets: newer.strict_budgets,
             user_managed_budgets: newer.user_managed_budgets,
             shared_keys: newer.shared_keys,
+            lost_machines: newer.lost_machines,
             consumer_pods: newer.consumer_pods,
             consumers_to_diagnose: newer.consumers_to_diagnose,
             rollouts: newer.rollouts,

@@ -70,6 +70,14 @@ pub(super) fn evaluate(
     decisions: &GroupDecisions,
 ) -> (ConnectedCondition, Option<Timestamp>) {
     let snapshot = &observed.snapshot;
+
+    // Nothing else that is known about such a pod is current, and no restart can replace it.
+    if let Some(problem) = observed.lost_machines.problems.get(&validator.id) {
+        return (
+            ConnectedCondition::new(NeedsUser, problem.reason.as_str(), &problem.message),
+            None,
+        );
+    }
     if let Some(condition) = check_stateful_set(validator, node) {
         return (condition, None);
     }

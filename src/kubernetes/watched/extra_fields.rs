@@ -1,4 +1,4 @@
-//! Carries the mounted PVCs and `minReadySeconds` of user-managed nodes in the cached [`Pod`] and [`StatefulSet`].
+//! Carries extra fields in the cached [`Pod`] and [`StatefulSet`]: mounted PVCs, `minReadySeconds` and `nodeName`.
 //!
 //! Those structs are public, so adding a field would break the released API. Instead, objects are deserialised into
 //! the `Wide*` types below, and the conversion stores the extra fields in *synthetic annotations*. These exist only in
@@ -23,9 +23,10 @@ use crate::labels;
 
 const PVCS_ANNOTATION: &str = "(claims)";
 const MIN_READY_ANNOTATION: &str = "(minReadySeconds)";
+const MACHINE_ANNOTATION: &str = "(nodeName)";
 
 pub(crate) fn is_synthetic_annotation(annotation: &str) -> bool {
-    [PVCS_ANNOTATION, MIN_READY_ANNOTATION].contains(&annotation)
+    [PVCS_ANNOTATION, MIN_READY_ANNOTATION, MACHINE_ANNOTATION].contains(&annotation)
 }
 
 /// Returns the PVCs that a container of a user-managed pod or StatefulSet can write to.
@@ -33,6 +34,11 @@ pub(crate) fn mounted_pvcs(object: &impl Resource, container: &str) -> Option<Mo
     let mut by_container: BTreeMap<String, MountedPvcs> =
         serde_json::from_str(object.annotations().get(PVCS_ANNOTATION)?).ok()?;
     by_container.remove(container)
+}
+
+/// Returns the machine that runs the pod. To save memory, it is kept only while the pod is unready or terminating.
+pub(crate) fn machine_name(pod: &Pod) -> Option<&String> {
+    pod.annotations().get(MACHINE_ANNOTATION)
 }
 
 /// Returns the `minReadySeconds` of a user-managed StatefulSet.
@@ -55,6 +61,7 @@ pub(super) struct WidePod {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct WidePodSpec {
+    node_name: Option<String>,
     init_containers: Option<Vec<Container>>,
     #[serde(default, deserialize_with = "or_default")]
     containers: Vec<WideContainer>,
@@ -112,6 +119,13 @@ impl From<WidePod> for Pod {
         {
             pod.annotations_mut()
                 .insert(PVCS_ANNOTATION.to_owned(), spec.pvcs_annotation(&[]));
+        }
+
+        if let Some(machine) = spec.as_ref().and_then(|spec| spec.node_name.as_ref())
+            && (pod.metadata.deletion_timestamp.is_some() || pod.condition("Ready", "False").is_some())
+        {
+            pod.annotations_mut()
+                .insert(MACHINE_ANNOTATION.to_owned(), machine.clone());
         }
 
         pod.spec = spec.map(WidePodSpec::narrow);

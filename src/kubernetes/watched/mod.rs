@@ -26,6 +26,14 @@ pub struct Pod {
 }
 
 impl Pod {
+    /// Returns the condition of this type, if it has this status.
+    pub(crate) fn condition(&self, r#type: &str, status: &str) -> Option<&PodCondition> {
+        let conditions = self.status.as_ref()?.conditions.as_ref()?;
+        conditions
+            .iter()
+            .find(|condition| condition.type_ == r#type && condition.status == status)
+    }
+
     /// Returns `true` if the pod is in a terminal phase.
     pub(crate) fn has_ended(&self) -> bool {
         let phase = self.status.as_ref().and_then(|status| status.phase.as_deref());

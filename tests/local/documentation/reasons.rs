@@ -28,6 +28,7 @@ fn documented_reasons_equal_those_of_the_code() {
         ("Reconciling", "Ledger"),
         ("Stalled", "Ledger"),
         ("Stalled", "Upgraded"),
+        ("Stalled", "MachineReachable"),
         ("Stalled", "StorageHealthy"),
         ("Stalled", "ProtocolSupported"),
         ("Stalled", "BackupCurrent"),
@@ -50,11 +51,11 @@ fn variants(file: &str, name: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn documented_reasons_of_troubles_equal_those_of_the_code() {
+fn documented_reasons_of_problems_equal_those_of_the_code() {
     let text = read("docs/status.md");
     let table = rows(section(&text, "## Volumes and releases")).into_iter().skip(1);
     let explained: BTreeSet<String> = table.flat_map(|row| code(&row[1])).collect();
-    assert_eq!(explained, variants("src/controller/model/problems.rs", "TroubleReason"));
+    assert_eq!(explained, variants("src/controller/model/problems.rs", "ProblemReason"));
 }
 
 #[test]

@@ -138,14 +138,21 @@ fn trimmed_container(container: Container) -> Container {
     }
 }
 
-/// Keeps the conditions that show whether the pod is Ready and why it cannot be scheduled.
+/// Keeps the conditions that show whether the pod is Ready, why it cannot be scheduled, or that its machine is lost.
 pub(crate) fn trimmed_conditions(conditions: Vec<PodCondition>) -> Vec<PodCondition> {
-    conditions.into_iter().filter_map(trimmed_condition).collect()
+    let is_unready = conditions
+        .iter()
+        .any(|condition| condition.type_ == "Ready" && condition.status == "False");
+    conditions
+        .into_iter()
+        .filter_map(|condition| trimmed_condition(condition, is_unready))
+        .collect()
 }
 
-fn trimmed_condition(mut condition: PodCondition) -> Option<PodCondition> {
+fn trimmed_condition(mut condition: PodCondition, is_pod_unready: bool) -> Option<PodCondition> {
     condition.message = match condition.type_.as_str() {
         "Ready" => None,
+        "ContainersReady" if is_pod_unready && condition.status == "True" => None,
         "PodScheduled" if condition.status == "False" => condition.message.as_deref().map(truncate_message),
         _ => return None,
     };

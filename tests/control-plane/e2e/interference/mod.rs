@@ -7,6 +7,7 @@ mod changed_by_hand;
 mod evicted;
 mod foreign_stateful_sets;
 mod foreign_webhook;
+mod lost_machine;
 mod never_ready;
 mod peers_list;
 mod restarted_by_hand;
