@@ -13,7 +13,7 @@ use crate::util::text::{plain, truncate};
 /// The maximum number of characters that a status quotes from a pod's report.
 const MAX_QUOTE_LENGTH: usize = 300;
 
-const APPLIED_MESSAGE: &str = "the ledger has its upgrades";
+const APPLIED_MESSAGE: &str = "the requested upgrades have been applied to the ledger";
 
 /// A validator, with everything that determines its vote.
 pub(super) struct Voter<'a> {
@@ -102,9 +102,12 @@ impl Voter<'_> {
 
     fn condition(&self, ledger: Option<&LedgerStatus>) -> Option<UpgradedCondition> {
         let (reason, message) = match &self.state.desired {
-            Some(Err(error)) => (UpgradedReason::Refused, format!("upgrades cannot be read: {error}")),
+            Some(Err(error)) => (
+                UpgradedReason::Refused,
+                format!("validatorConfig.upgrades cannot be read: {error}"),
+            ),
             _ if ledger.is_some_and(|ledger| self.is_stuck_at_protocol_zero(ledger)) => {
-                let message = "the network stays at protocol 0, which takes no transaction of an SDK: add \
+                let message = "the network stays at protocol 0, which rejects transactions from current SDKs: add \
                                `upgrades: { protocolVersion: Newest }` to the validatorConfig of each validator";
                 (UpgradedReason::ProtocolZero, message.to_owned())
             }
@@ -141,7 +144,8 @@ impl Voter<'_> {
             return (UpgradedReason::Refused, format!("upgrades.protocolVersion: {error}"));
         }
         if self.lacks_sidecar {
-            let message = "its pod has no sidecar that can vote, and gets one with its next template";
+            let message =
+                "the pod is too old to vote for upgrades; the vote starts after the operator has restarted the pod";
             return (UpgradedReason::Waiting, message.to_owned());
         }
 
@@ -167,7 +171,7 @@ impl Voter<'_> {
             Progress::Refused(error) => (UpgradedReason::Refused, truncate(error.clone(), MAX_QUOTE_LENGTH)),
             Progress::Armed => {
                 let message =
-                    "it votes for the upgrades in status.ledger.armed: they apply once a quorum votes for the same";
+                    "the validator is voting for the upgrades in status.ledger.armed, which apply once a quorum agrees";
                 (UpgradedReason::Armed, message.to_owned())
             }
             Progress::Applied => (UpgradedReason::Applied, with_wait(APPLIED_MESSAGE, protocol_wait)),
