@@ -24,7 +24,7 @@ pub(super) fn check_kind(object: &Value) -> Option<FieldError> {
 
     let is_operator_group = group.as_deref() == Some(labels::GROUP);
     if is_operator_group && kind != labels::KIND {
-        let message = format!("{} has no kind {kind:?}: write {}", labels::GROUP, labels::KIND);
+        let message = format!("{} has no kind {kind:?}: use {}", labels::GROUP, labels::KIND);
         return Some(FieldError::invalid("kind", message));
     }
 
@@ -34,7 +34,7 @@ pub(super) fn check_kind(object: &Value) -> Option<FieldError> {
         return None;
     }
 
-    let message = format!("{version:?} has no kind {kind}: write {}", labels::API_VERSION);
+    let message = format!("{version:?} has no kind {kind}: use {}", labels::API_VERSION);
     Some(FieldError::invalid("apiVersion", message))
 }
 
@@ -46,7 +46,7 @@ pub(super) fn check_metadata(metadata: &Value) -> Vec<FieldError> {
     if is_unnamed {
         errors.push(FieldError::required(
             "metadata.name",
-            "absent: write the name of the object",
+            "the object has no name: set this field",
         ));
     }
     errors.extend(check_metadata_fields(metadata, "metadata"));
@@ -94,7 +94,7 @@ pub(super) fn check_stateful_set(spec: &Value) -> Vec<FieldError> {
             let field = format!("spec{}", path.replace('/', "."));
             errors.push(FieldError::invalid(
                 field,
-                "it is not a number: write one, without quotes",
+                "the value is not a number: use a number without quotes",
             ));
         }
     }
@@ -110,7 +110,10 @@ fn require_string(field: &str, value: &Value) -> Option<FieldError> {
     if value.is_string() || value.is_null() {
         return None;
     }
-    Some(FieldError::invalid(field, "it is not a text: put it in quotes"))
+    Some(FieldError::invalid(
+        field,
+        "the value is not a string: put it in quotes",
+    ))
 }
 
 /// Checks the metadata of an object or a template. `path` is the prefix for the field names in errors.
@@ -120,7 +123,8 @@ fn check_metadata_fields(metadata: &Value, path: &str) -> Vec<FieldError> {
         let problem = match (name.as_str(), value) {
             ("labels" | "annotations", Value::Object(_)) => None,
             ("namespace", Value::String(text)) if !text.is_empty() && !is_dns_label(text) => Some(format!(
-                "{text:?} cannot be the name of a namespace: write a-z, 0-9 and - only, first and last no -"
+                "{text:?} is not a valid namespace name: use lowercase letters, digits or hyphens, and start and end \
+                 with a letter or digit"
             )),
             _ => check_object_meta_field(name, value),
         };
@@ -150,7 +154,8 @@ fn check_metadata_fields(metadata: &Value, path: &str) -> Vec<FieldError> {
     let annotations = metadata["annotations"].as_object().into_iter().flatten();
     let sizes = annotations.map(|(name, value)| name.len() + value.as_str().map_or(0, str::len));
     if sizes.sum::<usize>() > MAX_ANNOTATION_BYTES {
-        let message = format!("they are too long: write at most {MAX_ANNOTATION_BYTES} bytes");
+        let message =
+            format!("the annotations are too large: reduce them to at most {MAX_ANNOTATION_BYTES} bytes in total");
         errors.push(FieldError::invalid(format!("{path}.annotations"), message));
     }
 
@@ -164,6 +169,8 @@ fn check_object_meta_field(name: &str, value: &Value) -> Option<String> {
             Some("unknown field: correct its spelling or remove it".to_owned())
         }
         Ok(_) => None,
-        Err(error) => Some(format!("{error}: correct it, and put a number or a date in quotes")),
+        Err(error) => Some(format!(
+            "{error}: correct the value; a string that looks like a number or a date must be in quotes"
+        )),
     }
 }

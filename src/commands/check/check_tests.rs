@@ -115,7 +115,7 @@ fn kinds_of_other_groups_are_not_judged() {
     let other = node("a", "11626").replace("stellar.org/v1alpha1", "example.org/v1");
     let reports = checked(&format!("{other}---\n{}", node("b", "11626")));
     assert!(
-        reports[0].warnings[0].contains("write stellar.org/v1alpha1"),
+        reports[0].warnings[0].contains("use stellar.org/v1alpha1"),
         "{:?}",
         reports[0].warnings
     );
@@ -197,7 +197,7 @@ fn what_other_programs_write_gets_the_line_to_write() {
         (
             "nodeType:",
             "storage: {mode: Local}\n  nodeType:",
-            "write one of \"PersistentVolume\", \"EmptyDir\"",
+            "use one of \"PersistentVolume\", \"EmptyDir\"",
         ),
         (
             "nodeType:",
@@ -212,7 +212,7 @@ fn what_other_programs_write_gets_the_line_to_write() {
         (
             "  version: '1'\n",
             "",
-            "absent, and it must be written. Tag of the container image",
+            "this required field is missing. Tag of the container image",
         ),
         (
             "seedSecretRef: seed,",
@@ -512,13 +512,13 @@ fn a_number_or_a_time_in_another_form_gets_its_unit_or_an_example() {
         ("baseReserve: 0.5", "baseReserve: 0.5 is not a whole number of stroops"),
         (
             "baseFee: 100 stroops",
-            "a whole number of stroops (1 XLM is 10000000): write digits only",
+            "a whole number of stroops (1 XLM is 10000000): use digits only",
         ),
-        ("baseFee: '100'", "write it without quotes"),
-        ("baseFee: -1", "write 1 or more"),
+        ("baseFee: '100'", "remove the quotes"),
+        ("baseFee: -1", "use 1 or more"),
         ("maxTxSetSize: 1k", "a whole number of operations"),
-        ("time: '2037-01-20T17:00Z'", "write for example 2027-01-20T17:00:00Z"),
-        ("time: tomorrow", "write for example 2027-01-20T17:00:00Z"),
+        ("time: '2037-01-20T17:00Z'", "use a value such as 2027-01-20T17:00:00Z"),
+        ("time: tomorrow", "use a value such as 2027-01-20T17:00:00Z"),
     ] {
         let text = generated(1, &format!("upgrades: {{{upgrades}}}"));
         let said = printed(&text);
@@ -583,7 +583,7 @@ fn a_declared_key_is_compared_with_the_seed() {
     for (declared, warns) in [(seed.public_key(), false), (other.public_key(), true), ("G", true)] {
         let annotated = format!("name: v1, annotations: {{stellar.org/public-key: {declared}}}");
         let said = printed(&format!("{secret}{}", generated(1, "").replace("name: v1", &annotated)));
-        let advice = format!("is not the key of its seed: write {}", seed.public_key());
+        let advice = format!("does not match the validator's seed: set it to {}", seed.public_key());
         assert_eq!(said.contains(&advice), warns, "{said}");
         assert!(!said.contains("means nothing"), "{said}");
     }

@@ -28,10 +28,10 @@ static DATE_TIME: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
 pub(super) fn describe_mismatch(format: &str, value: &Value) -> Option<&'static str> {
     match format {
         "date-time" if !value.as_str().is_none_or(is_date_time) => {
-            Some("a time with seconds and a zone: write for example 2027-01-20T17:00:00Z")
+            Some("a timestamp with seconds and a time zone: use a value such as 2027-01-20T17:00:00Z")
         }
-        "int32" if !fits_in_bits(value, 32) => Some("a number of 32 bits: write a smaller one"),
-        "int64" if !value.is_i64() && !fits_in_bits(value, 64) => Some("a number of 64 bits: write a smaller one"),
+        "int32" if !fits_in_bits(value, 32) => Some("a 32-bit number: use a smaller value"),
+        "int64" if !value.is_i64() && !fits_in_bits(value, 64) => Some("a 64-bit number: use a smaller value"),
         _ => None,
     }
 }
@@ -51,8 +51,8 @@ pub(super) fn describe_whole_number(path: &str, value: &Value) -> String {
     let unit = UNITS.iter().find(|(suffix, _)| path.ends_with(suffix));
     let unit = unit.map(|(_, unit)| format!(" of {unit}")).unwrap_or_default();
     let fix = match value.as_str().map(str::parse::<i64>) {
-        Some(Ok(_)) => "write it without quotes",
-        _ => "write digits only",
+        Some(Ok(_)) => "remove the quotes",
+        _ => "use digits only",
     };
     format!("a whole number{unit}: {fix}")
 }

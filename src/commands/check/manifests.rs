@@ -44,13 +44,13 @@ pub(super) fn list_files(path: &Path) -> Result<Vec<PathBuf>, CheckError> {
     files.sort();
 
     let problem = if find_kustomization(path).is_some() {
-        "it is a kustomization: add -k, or pipe `kubectl kustomize` into `stellar-operator check -`"
+        "the directory is a kustomization: add -k, or pipe `kubectl kustomize` into `stellar-operator check -`"
     } else if !files.is_empty() {
         return Ok(files);
     } else if has_overlays {
-        "its directories are kustomizations: add -k, and name those that you apply"
+        "the subdirectories are kustomizations: add -k, and pass the subdirectories that you apply"
     } else {
-        "it has no file that ends in .yaml, .yml or .json"
+        "the directory has no file that ends in .yaml, .yml or .json"
     };
     Err(read_error(path, problem))
 }
@@ -79,7 +79,7 @@ pub(super) fn render_kustomization(directory: &Path) -> Result<(String, String),
     if find_kustomization(directory).is_none() {
         return Err(read_error(
             directory,
-            "it has no kustomization.yaml: name a directory that has one",
+            "the directory has no kustomization.yaml: with -k, pass a directory that contains that file",
         ));
     }
 
@@ -87,7 +87,7 @@ pub(super) fn render_kustomization(directory: &Path) -> Result<(String, String),
         .args(["kustomize", "--"])
         .arg(directory)
         .output()
-        .map_err(|error| read_error(directory, format!("-k needs kubectl, which does not start: {error}")))?;
+        .map_err(|error| read_error(directory, format!("failed to run kubectl, which -k requires: {error}")))?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         return Err(read_error(directory, without_seeds(stderr)));
@@ -128,7 +128,7 @@ fn read_text(source: impl Read, limit: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
     if source.take(limit.saturating_add(1)).read_to_end(&mut bytes)? as u64 > limit {
         return Err(io::Error::other(format!(
-            "it has more than {limit} bytes: give a smaller file"
+            "the input has more than {limit} bytes: use a smaller file"
         )));
     }
     Ok(encoding_rs::UTF_8.decode(&bytes).0.into_owned())
@@ -180,10 +180,10 @@ fn describe_exceeded_limit(error: &serde_saphyr::Error) -> Option<String> {
         BudgetBreach::Aliases { .. } | BudgetBreach::Anchors { .. } => {
             (MAX_ALIASES, "anchors or aliases: split the file")
         }
-        BudgetBreach::Depth { .. } => (MAX_DEPTH, "levels: leave out the object that nests so deeply"),
+        BudgetBreach::Depth { .. } => (MAX_DEPTH, "levels of nesting: remove the deeply nested object"),
         _ => return None,
     };
-    Some(format!("it has more than {limit} {detail}"))
+    Some(format!("the file has more than {limit} {detail}"))
 }
 
 /// Shortens a parser error by removing its source excerpt and its advice on parser options, and adds a hint.
@@ -193,10 +193,12 @@ fn describe_parse_error(error: &str, text: &str) -> String {
     let line = line.split(", set ").next().unwrap_or_default();
 
     if text.lines().any(|line| line.starts_with("NETWORK_PASSPHRASE")) {
-        return format!("{line}; if this is a stellar-core.cfg, `stellar-operator import` makes manifests of it");
+        return format!(
+            "{line}; if this is a stellar-core.cfg, convert it to manifests with `stellar-operator import`"
+        );
     }
     if text.contains("{{") {
-        return format!("{line}; if this is a template, check what `helm template` makes of it");
+        return format!("{line}; if this is a Helm template, check the output of `helm template` instead");
     }
     line.to_owned()
 }

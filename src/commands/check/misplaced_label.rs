@@ -53,7 +53,8 @@ fn annotation_without_label(object: &Value) -> Option<String> {
             .into_iter()
             .find(|name| map.get(*name).is_some_and(|value| value != "false"))?;
         Some(format!(
-            "{}[{name}]: it has an effect only on a StatefulSet with the label {}: add that label, or remove this",
+            "{}[{name}]: this setting has an effect only on a StatefulSet with the label {}: add that label, or \
+             remove the setting",
             pointer[1..].replace('/', "."),
             labels::JOIN
         ))
@@ -65,7 +66,8 @@ fn misplaced_join_label(object: &Value) -> Option<String> {
         let mut keys = object.pointer(pointer)?.as_object()?.keys();
         let name = keys.find(|key| resembles_join_label(key))?;
         Some(format!(
-            "{}[{name}]: it has no effect here: write {} as a label of your own StatefulSet, or of its pod template",
+            "{}[{name}]: this key has no effect here: set the label {} on the StatefulSet that runs stellar-core, or \
+             on its pod template",
             pointer[1..].replace('/', "."),
             labels::JOIN
         ))

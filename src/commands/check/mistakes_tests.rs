@@ -165,11 +165,11 @@ fn a_validator_of_a_public_network_needs_somebody_to_dial() {
     ] {
         let mut object = lonely.clone();
         json_patch::merge(&mut object["spec"], &more);
-        assert_warns(&[object], "nobody to dial", warns);
+        assert_warns(&[object], "no peer to connect to", warns);
     }
     assert_warns(
         &[lonely, node("other", "Validator", &json!({}))],
-        "nobody to dial",
+        "no peer to connect to",
         false,
     );
 }

@@ -74,7 +74,7 @@ pub struct CheckArgs {
     /// Manifests in YAML or JSON, with one or more documents each, or directories of them; - for standard input
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
-    /// Take each argument as a kustomization, and render it with `kubectl kustomize`
+    /// Treat each argument as a kustomization, and render it with `kubectl kustomize`
     #[arg(short, long)]
     pub(crate) kustomize: bool,
     /// Output format
@@ -90,8 +90,8 @@ pub(crate) enum Output {
     /// One line per problem
     #[default]
     Text,
-    /// A JSON list with one entry per object, and one with the field `unreadable` for each file or document that is
-    /// none
+    /// A JSON list with one entry per object, and an entry with the field `unreadable` for each file or document that
+    /// is not a manifest
     Json,
     /// One annotation per problem, for GitHub Actions
     Github,
@@ -110,7 +110,7 @@ pub enum CheckError {
         /// Number of the document, from 1.
         document: usize,
     },
-    #[error("the result cannot be written")]
+    #[error("failed to print the result")]
     Write(#[from] std::io::Error),
 }
 
@@ -149,7 +149,7 @@ impl CheckArgs {
         if reports.is_empty() && unreadable.is_empty() {
             unreadable.extend(files.into_iter().map(|(file, _)| CheckError::Read {
                 file,
-                source: std::io::Error::other("it holds no object, so nothing was checked"),
+                source: std::io::Error::other("the input contains no objects, so nothing was checked"),
             }));
         }
 
@@ -389,7 +389,7 @@ fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) {
     if let Err(error) = json_patch::patch(object, &mutation.patch) {
         report
             .warnings
-            .push(format!("the webhook's additions do not apply: {error}"));
+            .push(format!("failed to apply the webhook's defaults to the object: {error}"));
     }
 
     let verdict = validate(&Json::from(&*object), None, context);
@@ -442,7 +442,7 @@ fn foreign_group_warning(object: &Value) -> Option<String> {
         return None;
     }
     Some(format!(
-        "apiVersion: {} is another kind than that of this operator: write {} for a StellarNode of its own",
+        "apiVersion: {} does not belong to this operator: use {} if this operator should manage the StellarNode",
         object["apiVersion"],
         labels::API_VERSION
     ))
@@ -454,7 +454,7 @@ fn check_api_version(node: &Value) -> Option<FieldError> {
         return None;
     }
 
-    let message = format!("{version} is not served: write {}", labels::API_VERSION);
+    let message = format!("{version} is not a supported API version: use {}", labels::API_VERSION);
     Some(FieldError::invalid("apiVersion", message))
 }
 

@@ -95,7 +95,8 @@ impl<'a> Validator<'a> {
             && declared.trim() != key
         {
             verdict.warnings.push(format!(
-                "metadata.annotations: {} is not the key of its seed: write {key}, or delete the annotation",
+                "metadata.annotations: {} does not match the validator's seed: set it to {key}, or delete the \
+                 annotation",
                 labels::PUBLIC_KEY
             ));
         }
@@ -110,7 +111,8 @@ impl<'a> Validator<'a> {
         ] {
             if is_duplicated {
                 verdict.warnings.push(format!(
-                    "{QUORUM_SET}: two validators of its home domain have the same {key}: give each its own"
+                    "{QUORUM_SET}: two validators in this home domain have the same {key}: use a different value for \
+                     each validator"
                 ));
             }
         }
@@ -121,8 +123,8 @@ impl<'a> Validator<'a> {
             .any(|member| Some(&member.public_key) == self.key.as_ref() && member.history.is_some());
         if promises_archive && core_config::published(&self.config, &self.network).is_empty() {
             verdict.warnings.push(
-                "spec.validatorConfig.history: its entry in VALIDATORS names an archive, and it publishes none: write \
-                 publish: Commands, with the commands"
+                "spec.validatorConfig.history: this validator's entry in VALIDATORS names an archive, but the \
+                 validator publishes none: set publish: Commands, and add the commands"
                     .to_owned(),
             );
         }
@@ -140,7 +142,10 @@ impl<'a> Validator<'a> {
         if shares_network && self.key.is_some() && self.key == other.key && !shares_secret {
             verdict.errors.push(FieldError::duplicate(
                 "spec.validatorConfig.seedSecretRef",
-                format!("{name} has the same seed, and two nodes with one seed harm consensus: give each its own"),
+                format!(
+                    "{name} has the same seed, and two nodes with one seed harm consensus: use a separate seed for \
+                     each validator"
+                ),
             ));
         }
 
@@ -156,7 +161,8 @@ impl<'a> Validator<'a> {
             verdict.errors.push(FieldError::duplicate(
                 "spec.validatorConfig.history.commands.put",
                 format!(
-                    "{name} writes to the same archive, and two publishers can lose history: give each its own path"
+                    "{name} writes to the same archive, and two publishers can lose history: use a separate path for \
+                     each validator"
                 ),
             ));
         }
@@ -167,15 +173,15 @@ impl<'a> Validator<'a> {
                 .any(|ours| other.endpoints().any(|theirs| ours == theirs))
             {
                 verdict.warnings.push(format!(
-                    "{QUORUM_SET}: {name} is on {}, and lists the same ADDRESS or HISTORY in their home domain: give each \
-                     network its own",
+                    "{QUORUM_SET}: {name} is on {}, but lists the same ADDRESS or HISTORY for this home domain: use \
+                     separate addresses and archives for each network",
                     other.network.display_name()
                 ));
             }
         } else if let Some(missing) = self.missing_members(other) {
             verdict.warnings.push(format!(
-                "{QUORUM_SET}: it lacks {missing}, which {name} runs or lists in their home domain: list the same \
-                 VALIDATORS of it in both, with the public keys of their seeds"
+                "{QUORUM_SET}: the set lacks {missing}, which {name} uses or lists for the same home domain: list the \
+                 same VALIDATORS for that domain in both quorum sets, with the public keys of their seeds"
             ));
         }
     }
@@ -206,8 +212,8 @@ impl<'a> Validator<'a> {
             .any(|other| other.has_configured_peers && self.is_in_same_group(other))
         {
             verdict.warnings.push(format!(
-                "spec.validatorConfig.knownPeers: absent, and no validator of another organisation has an ADDRESS, so it \
-                 has nobody to dial on {}: write one of the two",
+                "spec.validatorConfig.knownPeers: not set, and no validator of another organisation has an ADDRESS, \
+                 so this validator has no peer to connect to on {}: set knownPeers, or add an ADDRESS in quorumSet",
                 self.network.display_name()
             ));
         }

@@ -20,7 +20,12 @@ pub(crate) fn errors(object: &Value) -> Vec<FieldError> {
 
     fields
         .into_iter()
-        .map(|field| FieldError::required(field, format!("it is not filled in: replace {FILL_IN}")))
+        .map(|field| {
+            FieldError::required(
+                field,
+                format!("the value is not filled in: replace the placeholder {FILL_IN}"),
+            )
+        })
         .collect()
 }
 

@@ -65,8 +65,8 @@ fn update_strategy_warning(stateful_set: &Value) -> Option<String> {
     }
 
     Some(format!(
-        "spec.updateStrategy: {} replaces it with OnDelete, so Argo CD shows this manifest as OutOfSync, and it is \
-         refused while the webhook is down: remove the field, or write only type: OnDelete",
+        "spec.updateStrategy: {} replaces this strategy with OnDelete, so Argo CD shows the manifest as OutOfSync, \
+         and applying the manifest fails while the webhook is down: remove the field, or set only type: OnDelete",
         labels::PROTECT
     ))
 }
@@ -77,8 +77,9 @@ fn budget_warnings(stateful_set: &Value, budgets: &[Budget<'_>]) -> Vec<String> 
     for budget in budgets {
         if budget.may_share_namespace(stateful_set) && pods.iter().any(|pod| budget.selector.matches(pod)) {
             warnings.push(format!(
-                "{}: PodDisruptionBudget {} selects these pods, and the operator adds its own for validators. Kubernetes \
-                 evicts no pod with two budgets, so drains fail: remove yours, in SDF's chart core.podDisruptionBudget",
+                "{}: PodDisruptionBudget {} selects these pods, and the operator adds its own for validators. \
+                 Kubernetes cannot evict a pod that has two budgets, so drains fail: remove your budget \
+                 (core.podDisruptionBudget in SDF's chart)",
                 labels::PROTECT,
                 budget.metadata["name"]
             ));

@@ -24,7 +24,7 @@ pub(crate) fn write_text(reports: &[Report], out: &mut dyn Write) -> io::Result<
 fn findings(report: &Report) -> Vec<String> {
     let mut lines = Vec::new();
     if !report.judged {
-        lines.push("not checked: there are no rules for it".to_owned());
+        lines.push("not checked: no rules apply to this object".to_owned());
     } else if report.errors.is_empty() && report.warnings.is_empty() {
         lines.push("fine".to_owned());
     }

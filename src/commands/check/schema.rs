@@ -17,8 +17,8 @@ use crate::kubernetes::names::edit_distance;
 /// Fields that the API server validates in its own way, or not at all on a create.
 const SKIPPED_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
 
-const UNKNOWN_FIELD: &str = "unknown field: kubectl refuses it, and what other clients send of it is lost; correct its spelling or \
-                       remove it";
+const UNKNOWN_FIELD: &str = "unknown field: kubectl rejects the field, and with other clients it is dropped; correct its spelling or remove \
+     it";
 /// The largest edit distance at which a known field is suggested for an unknown field.
 const MAX_EDIT_DISTANCE: usize = 2;
 /// The shortest name that counts as similar to a name that it is a prefix of.
@@ -112,13 +112,13 @@ fn hint(root: &JSONSchemaProps, path: &str) -> Option<String> {
             .map(|(_, candidate)| candidate.as_str())
             .collect();
         return Some(format!(
-            ": did you mean {}? kubectl refuses it, and what other clients send of it is lost",
+            ": did you mean {}? kubectl rejects an unknown field, and with other clients it is dropped",
             nearest.join(" or ")
         ));
     }
 
     let correct_path = find_field_path(root, name, MAX_SEARCH_DEPTH)?;
-    Some(format!(" in this place: write it as {correct_path}"))
+    Some(format!(" in this place: move it to {correct_path}"))
 }
 
 /// Returns how much two field names differ, or `None` if they are not similar.
@@ -229,7 +229,7 @@ fn check_fields(schema: &JSONSchemaProps, fields: &Map<String, Value>, path: &st
         if !fields.contains_key(name) {
             let description = field_schema(schema, name).and_then(|field| field.description.as_deref());
             let description = description.and_then(|text| text.split(". ").next()).unwrap_or_default();
-            let message = format!("absent, and it must be written. {}", description.trim_end_matches('.'));
+            let message = format!("this required field is missing. {}", description.trim_end_matches('.'));
             errors.push(FieldError::required(child_path(path, name), message.trim_end()));
         }
     }
@@ -258,14 +258,16 @@ fn describe_type_mismatch(schema: &JSONSchemaProps, value: &Value, path: &str) -
         if value.is_i64() || value.is_string() {
             return None;
         }
-        return Some("a whole number or a text".to_owned());
+        return Some("a whole number or a string".to_owned());
     }
 
     let expected = match schema.type_.as_deref()? {
-        "string" if value.is_object() || value.is_array() => "a text: write one value, or after | several lines",
-        "string" if !value.is_string() => "a text: put it in quotes",
+        "string" if value.is_object() || value.is_array() => {
+            "a string: use a single value, or a | block for several lines"
+        }
+        "string" if !value.is_string() => "a string: put it in quotes",
         "integer" if !is_whole(value) => return Some(formats::describe_whole_number(path, value)),
-        "number" if !value.is_number() => "a number: write it without quotes",
+        "number" if !value.is_number() => "a number: remove the quotes",
         "boolean" if !value.is_boolean() => "true or false, without quotes",
         "array" if !value.is_array() => "a list",
         "object" if !value.is_object() => "a map of fields",
@@ -284,7 +286,7 @@ fn check_enum(schema: &JSONSchemaProps, value: &Value, path: &str, errors: &mut 
     if !choices.is_empty() && !choices.contains(&value) {
         let choices: Vec<String> = choices.into_iter().map(describe_value).collect();
         let message = format!(
-            "{} is not supported: write one of {}",
+            "{} is not supported: use one of {}",
             describe_value(value),
             choices.join(", ")
         );
@@ -299,13 +301,13 @@ fn check_range(schema: &JSONSchemaProps, number: Option<f64>, value: &Value, pat
     if let Some(min) = schema.minimum.filter(|min| number < *min) {
         errors.push(FieldError::invalid(
             path,
-            format!("{value} is too small: write {min} or more"),
+            format!("{value} is too small: use {min} or more"),
         ));
     }
     if let Some(max) = schema.maximum.filter(|max| number > *max) {
         errors.push(FieldError::invalid(
             path,
-            format!("{value} is too large: write {max} or less"),
+            format!("{value} is too large: use {max} or less"),
         ));
     }
 }
@@ -313,20 +315,26 @@ fn check_range(schema: &JSONSchemaProps, number: Option<f64>, value: &Value, pat
 fn check_length(schema: &JSONSchemaProps, text: &str, path: &str, errors: &mut Vec<FieldError>) {
     let length = i64::try_from(text.chars().count()).unwrap_or(i64::MAX);
     if schema.min_length.is_some_and(|min| length < min) {
-        errors.push(FieldError::invalid(path, "empty: write a value"));
+        errors.push(FieldError::invalid(path, "the string is empty: set a value"));
     }
     if let Some(max) = schema.max_length.filter(|max| length > *max) {
-        errors.push(FieldError::invalid(path, format!("longer than {max} characters")));
+        errors.push(FieldError::invalid(
+            path,
+            format!("the value is longer than {max} characters: shorten it"),
+        ));
     }
 }
 
 fn check_count(schema: &JSONSchemaProps, items: &[Value], path: &str, errors: &mut Vec<FieldError>) {
     let count = i64::try_from(items.len()).unwrap_or(i64::MAX);
     if schema.min_items.is_some_and(|min| count < min) {
-        errors.push(FieldError::invalid(path, "an empty list: write an entry"));
+        errors.push(FieldError::invalid(path, "an empty list is not allowed: add an entry"));
     }
     if let Some(max) = schema.max_items.filter(|max| count > *max) {
-        errors.push(FieldError::invalid(path, format!("more than {max} entries")));
+        errors.push(FieldError::invalid(
+            path,
+            format!("the list has more than {max} entries: remove some"),
+        ));
     }
 }
 

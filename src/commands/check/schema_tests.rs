@@ -64,18 +64,18 @@ fn a_null_is_removed_where_the_schema_allows_none() {
 fn what_the_schema_refuses_is_named() {
     let spec = |field: &str, value: Value| with(validator("v1"), &format!("/spec/{field}"), &value);
     for (object, field, word) in [
-        (json!({ "kind": "StellarNode" }), "spec", "absent"),
-        (spec("network", Value::Null), "spec.network", "absent"),
+        (json!({ "kind": "StellarNode" }), "spec", "is missing"),
+        (spec("network", Value::Null), "spec.network", "is missing"),
         (spec("network", json!("")), "spec.network", "empty"),
         (spec("version", json!(26)), "spec.version", "put it in quotes"),
         (spec("suspended", json!("yes")), "spec.suspended", "true or false"),
         (spec("replicas", json!("1")), "spec.replicas", "a whole number"),
         (spec("replicas", json!(1.5)), "spec.replicas", "a whole number"),
-        (spec("replicas", json!(-1)), "spec.replicas", "write 0 or more"),
+        (spec("replicas", json!(-1)), "spec.replicas", "use 0 or more"),
         (
             spec("replicas", json!(1_i64 << 40)),
             "spec.replicas",
-            "write 2147483647 or less",
+            "use 2147483647 or less",
         ),
         (
             spec("nodeType", json!("Core")),
@@ -85,20 +85,20 @@ fn what_the_schema_refuses_is_named() {
         (
             spec("podAnnotations", json!({ "a": 1 })),
             "spec.podAnnotations.a",
-            "a text",
+            "a string",
         ),
         (
             spec("resources", json!({ "limits": { "cpu": true } })),
             "spec.resources.limits.cpu",
-            "a text",
+            "a string",
         ),
-        (spec("storage", json!({ "size": 100 })), "spec.storage.size", "a text"),
+        (spec("storage", json!({ "size": 100 })), "spec.storage.size", "a string"),
         (spec("storage", json!("100Gi")), "spec.storage", "a map"),
         (spec("affinity", json!([])), "spec.affinity", "a map"),
         (
             spec("sidecars", json!([{ "name": "a" }])),
             "spec.sidecars[0].image",
-            "absent",
+            "is missing",
         ),
         (
             spec("tolerations", json!([{ "kye": "a" }])),
@@ -118,7 +118,7 @@ fn what_the_schema_refuses_is_named() {
         (
             spec("validatorConfig/database", json!({ "secretKeyRef": { "name": "a" } })),
             "spec.validatorConfig.database.secretKeyRef.key",
-            "absent",
+            "is missing",
         ),
         (
             spec("suspendd", json!(true)),
@@ -133,12 +133,12 @@ fn what_the_schema_refuses_is_named() {
         (
             spec("peerPort", json!(11625)),
             "spec.peerPort",
-            "unknown field in this place: write it as spec.validatorConfig.peerPort",
+            "unknown field in this place: move it to spec.validatorConfig.peerPort",
         ),
         (
             spec("validatorConfig/version", json!("1")),
             "spec.validatorConfig.version",
-            "write it as spec.version",
+            "move it to spec.version",
         ),
         (
             spec("whatever", json!(1)),
@@ -148,12 +148,12 @@ fn what_the_schema_refuses_is_named() {
         (
             spec("validatorConfig/peerPort", json!(0)),
             "spec.validatorConfig.peerPort",
-            "write 1 or more",
+            "use 1 or more",
         ),
         (
             spec("validatorConfig/peerPort", json!(70000)),
             "spec.validatorConfig.peerPort",
-            "write 65535 or less",
+            "use 65535 or less",
         ),
         (
             spec("validatorConfig/knownPeers", json!("a")),
@@ -163,7 +163,7 @@ fn what_the_schema_refuses_is_named() {
         (
             spec("validatorConfig/knownPeers", json!(["a", 1])),
             "spec.validatorConfig.knownPeers[1]",
-            "a text",
+            "a string",
         ),
         (
             spec("validatorConfig/knownPeersRef", json!({ "key": "k".repeat(254) })),
@@ -177,7 +177,7 @@ fn what_the_schema_refuses_is_named() {
                 &json!({ "stellarCoreUrl": "http://a" }),
             ),
             "spec.horizonConfig.databaseSecretRef",
-            "absent",
+            "is missing",
         ),
         (with(validator("v1"), "/spce", &json!({})), "spce", "unknown field"),
     ] {

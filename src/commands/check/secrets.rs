@@ -85,7 +85,8 @@ pub(super) fn check_backup(node: &SourceObject<'_>, objects: &[SourceObject<'_>]
     let (valid, invalid): (Vec<_>, Vec<_>) = entries(secret).partition(|entry| is_key(entry.key));
     for Entry { key, .. } in invalid {
         let message = format!(
-            "key {key:?} of Secret {name}: use only letters, digits and -_. in a key, without `export` or blanks"
+            "key {key:?} of Secret {name}: use only letters, digits and -_. in a key, without `export` or \
+                     spaces"
         );
         verdict.errors.push(FieldError::invalid(FIELD, message));
     }
@@ -94,7 +95,7 @@ pub(super) fn check_backup(node: &SourceObject<'_>, objects: &[SourceObject<'_>]
     let settings = Settings::new(valid.iter().rev().map(|entry| (entry.key, &entry.value)));
     for key in settings.unused_variables() {
         verdict.warnings.push(format!(
-            "{FIELD}: the backup does not read key {key} of Secret {name}: use one that docs/backup.md lists"
+            "{FIELD}: the backup does not read key {key} of Secret {name}: use a key that docs/backup.md lists"
         ));
     }
     if let Err(error) = settings.client(&url.bucket) {

@@ -33,8 +33,10 @@ pub(super) fn public_key(
             Ok(seed) => return Some(Ok(seed.public_key().to_owned())),
             Err(error) => error.to_string(),
         },
-        None if has_key => "it is not a text: write the seed below stringData, or in base64 below data".to_owned(),
-        None => "it is absent: add it, or name the seed's key in seedSecretKey".to_owned(),
+        None if has_key => {
+            "the value cannot be decoded as text: put the seed under stringData, or in base64 under data".to_owned()
+        }
+        None => "the key is absent: add it, or set seedSecretKey to the key that holds the seed".to_owned(),
     };
 
     let message = format!("key {key} of Secret {}: {reason}", reference.name);

@@ -32,13 +32,13 @@ enum Output {
 #[derive(Debug, thiserror::Error)]
 pub enum CrdError {
     /// A bug in this program.
-    #[error("the CustomResourceDefinition cannot be written as YAML")]
+    #[error("failed to serialise the CustomResourceDefinition as YAML")]
     Yaml(#[from] serde_saphyr::SerializeError),
     /// A bug in this program.
-    #[error("the schema cannot be written as JSON")]
+    #[error("failed to serialise the schema as JSON")]
     Json(#[from] serde_json::Error),
     /// Standard output is closed.
-    #[error("the result cannot be written")]
+    #[error("failed to print the result")]
     Output(#[from] std::io::Error),
 }
 

@@ -85,9 +85,9 @@ impl<'a> PodComparison<'a> {
 
     fn describe_network_policy(&self, name: &str, selector: &Value) -> Option<String> {
         let advice = if selects(selector, &self.new) {
-            "selects the new pod: allow the ports of docs/networking.md there"
+            "selects the new pod: make sure that the policy allows the ports listed in docs/networking.md"
         } else if selects(selector, &self.old) {
-            "will not select the new pod: correct its podSelector, and allow the ports of docs/networking.md"
+            "will not select the new pod: correct its podSelector, and allow the ports listed in docs/networking.md"
         } else {
             return None;
         };
@@ -126,20 +126,21 @@ impl<'a> PodComparison<'a> {
             if self.is_peer_port(target) {
                 if stays && target.is_string() && target != labels::PEER_PORT_NAME {
                     problems.push(format!(
-                        "has the targetPort {target}, a name that the new pod lacks: write {}",
+                        "has the targetPort {target}, a name that the new pod lacks: change it to {}",
                         self.peer_port
                     ));
                 }
             } else if !is_redirected_to_archive {
                 problems.push(format!(
-                    "will lead nowhere from its port {service_port}: docs/networking.md has the ports of the new pod"
+                    "will have no backend for port {service_port}: see docs/networking.md for the ports of the new pod"
                 ));
             }
         }
 
         if !stays && is_set(&service["metadata"]["annotations"]) {
             problems.push(
-                "is replaced by one without its annotations: check whether your DNS records need them".to_owned(),
+                "will be replaced by a Service without its annotations: check whether your DNS records depend on them"
+                    .to_owned(),
             );
         }
         for problem in problems {
@@ -155,8 +156,8 @@ impl<'a> PodComparison<'a> {
 
     fn describe_selector_fix(&self, is_shared: bool) -> String {
         if is_shared {
-            return "will not select the new pod: let it select by a label of all its pods, and add that to \
-                    spec.podLabels"
+            return "will not select the new pod: select by a label that all of the Service's pods share, and add that \
+                    label to spec.podLabels"
                 .to_owned();
         }
 
@@ -189,7 +190,8 @@ impl<'a> PodComparison<'a> {
         let lost: Vec<_> = lost.map(|(key, value)| format!("{key}={value}")).collect();
         if !lost.is_empty() {
             node.add_note(format!(
-                "the new pod lacks {}: correct each Service, policy, monitor and affinity that selects by that",
+                "the new pod lacks {}: correct each Service, policy, monitor and affinity that selects by these \
+                 labels",
                 lost.join(", ")
             ));
         }
@@ -199,25 +201,27 @@ impl<'a> PodComparison<'a> {
         let peer_port = self.peer_port;
         if workload.pod["hostNetwork"] == true {
             node.add_note(format!(
-                "hostNetwork ends: if peers dial port {peer_port} of its machine, give them a Service (docs/networking.md)"
+                "hostNetwork is not carried over: if peers connect to port {peer_port} of the machine, create a \
+                 Service for them (docs/networking.md)"
             ));
         }
 
         for port in &self.ports {
             if let Some(number) = port["hostPort"].as_u64().filter(|number| *number > 0) {
                 node.add_note(format!(
-                    "the hostPort {number} ends: if others dial it, give them a Service (docs/networking.md)"
+                    "the hostPort {number} is not carried over: if clients connect to that port, create a Service for \
+                     them (docs/networking.md)"
                 ));
             }
             if port["containerPort"] != peer_port {
                 node.record_dropped(
                     format!("the port {}", port["containerPort"]),
-                    "the new pod has the ports of docs/networking.md",
+                    "the new pod has only the ports listed in docs/networking.md",
                 );
             } else if port["name"].is_string() && port["name"] != labels::PEER_PORT_NAME {
                 node.record_dropped(
                     format!("the port name {}", port["name"]),
-                    &format!("Services and policies must use {peer_port}"),
+                    &format!("Services and policies must use the port number {peer_port}"),
                 );
             }
         }
@@ -230,7 +234,8 @@ impl<'a> PodComparison<'a> {
             && ![peer_port, core_container::DEFAULT_PEER_PORT.into()].contains(&declared.number.into())
         {
             node.add_note(format!(
-                "the old pod declares the peer port {}, and its config has {peer_port}: set peerPort to the one that peers dial",
+                "the old pod declares the peer port {}, but its config has {peer_port}: set peerPort to the port that \
+                 peers connect to",
                 declared.number
             ));
         }
@@ -264,7 +269,8 @@ fn check_dns_name(
     let new = labels::pod_host(&node.name, &node.namespace);
     if old != new {
         node.add_note(format!(
-            "the DNS name {old}.svc ends with the old pod: write {new}.svc in the configs that use it"
+            "the DNS name {old}.svc stops resolving when the old pod is deleted: replace it with {new}.svc in your \
+             configs"
         ));
     }
 }

@@ -134,7 +134,7 @@ fn move_local_archives(config: &mut Table, node: &mut ImportedNode) {
                 node.paths.push((path, subdirectory));
             }
             (None, Some(path)) => node.add_note(format!(
-                "HISTORY.{name} reads {path}, which the new pod lacks: give it a URL"
+                "HISTORY.{name} reads {path}, which the new pod lacks: change the get command to download from a URL"
             )),
             (None, None) => {}
         }
@@ -165,8 +165,9 @@ fn local_directory(command: &str, suffix: &str) -> Option<String> {
 fn publish_on_volume(name: &str, path: String, node: &mut ImportedNode) {
     node.set_validator_field("history", json!({ "publish": "Volume" }));
     node.add_note(format!(
-        "HISTORY.{name} moves from {path} to {HISTORY_SUBDIR}/ on the volume. The pod serves it inside the cluster, at \
-         http://{}.svc:{}/. If a web server publishes it now, route that URL there",
+        "HISTORY.{name} moves from {path} to {HISTORY_SUBDIR}/ on the volume. The pod serves the archive inside the \
+         cluster, at http://{}.svc:{}/. If a web server publishes the archive now, route its public URL to this \
+         address",
         labels::pod_host(&node.name, &node.namespace),
         labels::HISTORY_PORT
     ));

@@ -130,13 +130,13 @@ fn each_way_to_the_old_pod_stays_or_is_named() {
     for words in [
         "Service a will not select the new pod: replace its selector by statefulset.kubernetes.io/pod-name: old-0",
         "Service b has the targetPort \"p2p\"",
-        "Service c will lead nowhere",
+        "Service c will have no backend",
         "NetworkPolicy p will not select",
         "lacks app.kubernetes.io/instance=prod",
         "hostPort 31625",
-        "hostNetwork ends",
+        "hostNetwork is not carried over",
         "declares the peer port 7000",
-        "old-0.all.stellar.svc ends",
+        "old-0.all.stellar.svc stops resolving",
         "the volume \"spare\"",
         "PW may hold a password",
     ] {

@@ -56,8 +56,8 @@ pub(super) fn convert(input: &Input, workload: &Workload<'_>, config: Input) -> 
         return Err(node.error(&error.field, &error.message));
     }
     if object["spec"]["replicas"].as_u64().is_some_and(|replicas| replicas > 1) {
-        let message =
-            "several pods share this config, and a validator has one: import the stellar-core.cfg of each pod";
+        let message = "several pods share this config, but a StellarNode validator runs a single pod: import the \
+                       stellar-core.cfg of each pod";
         return Err(node.error("spec.replicas", message));
     }
 
@@ -131,7 +131,8 @@ impl Workload<'_> {
             || is_set(&self.core_container()["command"])
         {
             node.add_note(format!(
-                "the old pod has a command or arguments of its own: check that it runs with {path}, and needs no other flag or program"
+                "the old pod has a custom command or arguments: check that stellar-core runs with {path}, and needs \
+                 no other flag or program"
             ));
         }
     }
@@ -207,14 +208,16 @@ impl Workload<'_> {
         let reserved_name = labels::config_map_name(&node.name);
         if self.shares_config_map(&reserved_name) {
             let message = format!(
-                "other pods read the ConfigMap {reserved_name}, whose name the operator needs: give them a copy first"
+                "other pods read the ConfigMap {reserved_name}, whose name the operator needs: switch those pods to a \
+                 copy with another name first"
             );
             return Err(node.error("metadata.name", &message));
         }
         if mounts_config_map(self.pod, &reserved_name) {
             old_objects.replaced.push(format!("configmap/{reserved_name}"));
             node.add_note(format!(
-                "the operator needs the name of the ConfigMap {reserved_name}, so that goes with the old pod: keep a copy, and let no other pod read it"
+                "the operator needs the name of the ConfigMap {reserved_name}, so that ConfigMap is deleted with the \
+                 old pod: keep a copy, and make sure that no other pod reads it"
             ));
         }
 
@@ -227,7 +230,10 @@ impl Workload<'_> {
                 .flatten();
             let other_keys: Vec<_> = keys.map(|(key, _)| key).filter(|key| *key != config.key).collect();
             for key in &other_keys {
-                node.record_dropped(*key, &format!("of the ConfigMap {name}, only the config is converted"));
+                node.record_dropped(
+                    *key,
+                    &format!("only the stellar-core config in the ConfigMap {name} is converted"),
+                );
             }
 
             let is_obsolete = other_keys.is_empty()
@@ -260,7 +266,7 @@ fn drop_reason(field: &str) -> &'static str {
     match field {
         "envFrom" => "add each variable that the archives or the database need to spec.env",
         "hostAliases" | "dnsConfig" => {
-            "the new pod has only the cluster's DNS, which must know each host of the config"
+            "the new pod uses only the cluster's DNS, so check that every host in the config resolves there"
         }
         _ => "the operator builds the pod",
     }

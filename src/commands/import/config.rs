@@ -136,7 +136,8 @@ fn convert_network(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), Inp
     let network = Network::parse(passphrase);
     if network.passphrase() != passphrase {
         let message = format!(
-            "a StellarNode takes {passphrase:?} for the name of SDF's network: write {:?} if you mean that",
+            "a StellarNode treats the passphrase {passphrase:?} as the name of SDF's network: set NETWORK_PASSPHRASE \
+             to {:?} if you mean that network",
             network.passphrase()
         );
         return Err(file.error("NETWORK_PASSPHRASE", None, message));
@@ -144,7 +145,7 @@ fn convert_network(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), Inp
 
     let spec_has_network = node.spec["network"].as_str().is_some_and(|name| name != FILL_IN);
     if spec_has_network && node.network() != network {
-        let message = "NETWORK_PASSPHRASE is not that of spec.network: correct the one that is not in use";
+        let message = "NETWORK_PASSPHRASE does not match spec.network: set both to the network that the node runs on";
         return Err(file.error("NETWORK_PASSPHRASE", None, message));
     }
 
@@ -208,7 +209,7 @@ fn secret_for_file(setting: &str, secret: SecretKind, key: &str, node: &mut Impo
         return reference;
     }
 
-    node.add_note(format!("secrets/{secret}.env needs the content of {path}"));
+    node.add_note(format!("copy the content of {path} into secrets/{secret}.env"));
     node.store_secret(secret, key, FILL_IN)
 }
 
@@ -236,7 +237,8 @@ fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode
     } else if !is_watcher && has_home_domain && config.contains_key("HOME_DOMAINS") {
         "HOME_DOMAINS"
     } else if is_complete_config {
-        let message = "it has neither [QUORUM_SET] nor [[VALIDATORS]]: give the config with which the validator runs";
+        let message = "the config has neither [QUORUM_SET] nor [[VALIDATORS]]: pass the complete config that the \
+                       validator runs with";
         return Err(file.input.error(None, message));
     } else {
         return Ok(());
@@ -251,7 +253,10 @@ fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode
     };
     let change = match [watcher_set, validator_set].map(|set| set.map(describe_thresholds)) {
         [Some(old), Some(new)] if old != new => {
-            format!(". stellar-core adds it to [[VALIDATORS]], so the threshold of its set goes from {old} to {new}")
+            format!(
+                ". stellar-core adds the node to [[VALIDATORS]], so the threshold of the quorum set goes from \
+                     {old} to {new}"
+            )
         }
         _ => String::new(),
     };
@@ -259,15 +264,21 @@ fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode
     match (problem, is_watcher) {
         (Some(problem), false) => return Err(file.error(key, None, problem)),
         (Some(problem), true) => {
-            let message = format!("this node only watches, and as a validator it is refused: {problem}{change}");
+            let message = format!(
+                "this node only watches the network, and its config is invalid for a validator: {problem}{change}"
+            );
             return Err(file.error(key, None, message));
         }
         (None, true) => node.add_note(format!(
-            "NODE_IS_VALIDATOR is not true, so the old node only watches. The new one votes, and no other node may vote with its seed{change}"
+            "NODE_IS_VALIDATOR is not true, so the old node only watches the network. The new node will vote, and no \
+             other node may vote with its seed{change}"
         )),
         (None, false) if key == "HOME_DOMAINS" => {
             config.extend(toml::toml! { QUORUM_SET = { VALIDATORS = ["$self"] } });
-            node.add_note("it lists no other validator, so it trusts only itself: quorumSet now says that as [QUORUM_SET]");
+            node.add_note(
+                "the config lists no other validator, so the node trusts only itself: quorumSet now states this in a \
+                 [QUORUM_SET]",
+            );
         }
         (None, false) => {}
     }
@@ -341,7 +352,7 @@ fn convert_database(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), In
         _ if setting.starts_with(FILE_PREFIX) => secret_for_file(setting, SecretKind::Database, KEY, node),
         Some(("sqlite3", path)) => {
             if node.take_field("validatorConfig.database").is_some() {
-                node.record_dropped("spec.database", "its config names an SQLite database");
+                node.record_dropped("spec.database", "the node's config names an SQLite database");
             }
             node.paths
                 .extend(sqlite_files(path).into_iter().zip(sqlite_files(DATABASE)));
@@ -355,7 +366,7 @@ fn convert_database(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), In
             return Err(file.error(
                 KEY,
                 None,
-                "DATABASE names no database: begin it with sqlite3:// or postgresql://",
+                "DATABASE is not a supported connection string: it must start with sqlite3:// or postgresql://",
             ));
         }
     };
@@ -395,10 +406,11 @@ fn replace_local_host(keywords: &str, node: &mut ImportedNode) -> String {
     }
 
     node.add_note(if node.is_on_machine() {
-        "PostgreSQL runs beside the old node. Let the new pod reach it, and write that host into secrets/database.env"
+        "PostgreSQL runs on the old node's machine. Make the database reachable from the new pod, and set its host in \
+         secrets/database.env"
     } else {
-        "DATABASE names no other host, and a PostgreSQL or proxy in the old pod stops with it. Run that elsewhere, and \
-         write its host into secrets/database.env"
+        "DATABASE points to a PostgreSQL or proxy inside the old pod, which stops with that pod. Run the database or \
+         proxy elsewhere, and set its host in secrets/database.env"
     });
 
     let password = if connection_value(&settings, "password").is_none() {

@@ -179,7 +179,8 @@ fn check_file(location: &str, path: &str, node: &mut ImportedNode) {
         " unless the image has it"
     };
     node.add_note(format!(
-        "{location} needs {path}, which the new pod lacks{caveat}: mount it with spec.volumes (docs/platforms.md), and write its new path"
+        "{location} needs {path}, which the new pod lacks{caveat}: mount it with spec.volumes (docs/platforms.md), \
+         and update the path"
     ));
 }
 
@@ -194,11 +195,11 @@ pub(super) fn check_host(location: &str, name: &str, node: &mut ImportedNode) {
     let is_short = !name.contains(['.', ':']) || name.ends_with(".docker.internal");
     if is_local(name) {
         node.add_note(format!(
-            "{location} names {name}, which will be the new pod itself: write an address that the pod reaches"
+            "{location} names {name}, which will be the new pod itself: use an address that is reachable from the pod"
         ));
     } else if is_short && node.is_on_machine() {
         node.add_note(format!(
-            "{location} names the host {name}: check that the cluster resolves it, or write its full name"
+            "{location} names the host {name}: check that the cluster resolves it, or use its fully qualified name"
         ));
     }
 }

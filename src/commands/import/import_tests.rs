@@ -366,7 +366,7 @@ fn each_archive_is_kept() {
 #[test]
 fn bad_input_gets_its_line_and_writes_nothing() {
     for (text, place, words) in [
-        (String::new(), "0: ", "it is empty"),
+        (String::new(), "0: ", "the file is empty"),
         ("PEER_PORT=1".to_owned(), "0: ", "neither [QUORUM_SET]"),
         (
             config(0, "METADATA_OUTPUT_STREAM='a'"),
@@ -515,7 +515,12 @@ fn a_stellar_toml_names_the_validator() {
     let written = run(&[&published, &config(0, "")], &[]).unwrap();
     written.says("Wrote first");
     written.says("Point a.example at");
-    assert!(run(&[&published], &[]).err().unwrap().contains("it is a stellar.toml"));
+    assert!(
+        run(&[&published], &[])
+            .err()
+            .unwrap()
+            .contains("the file is a stellar.toml")
+    );
 }
 
 #[test]

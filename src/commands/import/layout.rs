@@ -41,7 +41,10 @@ pub(super) fn assign_directories(nodes: &mut [ImportedNode]) {
         let mut names = std::iter::once(node.name.clone()).chain((2..).map(|number| format!("{}-{number}", node.name)));
         let directory = names.find(|name| taken.insert(name.clone())).unwrap_or_default();
         if directory != node.name {
-            node.add_note("its name is taken here. Two nodes with one name need different clusters or namespaces");
+            node.add_note(
+                "the directory with this node's name is taken, so a number was appended. Two nodes with the same name \
+                 must run in different clusters or namespaces",
+            );
         }
         node.directory = format!("{directory}/");
     }

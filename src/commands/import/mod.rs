@@ -72,13 +72,13 @@ pub(crate) struct ImportArgs {
     /// input
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// The namespace of the nodes whose files name none
+    /// The namespace for nodes whose input does not specify a namespace
     #[arg(short, long, default_value = NAMESPACE, value_parser = parse_namespace)]
     namespace: String,
-    /// The name of the validator of a stellar-core.cfg; repeat it in the order of the files
+    /// The StellarNode name for a stellar-core.cfg; repeat the flag in the order of the files
     #[arg(long)]
     name: Vec<String>,
-    /// The image tag of the release that runs with the stellar-core.cfg, such as 27.1.0
+    /// The image tag of the stellar-core release that currently uses the stellar-core.cfg, such as 27.1.0
     #[arg(long, value_name = "TAG", value_parser = parse_tag)]
     core_version: Option<String>,
 }
@@ -90,14 +90,15 @@ pub(crate) enum ImportError {
     #[error("nothing was written")]
     Input(#[from] InputError),
     #[error(
-        "{0} has no stellar-core.cfg to apply to, and a node of a cluster keeps its name and version: leave it out"
+        "{0} has no stellar-core.cfg to apply to, and a node imported from manifests keeps its name and version: \
+             remove the flag"
     )]
     UnusedFlag(&'static str),
-    #[error("a manifest cannot be written as YAML")]
+    #[error("failed to serialise a manifest as YAML")]
     Yaml(#[from] serde_saphyr::ser::Error),
     #[error(transparent)]
     Write(#[from] InitError),
-    #[error("the next steps cannot be printed")]
+    #[error("failed to print the next steps")]
     Output(#[from] io::Error),
 }
 
@@ -131,7 +132,10 @@ impl ImportArgs {
             // Empty input usually means that an earlier command in a pipeline failed.
             if input.text.trim().is_empty() {
                 return Err(input
-                    .error(None, "it is empty: give a stellar-core.cfg, or manifests")
+                    .error(
+                        None,
+                        "the file is empty: pass a stellar-core.cfg or Kubernetes manifests",
+                    )
                     .into());
             }
             if input.is_yaml() {
@@ -161,8 +165,8 @@ impl ImportArgs {
         if nodes.is_empty()
             && let Some(stellar_toml) = configs.first()
         {
-            let message = "it is a stellar.toml, which has no seed and no quorum set: also give the stellar-core.cfg \
-                           of each validator";
+            let message = "the file is a stellar.toml, which has no seed and no quorum set: also pass the stellar-core.cfg of \
+                 each validator";
             return Err(stellar_toml.input.error(None, message).into());
         }
         Ok(nodes)
@@ -185,8 +189,8 @@ impl ImportArgs {
         config::convert(file, &mut node)?;
 
         node.add_note(format!(
-            "its address stays with the old machine: peers that dial port {} there, and firewalls that admit it, need \
-             the new one",
+            "the node's IP address will change: update the peers that connect to port {} of the old machine, and the \
+             firewalls that allow the old address",
             node.peer_port()
         ));
         Ok(node)
@@ -246,8 +250,8 @@ impl ImportArgs {
             }
             ([workload, ..], _) => return Err(input.error(None, workload.missing_config_advice()).into()),
             ([], _) => {
-                let message = "it has no StellarNode, and no StatefulSet with the ConfigMap of its stellar-core.cfg: give the \
-                               output of `helm get manifest` or of `kubectl get stellarnodes -o yaml`";
+                let message = "the file has no StellarNode, and no StatefulSet with the ConfigMap of its stellar-core.cfg: pass \
+                     the output of `helm get manifest` or of `kubectl get stellarnodes -o yaml`";
                 return Err(input.error(None, message).into());
             }
         }
@@ -290,7 +294,7 @@ fn depends_on_placeholder(node: &ImportedNode, field: &str) -> bool {
 
 fn parse_tag(text: &str) -> Result<String, &'static str> {
     if !is_image(&format!("stellar/image:{text}")) {
-        return Err("write the tag of an image, such as 27.1.0");
+        return Err("use an image tag, such as 27.1.0");
     }
     Ok(text.to_owned())
 }

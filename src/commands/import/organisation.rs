@@ -48,7 +48,7 @@ pub(super) fn refuse_shared_seeds(nodes: &[ImportedNode]) -> Result<(), InputErr
             .find(|other| other.public_key == node.public_key && other.network() == node.network());
         if let Some(other) = duplicate {
             let message = format!(
-                "{} has the same seed, and two nodes with one seed harm consensus: leave one out",
+                "{} has the same seed, and two nodes with one seed harm consensus: import only one of them",
                 other.input.name
             );
             return Err(node.error("spec.validatorConfig.seedSecretRef", &message));

@@ -16,8 +16,7 @@ use crate::util::seeds::has_seed;
 
 /// Where the pod mounts the scripts that replace commands with passwords.
 const SCRIPTS_DIR: &str = "/etc/archive-commands";
-const REVIEW_ADVICE: &str =
-    "may hold a password of a form that import does not know: read node.yaml before you commit it";
+const REVIEW_ADVICE: &str = "may hold a password that import did not recognise: review node.yaml before you commit it";
 
 static PASSWORD: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let forms = [
@@ -80,7 +79,7 @@ pub(super) fn hide_command(location: &str, command: &mut String, node: &mut Impo
         json!({ "name": "archive-commands", "mountPath": SCRIPTS_DIR, "readOnly": true }),
     );
     node.add_note(format!(
-        "a command of {location} seems to hold a password, and is now the script secrets/{file}"
+        "a command of {location} seems to hold a password, so the command was moved to the script secrets/{file}"
     ));
 
     let arguments = if command.contains("{1}") { "{0} {1}" } else { "{0}" };
@@ -121,7 +120,7 @@ pub(super) fn hide_variables(node: &mut ImportedNode) {
                 let file = format!("variable-{hidden_count}");
                 let reference = node.store_secret(SecretKind::Files, &file, value);
                 node.add_note(format!(
-                    "{name} seems to hold a password, and its value is now secrets/{file}"
+                    "{name} seems to hold a password, so its value was moved to secrets/{file}"
                 ));
                 *variable = json!({ "name": name, "valueFrom": { "secretKeyRef": reference } });
             } else if is_set(&variable["value"]) {

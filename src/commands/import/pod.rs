@@ -17,20 +17,20 @@ pub(super) fn remove_unsupported_settings(node: &mut ImportedNode) {
         } else {
             node.record_dropped(
                 format!("the volume {}", volume["name"]),
-                "spec.volumes takes none of its kind",
+                "spec.volumes does not support this type of volume",
             );
         }
     }
 
     for mount in array_items(&node.take_field("volumeMounts").unwrap_or_default()) {
         let reason = if find_by_name(&node.spec["volumes"], &mount["name"]).is_none() {
-            "its volume is not kept"
+            "the mounted volume is not carried over"
         } else if mount["mountPath"]
             .as_str()
             .and_then(overlapping_operator_mount)
             .is_some()
         {
-            "the operator mounts that path; if stellar-core needs these files, give spec.volumeMounts another one"
+            "the operator mounts that path; if stellar-core needs these files, use another path in spec.volumeMounts"
         } else {
             node.add_to_list("volumeMounts", mount.clone());
             continue;

@@ -36,7 +36,7 @@ pub(crate) struct ConfigFile {
 impl ConfigFile {
     pub(crate) fn read(input: Input, version: Keys) -> Result<Self, InputError> {
         let (subject, line) = match input.lines_before {
-            0 => ("it", None),
+            0 => ("the file", None),
             _ => ("the config that begins here", Some(1)),
         };
         let table = parse_untrusted(subject, &input.text).map_err(|error| input.error(line, error.to_string()))?;
@@ -86,7 +86,7 @@ impl ConfigFile {
             return Err(self.error(
                 key,
                 None,
-                format!("a stellar.toml has no [[{key}]]: write [[VALIDATORS]]"),
+                format!("a stellar.toml has no [[{key}]]: rename the table to [[VALIDATORS]]"),
             ));
         }
 
@@ -97,7 +97,7 @@ impl ConfigFile {
         let domain = url.and_then(|url| Some(url.parse::<Uri>().ok()?.host()?.to_ascii_lowercase()));
         let domain = domain.ok_or_else(|| {
             let message =
-                "it is a stellar.toml that names no domain: add [DOCUMENTATION] with ORG_URL=\"https://DOMAIN\"";
+                "the file is a stellar.toml that names no domain: add [DOCUMENTATION] with ORG_URL=\"https://DOMAIN\"";
             self.error("DOCUMENTATION", None, message)
         })?;
 
@@ -108,7 +108,7 @@ impl ConfigFile {
             return Err(self.error(
                 "VALIDATORS",
                 None,
-                "it is a stellar.toml without [[VALIDATORS]]: leave it out",
+                "the file is a stellar.toml without [[VALIDATORS]]: omit this file",
             ));
         }
 
@@ -120,8 +120,9 @@ impl ConfigFile {
         );
         self.table
             .retain(|key, _| ["NETWORK_PASSPHRASE", "HOME_DOMAINS", "VALIDATORS"].contains(&key));
-        self.notes
-            .push("it is a stellar.toml, of which only VALIDATORS, ORG_URL and the network count".to_owned());
+        self.notes.push(
+            "the file is a stellar.toml, so only VALIDATORS, ORG_URL and the network passphrase are used".to_owned(),
+        );
         Ok(())
     }
 
@@ -130,7 +131,7 @@ impl ConfigFile {
         let mut fields = entry.as_table().into_iter().flatten();
         if let Some((key, _)) = fields.find(|(key, _)| !known_keys.contains(&key.as_str())) {
             let known = known_keys.join(", ");
-            let message = format!("[[VALIDATORS]] of a stellar.toml has no key {key:?}: it takes {known}");
+            let message = format!("[[VALIDATORS]] of a stellar.toml has no key {key:?}: the valid keys are {known}");
             return Err(self.error("VALIDATORS", Some(index), message));
         }
 
@@ -160,8 +161,10 @@ impl ConfigFile {
         let entry = value
             .as_array()
             .and_then(|entries| entries.iter().position(has_unsafe_text));
-        let message =
-            format!("{key} has a secret seed, an invisible character, or one that was not saved as UTF-8: remove that");
+        let message = format!(
+            "{key} contains a secret seed, an invisible character, or invalid UTF-8: remove that part of the \
+                     value"
+        );
         Err(self.error(key, entry, message))
     }
 
@@ -178,7 +181,8 @@ impl ConfigFile {
                 return Err(self.error(
                     key,
                     entry,
-                    "an archive is a URL: write a command that copies {0} to {1}",
+                    "an archive URL cannot be converted to a download command: replace the URL with a command that \
+                     copies {0} to {1}",
                 ));
             }
 
@@ -188,9 +192,8 @@ impl ConfigFile {
 
         self.table = table;
         if count > 0 && !self.is_stellar_toml {
-            self.notes.push(format!(
-                "each archive that was a URL is now a command of curl ({count} in all)"
-            ));
+            self.notes
+                .push(format!("archive URLs were converted to curl commands ({count} in all)"));
         }
         Ok(())
     }

@@ -24,7 +24,10 @@ pub(super) fn convert(input: &Input, object: &Value, namespace: &str) -> Result<
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     let mut node = ImportedNode::new(input, name, namespace, Origin::StellarK8s);
     if !object["spec"].is_object() {
-        return Err(node.error("spec", "absent: give the output of `kubectl get stellarnodes -o yaml`"));
+        return Err(node.error(
+            "spec",
+            "the field is missing: pass the output of `kubectl get stellarnodes -o yaml`",
+        ));
     }
     node.merge(&object["spec"]);
 
@@ -35,7 +38,7 @@ pub(super) fn convert(input: &Input, object: &Value, namespace: &str) -> Result<
     {
         return Err(node.error(
             "spec.validatorConfig",
-            "it is written for this operator already: apply it as it is",
+            "this StellarNode is written for this operator already: apply it without importing it",
         ));
     }
 
@@ -62,7 +65,7 @@ fn drop_field(node: &mut ImportedNode, field: &str, reason: &str) {
 fn convert_metadata(metadata: &Value, node: &mut ImportedNode) {
     node.labels = metadata["labels"].as_object().cloned().into_iter().flatten().collect();
 
-    let reason = "it belongs to the old object";
+    let reason = "this metadata applies only to the old object";
     if node.labels.remove(labels::MANAGED_BY).is_some() {
         node.record_dropped(format!("the label {}", labels::MANAGED_BY), reason);
     }
@@ -86,18 +89,22 @@ fn convert_network(node: &mut ImportedNode) {
             .or(inline_passphrase)
             .unwrap_or_else(|| FILL_IN.into())
     } else {
-        drop_field(node, "customNetworkPassphrase", "the network is one of SDF's");
+        drop_field(
+            node,
+            "customNetworkPassphrase",
+            "a public network has a fixed passphrase",
+        );
         network.display_name().into()
     };
 
     if let Some(secret) = node.take_field("passphraseSecretRef") {
-        node.add_note(format!("spec.network must be the passphrase in the Secret {secret}"));
+        node.add_note(format!("set spec.network to the passphrase in the Secret {secret}"));
     }
 }
 
 fn convert_pod_settings(node: &mut ImportedNode) {
     if node.take_field("suspended") == Some(true.into()) {
-        node.add_note("the old node is suspended: start the new one only if it is to run");
+        node.add_note("the old node is suspended: skip the step that starts the new node if it should stay suspended");
     }
     if let Some(digest) = node.spec["version"]
         .as_str()
@@ -130,7 +137,7 @@ fn convert_pod_settings(node: &mut ImportedNode) {
             drop_field(
                 node,
                 field,
-                "the operator makes a validator's PodDisruptionBudget from the quorum sets",
+                "the operator derives a validator's PodDisruptionBudget from the quorum sets",
             );
         }
     } else if is_set(&node.spec["maxUnavailable"]) {
@@ -146,7 +153,7 @@ fn convert_storage(node: &mut ImportedNode) {
         drop_field(
             node,
             "storage.retentionPolicy",
-            "with Retain, a mistake in the move deletes no volume",
+            "the default, Retain, keeps the volume if the migration goes wrong",
         );
     }
     if node.spec["nodeType"] == "SorobanRpc" && node.spec["replicas"].as_u64().is_some_and(|replicas| replicas > 1) {
@@ -193,13 +200,13 @@ fn convert_validator(node: &mut ImportedNode) -> Result<(), InputError> {
 
     if has_remote_quorum_set {
         node.add_note(format!(
-            "its quorum set came from vlSource: copy the present one from the ConfigMap {}-config",
+            "the quorum set came from vlSource: copy the current set from the ConfigMap {}-config",
             node.name
         ));
         node.set_validator_field("quorumSet", FILL_IN);
     } else if node.validator_field("quorumSet").is_null() {
         if node.network().is_testnet() {
-            node.add_note("it has no quorumSet, so it will trust SDF's three validators");
+            node.add_note("the validator has no quorumSet, so it will trust SDF's three validators");
         } else {
             node.set_validator_field("quorumSet", FILL_IN);
         }
@@ -231,7 +238,7 @@ fn take_embedded_config(field: &str, node: &mut ImportedNode) -> Result<ConfigFi
     let Value::String(text) = node.take_field(&field).unwrap_or_else(|| "".into()) else {
         return Err(node.error(
             &format!("spec.{field}"),
-            "it is not a text: write the TOML of a stellar-core.cfg",
+            "the value is not a string: use TOML text, as in a stellar-core.cfg",
         ));
     };
 
@@ -245,14 +252,18 @@ fn convert_seed(node: &mut ImportedNode) {
     let uses_kms = key_source.as_str().is_some_and(|text| text.eq_ignore_ascii_case("kms"));
     let secret_name = node.take_field("validatorConfig.seedSecretRef").filter(is_set);
     for field in ["validatorConfig.kmsConfig", "validatorConfig.hsmConfig"] {
-        drop_field(node, field, "the operator calls no key service: see docs/security.md");
+        drop_field(
+            node,
+            field,
+            "the operator does not call a KMS or HSM: see docs/security.md",
+        );
     }
 
     if let Some(local) = source.get("localRef") {
         node.set_validator_field("seedSecretRef", &local["name"]);
         node.set_validator_field("seedSecretKey", &local["key"]);
     } else if source.get("externalRef").is_some() {
-        node.add_note("the ExternalSecret of its seed stays in use, and is now yours to manage");
+        node.add_note("the ExternalSecret for the seed stays in use, and is now yours to manage");
         node.set_validator_field("seedSecretRef", format!("{}-seed", node.name));
     } else if let Some(csi) = source.get("csiRef") {
         let directory = csi["mountPath"]
@@ -267,7 +278,7 @@ fn convert_seed(node: &mut ImportedNode) {
     } else if is_set(&source) {
         node.record_dropped(
             "spec.validatorConfig.seedSecretSource",
-            "docs/security.md shows how a vault provides a seed",
+            "this seed source is not supported; see docs/security.md for how to load a seed from a vault",
         );
     } else if !uses_kms {
         node.set_validator_field("seedSecretRef", secret_name);
@@ -288,7 +299,11 @@ fn convert_consumer(node: &mut ImportedNode) {
     }
 
     for field in ["horizonConfig.ingestWorkers", "sorobanConfig.enablePreflight"] {
-        drop_field(node, field, "the program has no such setting any more");
+        drop_field(
+            node,
+            field,
+            "current Horizon and RPC releases no longer have this setting",
+        );
     }
     for (from, to) in [
         ("historyArchiveUrls", "historyArchiveUrls"),

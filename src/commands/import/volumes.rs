@@ -145,7 +145,8 @@ impl OldVolumes {
         {
             if is_set(&mount["subPathExpr"]) {
                 return Err(format!(
-                    "is on the PVC {} below a subPathExpr: write its value as subPath in the input, and import again",
+                    "is on the PVC {} below a subPathExpr: replace the expression with a literal subPath in the \
+                     input, and import again",
                     pvc.name
                 ));
             }
@@ -158,12 +159,12 @@ impl OldVolumes {
 
         if !path.starts_with('/') && working_dir.is_none() {
             return Err(format!(
-                "is on no PVC if stellar-core runs in {WORKING_DIR}: otherwise set workingDir in the input, and import \
-                 again"
+                "is not on a PVC, assuming that stellar-core runs in {WORKING_DIR}: if it runs elsewhere, set \
+                 workingDir in the input, and import again"
             ));
         }
         let Some((mount, _)) = innermost_mount else {
-            return Err("is on no volume, and ends with the old pod".to_owned());
+            return Err("is not on a volume, and will be lost with the old pod".to_owned());
         };
 
         let fields = find_by_name(&self.volumes, &mount["name"]).and_then(Value::as_object);
@@ -248,8 +249,12 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
     }
     if !has_ledger {
         node.notes.push(match target {
-            Some(_) => format!("the new pod gets the PVC {new_pvc_name} as it is. It waits if a part of a ledger is there (docs/existing-data.md)"),
-            None => "the new pod starts on an empty volume, and has to catch up from the archives of others".to_owned(),
+            Some(_) => format!(
+                "the new pod gets the PVC {new_pvc_name} as it is. The pod will not start if that PVC holds an \
+                 incomplete ledger (docs/existing-data.md)"
+            ),
+            None => "the new pod starts on an empty volume, and has to catch up from the archives of other validators"
+                .to_owned(),
         });
     }
 

@@ -24,29 +24,30 @@ use crate::util::text::plain;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AddError {
-    #[error("it has no kustomization.yaml: name the directory of a private network that init wrote")]
+    #[error("the directory has no kustomization.yaml: pass the directory of a private network that init wrote")]
     NoKustomization,
-    #[error("its kustomization cannot be read as UTF-8 text")]
+    #[error("the kustomization cannot be read as UTF-8 text")]
     Kustomization(#[from] io::Error),
     #[error("{0}")]
     Read(CheckError),
     #[error(
-        "its resources have no validator of a private network with a name such as validator-1: name the directory that \
-         init wrote, and not an overlay"
+        "the kustomization lists no validator of a private network with a name such as validator-1: pass the \
+             directory that init wrote, not an overlay"
     )]
     NoValidator,
-    #[error("it has {MAX_GENERATED_VALIDATORS} validators, the most for a generated quorum set")]
+    #[error("the network already has {MAX_GENERATED_VALIDATORS} validators, the maximum for a generated quorum set")]
     Full,
     #[error(
-        "secretGenerator does not make the seed of {0}: copy the directory secrets here if this is a clone, or make the \
-         new seed in the way that you made that one"
+        "no secretGenerator creates the seed of {0}: if this is a git clone, copy the directory secrets into it; \
+             otherwise add the validator manually, and create its seed like the existing seeds"
     )]
     NoGenerator(String),
     #[error(
-        "{0} of its kustomization is not a plain list: write `{0}:` on a line of its own, and a dash before each item"
+        "{0} in the kustomization is not a plain list: put `{0}:` on a line of its own, and a dash before each \
+             item"
     )]
     Layout(&'static str),
-    #[error("the validator cannot be written as YAML")]
+    #[error("failed to serialise the validator as YAML")]
     Yaml(#[from] serde_saphyr::ser::Error),
 }
 

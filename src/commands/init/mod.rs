@@ -69,17 +69,17 @@ pub(crate) struct InitArgs {
     /// A network for tests: a ledger each second, high Soroban limits, and volumes that are deleted with it
     #[arg(long)]
     throwaway: bool,
-    /// Copy each checkpoint to this place, from which recover can restore the network in any cluster
+    /// Back up each checkpoint to this S3 location, from which the recover command can restore the network in any cluster
     #[arg(long, value_name = "s3://BUCKET/PREFIX")]
     backup: Option<BackupUrl>,
     /// The namespace of the network; an operator must watch it
     #[arg(short, long, default_value = NAMESPACE, value_parser = parse_namespace)]
     namespace: String,
-    /// Begin each object's name with this one, for a second network in a namespace
+    /// A prefix for all object names, to run a second network in the same namespace
     // Horizon and RPC find their validators by the passphrase, so networks in one namespace must differ in it.
     #[arg(long, value_parser = parse_name, conflicts_with_all = ["passphrase", "quickstart"])]
     name: Option<String>,
-    /// The passphrase of the network, in place of a new one
+    /// The passphrase of the network, instead of a generated passphrase
     #[arg(long, value_parser = parse_passphrase, conflicts_with = "quickstart")]
     passphrase: Option<String>,
     /// Use the passphrase of stellar/quickstart's local network, which the SDKs' examples expect
@@ -88,7 +88,7 @@ pub(crate) struct InitArgs {
     /// The protocol that the validators vote for, in place of the newest that the images support
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
     protocol_version: Option<u16>,
-    /// For Argo CD or Flux: the directory builds without its secrets, which are a kustomization that you apply by hand
+    /// For Argo CD or Flux: put the Secrets in a separate kustomization, which stays out of git and is applied manually
     #[arg(long, conflicts_with = "add_validator")]
     gitops: bool,
     /// Add one validator to the private network that init wrote to the directory
@@ -108,9 +108,9 @@ pub(crate) struct InitArgs {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum InitError {
-    #[error("{} exists, so nothing was written: give another directory", .0.display())]
+    #[error("{} exists, so nothing was written: choose another directory", .0.display())]
     Exists(PathBuf),
-    #[error("{} cannot be written", .0.display())]
+    #[error("failed to write {}", .0.display())]
     Write(PathBuf, #[source] io::Error),
     #[error("{0}")]
     Read(CheckError),
@@ -120,11 +120,11 @@ pub(crate) enum InitError {
     Trust(String, #[source] TrustError),
     #[error("no validator was added to {}", .0.display())]
     Add(PathBuf, #[source] AddError),
-    #[error("the program's list of images cannot be read")]
+    #[error("failed to parse the built-in list of images")]
     Images(#[from] toml::de::Error),
-    #[error("no seed can be made")]
+    #[error("failed to generate a seed")]
     Seed(#[from] ConfigError),
-    #[error("the next steps cannot be printed")]
+    #[error("failed to print the next steps")]
     Output(#[from] io::Error),
 }
 
@@ -220,7 +220,8 @@ fn parse_name(text: &str) -> Result<String, String> {
     let starts_with_letter = text.starts_with(|first: char| first.is_ascii_lowercase());
     if !is_dns_label(text) || !starts_with_letter || text.len() > MAX_NAME_LENGTH {
         return Err(format!(
-            "write at most {MAX_NAME_LENGTH} of a-z, 0-9 and -, first a letter, last no -"
+            "use at most {MAX_NAME_LENGTH} lowercase letters, digits or hyphens; start with a letter and end with a \
+             letter or digit"
         ));
     }
     Ok(text.to_owned())
@@ -228,9 +229,12 @@ fn parse_name(text: &str) -> Result<String, String> {
 
 fn parse_passphrase(text: &str) -> Result<String, &'static str> {
     if text.is_empty() || text.trim() != text || plain(text) != text {
-        Err("write one line of visible text, without blanks around it")
+        Err("use a single line of visible text, without leading or trailing spaces")
     } else if !Network::parse(text).is_private() {
-        Err("that is a public network, so write --network and --home-domain, or a passphrase of your own")
+        Err(
+            "this passphrase belongs to a public network: use --network and --home-domain to join that network, or \
+             choose another passphrase",
+        )
     } else {
         Ok(text.to_owned())
     }
@@ -240,7 +244,7 @@ fn parse_home_domain(text: &str) -> Result<String, String> {
     let is_domain = is_subdomain(text) && text.contains('.') && text.parse::<std::net::Ipv4Addr>().is_err();
     if !is_domain || text.len() > MAX_HOME_DOMAIN_LENGTH {
         return Err(format!(
-            "write a domain such as example.org, in lower case and of at most {MAX_HOME_DOMAIN_LENGTH} characters"
+            "use a lowercase domain name of at most {MAX_HOME_DOMAIN_LENGTH} characters, such as example.org"
         ));
     }
     Ok(text.to_owned())

@@ -176,7 +176,7 @@ fn check_compares_the_overlays() {
         ),
         (
             |all| all[0].seed["stringData"]["STELLAR_CORE_SEED"] = json!(Seed::random().unwrap().expose()),
-            &["2 quorumSet: it lacks G", "3 quorumSet: it lacks G"],
+            &["2 quorumSet: the set lacks G", "3 quorumSet: the set lacks G"],
         ),
         (
             |all| {
@@ -187,19 +187,19 @@ fn check_compares_the_overlays() {
                     "\"example.org\"\nPUBLIC",
                 );
             },
-            &["2 quorumSet: it lacks G", "3 quorumSet: it lacks G"],
+            &["2 quorumSet: the set lacks G", "3 quorumSet: the set lacks G"],
         ),
         (
             |all| edit(&mut all[0], "quorumSet", "core-2.", "core-3."),
-            &["1 quorumSet: two validators of its home domain have the same ADDRESS"],
+            &["1 quorumSet: two validators in this home domain have the same ADDRESS"],
         ),
         (
             |all| edit(&mut all[0], "quorumSet", "/validator-2/", "/validator-3/"),
-            &["1 quorumSet: two validators of its home domain have the same HISTORY"],
+            &["1 quorumSet: two validators in this home domain have the same HISTORY"],
         ),
         (
             |all| all[2].node["spec"]["validatorConfig"]["history"] = json!({ "publish": "None" }),
-            &["3 history: its entry in VALIDATORS names an archive"],
+            &["3 history: this validator's entry in VALIDATORS names an archive"],
         ),
     ];
     let (directory, _) = init(Some(&others(4)));
@@ -282,7 +282,7 @@ fn a_trusted_config_that_cannot_work_writes_nothing() {
         (String::new(), "no validator of another"),
         (
             others(1).replace("o0.example", "example.org"),
-            "line 4: it has validators of example.org",
+            "line 4: the file already has validators of example.org",
         ),
         (
             format!("NODE_HOME_DOMAIN='www.Example.org'\n{}", others(3)),
@@ -290,7 +290,7 @@ fn a_trusted_config_that_cannot_work_writes_nothing() {
         ),
         (
             format!("NETWORK_PASSPHRASE='Test SDF Network ; September 2015'\n{}", others(3)),
-            "line 1: it is a file of testnet",
+            "line 1: the file is for testnet",
         ),
         (
             others(3).replace("v1.example", "core-testnet1.stellar.org"),
@@ -340,12 +340,12 @@ fn a_trusted_file_that_adds_nobody_is_named() {
     ] {
         let (directory, said) = init_with(MAINNET, &[&others(3), text]);
         let error = format!("{:#}", said.unwrap_err());
-        assert!(error.contains("/1: it names no validator"), "{error}");
+        assert!(error.contains("/1: the file names no validator"), "{error}");
         assert_eq!(fs::read_dir(&directory).unwrap().count(), 0);
     }
     for text in [&others(1), "KNOWN_PEERS=['a.example']"] {
         let said = init_with(MAINNET, &[&others(3), text]).1.unwrap();
-        assert!(said.contains("/1: it adds no validator"), "{said}");
+        assert!(said.contains("/1: the file adds no validator"), "{said}");
     }
 }
 
@@ -406,14 +406,14 @@ fn stellar_toml_files_and_urls_give_the_same_set_as_a_config() {
 fn nothing_of_a_trusted_config_is_dropped_in_silence() {
     let undialled = others(3).replace("ADDRESS", "#");
     for (text, words) in [
-        (undialled.clone(), "nobody to dial"),
+        (undialled.clone(), "no peer to connect to"),
         (
             format!("PEER_PORT=1\nLOG_COLOR=true\n{}", others(3)),
             "left out: PEER_PORT, LOG_COLOR",
         ),
         (
             others(3) + "[[HOME_DOMAINS]]\nHOME_DOMAIN='a.example'\nQUALITY='LOW'",
-            "a.example has a quality and no validator",
+            "a.example has a quality but no validator",
         ),
     ] {
         assert!(init(Some(&text)).1.unwrap().contains(words), "{words}");
@@ -421,7 +421,7 @@ fn nothing_of_a_trusted_config_is_dropped_in_silence() {
     assert!(
         findings(&overlays(&init(Some(&undialled)).0, "bucket"))
             .concat()
-            .contains("nobody to dial")
+            .contains("no peer to connect to")
     );
     let (directory, _) = init(Some(&format!("KNOWN_PEERS=['a']\nPREFERRED_PEERS=['b']\n{undialled}")));
     let [first, ..] = overlays(&directory, "bucket");
@@ -443,7 +443,11 @@ fn testnet_shares_no_archive_and_no_name_with_mainnet() {
     edit(&mut both[1], "history/commands/put", "testnet/", "");
     assert_eq!(findings(&both), ["1 history.commands.put", "2 history.commands.put"]);
     edit(&mut both[1], "quorumSet", ".testnet.", ".");
-    assert!(findings(&both).concat().contains("give each network its own"));
+    assert!(
+        findings(&both)
+            .concat()
+            .contains("separate addresses and archives for each network")
+    );
 }
 
 #[test]

@@ -24,14 +24,15 @@ const TRUST_KEYS: [&str; 6] = [
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TrustError {
     #[error(
-        "it names no validator of another organisation: give a stellar.toml, or [[HOME_DOMAINS]] and [[VALIDATORS]]"
+        "the input names no validator of another organisation: pass a stellar.toml, or a config with \
+             [[HOME_DOMAINS]] and [[VALIDATORS]]"
     )]
     NoOthers,
     #[error(transparent)]
     Refused(#[from] ConfigError),
     #[error(
-        "a stellar.toml gives one organisation and no settings, so repeat --trust for further ones, or for a file with \
-         keys such as UNSAFE_QUORUM"
+        "a stellar.toml describes only one organisation and has no quorum settings, so repeat --trust to add more \
+             organisations, or a file with keys such as UNSAFE_QUORUM"
     )]
     OnlyStellarTomls(#[source] ConfigError),
 }
@@ -66,7 +67,7 @@ impl Trust {
             trust.add(file)?;
             if entries(&trust.config, "VALIDATORS").len() == count_before {
                 trust.notes.push(format!(
-                    "{}: it adds no validator to those of the other files",
+                    "{}: the file adds no validator to those of the other files",
                     file.input.name
                 ));
             }
@@ -76,14 +77,16 @@ impl Trust {
         for domain in entries(&trust.config, "HOME_DOMAINS").iter().filter_map(domain_of) {
             if domain != home_domain && !validators.iter().any(|entry| domain_of(entry) == Some(domain)) {
                 trust.notes.push(format!(
-                    "{domain} has a quality and no validator, so it is not in the quorum set"
+                    "{domain} has a quality but no validator, so it is not in the quorum set"
                 ));
             }
         }
         if trust.peers.is_empty() && validators.iter().all(|entry| string_field(entry, "ADDRESS").is_none()) {
-            trust
-                .notes
-                .push("no other organisation has an ADDRESS, so there is nobody to dial: add some".to_owned());
+            trust.notes.push(
+                "no other organisation has an ADDRESS, so the validators have no peer to connect to: add an ADDRESS \
+                 to some [[VALIDATORS]] entries"
+                    .to_owned(),
+            );
         }
 
         Ok(trust)
@@ -100,7 +103,7 @@ impl Trust {
                 "NETWORK_PASSPHRASE" => {}
                 "UNSAFE_QUORUM" | "FAILURE_SAFETY" => {
                     if self.config.entry(key).or_insert(value.clone()) != value {
-                        return Err(file.error(key, None, format!("another file has another {key}: keep one")));
+                        return Err(file.error(key, None, format!("another --trust file sets {key} to a different value: remove the key from one of the files")));
                     }
                 }
                 "HOME_DOMAINS" if file.is_stellar_toml => {
@@ -120,7 +123,7 @@ impl Trust {
 
         if !ignored_keys.is_empty() {
             notes.push(format!(
-                "these keys do not say whom to trust, and are left out: {}",
+                "these keys are not quorum or peer settings, and are left out: {}",
                 ignored_keys.join(", ")
             ));
         }
@@ -133,7 +136,10 @@ impl Trust {
     fn add_default_quality(&mut self, entry: &Value) -> Option<String> {
         let domain = domain_of(entry).filter(|domain| !self.has_quality_for(domain))?;
         add_entry(&mut self.config, "HOME_DOMAINS", entry.clone());
-        Some(format!("{domain} got the quality {}", string_field(entry, "QUALITY")?))
+        Some(format!(
+            "{domain} was assigned the quality {} in [[HOME_DOMAINS]]",
+            string_field(entry, "QUALITY")?
+        ))
     }
 
     pub(super) fn has_quality_for(&self, domain: &str) -> bool {
@@ -163,14 +169,14 @@ fn validate_file(file: &ConfigFile, network: &Network, home_domain: &str) -> Res
         let theirs = other.display_name();
         let ours = network.display_name();
         let message =
-            format!("it is a file of {theirs}, and --network is {ours}: give a file of {ours}, or correct the flag");
+            format!("the file is for {theirs}, but --network is {ours}: pass a file for {ours}, or correct the flag");
         return Err(file.error("NETWORK_PASSPHRASE", None, message));
     }
 
     if file.table.contains_key("QUORUM_SET") {
         let message = "a [QUORUM_SET] does not say which validators belong to one organisation: replace it by \
-                       [[HOME_DOMAINS]] and [[VALIDATORS]], or give their stellar.toml files. `stellar-operator import` \
-                       moves a validator with such a set";
+                       [[HOME_DOMAINS]] and [[VALIDATORS]], or pass the organisations' stellar.toml files. \
+                       `stellar-operator import` moves a validator with such a set";
         return Err(file.error("QUORUM_SET", None, message));
     }
 
@@ -190,8 +196,8 @@ fn validate_file(file: &ConfigFile, network: &Network, home_domain: &str) -> Res
         .filter_map(|key| file.table.get(*key))
         .any(|value| !value.as_array().is_some_and(Vec::is_empty));
     if !has_trust_settings {
-        let message = "it names no validator of another organisation and no setting of a quorum set, as after a failed \
-                       download: get it again, or leave it out";
+        let message = "the file names no validator of another organisation and has no quorum settings, perhaps \
+                       because a download failed: download the file again, or omit it";
         return Err(file.input.error(None, message));
     }
     Ok(())
@@ -206,7 +212,8 @@ fn entry_problem(entry: &Value, network: &Network, home_domain: &str) -> Option<
     let command = string_field(entry, "HISTORY").unwrap_or_default();
     if has_password(command) {
         return Some(
-            "HISTORY seems to hold a password, and the quorum set is public: write a command without one".to_owned(),
+            "HISTORY seems to hold a password, and the quorum set is public: use a command without a password"
+                .to_owned(),
         );
     }
     if let Some(problem) = pitfalls::command_warning("get", command, &[]) {
@@ -224,8 +231,8 @@ fn is_same_domain(domain: Option<&str>, home_domain: &str) -> bool {
 
 fn describe_existing_validators(home_domain: &str) -> String {
     format!(
-        "it has validators of {home_domain}, and init would add three with new keys: move yours with `stellar-operator \
-         import DIRECTORY CONFIG...`, or remove them from this file"
+        "the file already has validators of {home_domain}, and init would add three with new keys: migrate the \
+             existing validators with `stellar-operator import DIRECTORY CONFIG...`, or remove them from this file"
     )
 }
 
