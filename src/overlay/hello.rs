@@ -54,13 +54,13 @@ pub(crate) struct PeerInfo {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HelloError {
-    #[error("no key could be made")]
+    #[error("failed to generate a temporary key for the handshake")]
     KeyGeneration,
     /// The response is not a HELLO. It comes from another program, or from another port of stellar-core.
-    #[error("what listens there does not speak as stellar-core does on its PEER_PORT")]
+    #[error("the response is not a stellar-core handshake: check that the port is stellar-core's PEER_PORT")]
     Malformed,
     /// The certificate is not signed by the public key that the HELLO names.
-    #[error("it says that its public key is {0}, and does not prove it")]
+    #[error("the peer claims the public key {0}, but its signature is invalid")]
     InvalidSignature(String),
 }
 

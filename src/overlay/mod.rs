@@ -29,10 +29,10 @@ pub(crate) enum HandshakeError {
     #[error("no answer within {} s", HANDSHAKE_TIMEOUT.as_secs())]
     Timeout,
     /// stellar-core closes the connection if the HELLO is signed for another network.
-    #[error("it closed the connection: it is not on {0}, or it has no room for a peer")]
+    #[error("the peer closed the connection: it is not on {0}, or it has reached its connection limit")]
     Closed(String),
     /// The response is signed correctly, but has expired or is for another network. It may be a recording.
-    #[error("its answer is for another network, or an old one of somebody else")]
+    #[error("the peer's handshake is for another network, or has expired and may be a replay")]
     Replayed,
     #[error(transparent)]
     Hello(#[from] HelloError),

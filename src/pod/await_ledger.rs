@@ -43,34 +43,34 @@ const HAS_REPORTED: &str = "ledger-reported";
 /// A file that records which pod has begun to restore which ledger. It is on the volume, so that it survives a reboot.
 const RESTORE_BEGUN: &str = ".restore-begun";
 
-/// Hold a validator until the ledger on its volume was compared with those of its network.
+/// Delay a validator's start until the operator has compared its ledger with those of the other validators.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AwaitLedger {
-    /// What this container does. Without it, the first run reports and exits with 75, and the next one waits.
+    /// The step to run. If unset, the first run reports and exits with code 75, and the second run waits.
     #[arg(long, value_enum)]
     step: Option<Step>,
     /// The validator, as namespace/name.
     #[arg(long, env = "STELLAR_NODE")]
     node: NodeId,
-    /// The uid of this pod.
+    /// The UID of this pod.
     #[arg(long, env = pod_paths::POD_UID_ENV)]
     pod_uid: String,
-    /// The name that the marker must have for the validator to start without an order.
+    /// The volume name that the marker file must contain for the validator to start without the operator's permission.
     #[arg(long, env = pod_paths::VOLUME_ENV, default_value = "")]
     volume: String,
-    /// The marker on the validator's volume.
+    /// The marker file which records that the validator's volume has been verified.
     #[arg(long)]
     marker: PathBuf,
-    /// The document that the containers of the pod pass on.
+    /// The file through which the pod's containers share the state of the start.
     #[arg(long, default_value = pod_paths::HANDOVER, hide = true)]
     handover: PathBuf,
     /// The output of `stellar-core offline-info`, in a pod that starts from shell scripts; the file may be absent.
     #[arg(long)]
     offline_info: Option<PathBuf>,
-    /// The directory in which the order appears.
+    /// The directory where the kubelet mounts the operator's permission to start (the start permit).
     #[arg(long)]
     order_dir: PathBuf,
-    /// The config that `render-config` wrote. An order may change it, and add files beside it.
+    /// The config that `render-config` wrote. A start permit may change this file, and add files next to it.
     #[arg(long)]
     config: PathBuf,
     /// Whether stellar-core's config lists the peers as Known or Preferred.
@@ -79,13 +79,13 @@ pub(crate) struct AwaitLedger {
     /// The cluster domain of the other members' archives.
     #[arg(long, env = "CLUSTER_DOMAIN")]
     cluster_domain: String,
-    /// The file for the report.
+    /// The file that receives the report to the operator, normally the container's termination message.
     #[arg(long, default_value = pod_paths::REPORT_FILE)]
     report: PathBuf,
-    /// The backup of the archive beside the marker, s3://BUCKET/PREFIX. It is only read.
+    /// The backup to restore the history archive from, as s3://BUCKET/PREFIX. This command never writes to it.
     #[arg(long, env = URL_ENV)]
     backup: Option<BackupUrl>,
-    /// Has no effect: the history container fetches older ledgers, as many as it keeps.
+    /// Has no effect: after a restore, the history container downloads the older ledgers.
     #[arg(long, env = "HISTORY_KEEP_LEDGERS")]
     keep_ledgers: Option<u32>,
     /// The address at which a restore reports its progress.
@@ -95,18 +95,18 @@ pub(crate) struct AwaitLedger {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Step {
-    /// Report what a doubted volume holds, and succeed.
+    /// Report the last ledger on the volume if the operator has to verify it, then exit.
     Report,
     /// Wait until the validator may start.
     Wait,
-    /// Wait until the pod is replaced: it has no quorum set yet.
+    /// Wait until the pod is replaced, because its quorum set has not been generated yet.
     Hold,
 }
 
 /// The validator cannot start. No message quotes the config, because it contains the seed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AwaitError {
-    #[error("{} cannot be read or written: make room on the volume, or correct its permissions", path.display())]
+    #[error("{} cannot be read or written: free up space on the volume, or correct its permissions", path.display())]
     File {
         path: PathBuf,
         #[source]
@@ -116,11 +116,11 @@ pub(crate) enum AwaitError {
     Config(#[from] ConfigError),
     #[error("the backup cannot be restored")]
     Backup(#[from] BackupError),
-    #[error("its order names a backup, and it has none: delete this pod")]
+    #[error("the operator requested a restore, but this pod has no backup to restore from: delete this pod")]
     NoBackup,
-    #[error("container new-db has left no findings: delete this pod")]
+    #[error("the results of container new-db are missing or damaged: delete this pod")]
     NoHandover,
-    #[error("the termination signal cannot be received")]
+    #[error("failed to install the SIGTERM handler")]
     Signal(#[source] io::Error),
 }
 
@@ -139,7 +139,8 @@ impl AwaitLedger {
         let mut terminate = signal(SignalKind::terminate()).map_err(AwaitError::Signal)?;
         if self.step == Some(Step::Hold) {
             println!(
-                "{}: waits for the quorum set of its group; its condition PodBlocked says why",
+                "{}: waiting for the operator to generate the group's quorum set; see the StellarNode's PodBlocked \
+                 condition",
                 self.node
             );
             terminate.recv().await;
@@ -220,10 +221,10 @@ impl AwaitLedger {
         let ledger = pod.handover.ledger;
         let description = match ledger {
             Some(ledger) => ledger.to_string(),
-            None => "no ledger that can be read".to_owned(),
+            None => "no readable ledger".to_owned(),
         };
         println!(
-            "{}: its volume holds {description}; it reports that, and waits",
+            "{}: the volume contains {description}; reporting this to the operator before starting",
             self.node
         );
 
@@ -297,7 +298,10 @@ impl AwaitLedger {
 
     /// Polls the mounted annotation until it contains a permit for this pod and the ledger that it reported.
     async fn wait_for_permit(&self, ledger: Option<Ledger>) -> StartPermit {
-        println!("{}: waits for the operator; its condition Ledger says why", self.node);
+        println!(
+            "{}: waiting for the operator's permission to start; see the StellarNode's Ledger condition",
+            self.node
+        );
         loop {
             let text = fs::read_to_string(self.order_dir.join(pod_paths::PERMIT_FILE)).unwrap_or_default();
             if let Some(permit) = from_text::<StartPermit>(&text)
@@ -338,7 +342,7 @@ impl AwaitLedger {
     ) -> Result<(), AwaitError> {
         let backup = Backup::open(url, &self.archive_dir())?;
         self.check_backup_unchanged_once(&backup, checkpoint).await?;
-        println!("{}: fetches {checkpoint} from {url}", self.node);
+        println!("{}: downloading {checkpoint} from {url}", self.node);
 
         let progress = watch::Sender::default();
         if let Some(address) = self.listen {
@@ -390,10 +394,10 @@ impl AwaitLedger {
         }
 
         match &permit.role {
-            Role::Start => println!("{}: starts", self.node),
+            Role::Start => println!("{}: starting", self.node),
             Role::Resume | Role::Restore(_) => {
                 println!(
-                    "{}: goes on from the newest ledger, and votes anew on the next one",
+                    "{}: resuming from the newest ledger, and discarding the saved vote for the next ledger",
                     self.node
                 );
                 let forget_vote_config = config.for_forgetting_vote(&Seed::random()?, &Seed::random()?);
@@ -404,7 +408,10 @@ impl AwaitLedger {
                 tasks.push_back(Task::ForgetVote);
             }
             Role::Follow(source) => {
-                println!("{}: follows {}", self.node, source.node);
+                println!(
+                    "{}: trusting only {} until this validator has caught up",
+                    self.node, source.node
+                );
                 config.trust_only(&source.key);
                 started.follows = Some(source.key.clone());
             }

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use crate::peers::NodeId;
 
-/// The list of peers, and whose it is.
+/// The location of the peer list, and the validator that this pod runs.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct GroupArgs {
-    /// The discovered peers, peers.json. With it, `health` has stellar-core dial the members, and `history` reads their
+    /// The peer list, peers.json. If set, `health` makes stellar-core dial its members, and `history` proxies their
     /// archives.
     #[arg(long, env = "PEERS_FILE", requires_all = ["node", "cluster_domain"])]
     pub(super) peers: Option<PathBuf>,

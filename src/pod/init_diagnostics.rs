@@ -22,6 +22,6 @@ pub(super) async fn serve(address: SocketAddr, current: impl Fn() -> Diagnostics
         http::serve_within(listener, app, axum_server::Handle::new(), PlainLimits::default()).await
     };
     if let Err(error) = serving.await {
-        println!("the progress cannot be reported at {address}: {error}");
+        println!("failed to serve the startup progress on {address}; continuing without it: {error}");
     }
 }

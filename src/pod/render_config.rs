@@ -37,7 +37,7 @@ pub struct RenderConfig {
     /// The base config: everything except seed and peers.
     #[arg(long, env = "BASE_CONFIG_FILE")]
     base: PathBuf,
-    /// The user's own peers, one per line; the file may be absent.
+    /// A file with additional user-supplied peers, one per line; the file may be absent.
     #[arg(long, env = "OWN_PEERS_FILE")]
     own_peers: Option<PathBuf>,
     /// The discovered peers, peers.json; the file may be absent.
@@ -68,10 +68,10 @@ pub struct RenderConfig {
     /// Read the other members' archives through the pod's `history` sidecar, as one archive.
     #[arg(long, requires = "history_dir")]
     peers_archive: bool,
-    /// Report the validator's public key and stop with exit code 75: the quorum set of its group is not made yet.
+    /// Report the validator's public key and exit with code 75, for use before its quorum set has been generated.
     #[arg(long)]
     only_report_key: bool,
-    /// Exit with 0 in place of 75: the next container holds the pod.
+    /// Exit with code 0 instead of 75, for pods in which the next container blocks the start.
     #[arg(long, requires = "only_report_key")]
     succeed: bool,
     /// Fail unless the base config has this quorum set: the kubelet may mount an older one for some seconds.
@@ -80,7 +80,7 @@ pub struct RenderConfig {
     /// The config file to write, with mode 0600.
     #[arg(long, env = "CONFIG_FILE")]
     out: PathBuf,
-    /// The file for the report of the loaded list.
+    /// The file that receives the report of the loaded peer list, normally the container's termination message.
     #[arg(long, env = "REPORT_FILE", default_value = pod_paths::REPORT_FILE)]
     report: PathBuf,
     /// The directory that gets a copy of this program, for the containers with stellar-core's image.
@@ -107,23 +107,27 @@ pub enum RenderError {
     },
     /// Another pod of the StatefulSet has the same seed.
     #[error(
-        "pod {0:?} is not the first of its StatefulSet, and two with one seed harm consensus: scale the StatefulSet to 1 replica"
+        "pod {0:?} is not the first of its StatefulSet, and two pods with the same seed would harm consensus: scale \
+         the StatefulSet to 1 replica"
     )]
     SecondPod(String),
     #[error(
-        "there is no seed: the env {} is not set, and no --seed-file is given",
+        "there is no seed: the environment variable {} is not set, and no --seed-file is given",
         pod_paths::SEED_ENV
     )]
     NoSeed,
     #[error(transparent)]
     Seed(ConfigError),
-    #[error("the env {} is not UTF-8", pod_paths::DATABASE_ENV)]
+    #[error("the environment variable {} is not UTF-8", pod_paths::DATABASE_ENV)]
     Database,
     /// The kubelet has mounted an outdated version of the ConfigMap.
-    #[error("the base config has an older quorum set than this pod was made for; it is read again in a few seconds")]
+    #[error(
+        "the mounted base config has an older quorum set than this pod expects; the container will retry in a few \
+         seconds"
+    )]
     OlderQuorumSet,
     /// stellar-core would refuse the resulting config.
-    #[error("no config for {node}")]
+    #[error("failed to render the config for {node}")]
     Config {
         node: NodeId,
         #[source]
@@ -181,10 +185,10 @@ impl Peers {
 
     fn describe(&self) -> String {
         match self {
-            Self::Listed(list) => format!("list of {} with {} members", list.version, list.members.len()),
-            Self::Absent => "no list yet".to_owned(),
-            Self::Foreign => "list of another network".to_owned(),
-            Self::Unreadable => "list unreadable".to_owned(),
+            Self::Listed(list) => format!("peer list of {} with {} members", list.version, list.members.len()),
+            Self::Absent => "no peer list yet".to_owned(),
+            Self::Foreign => "ignored the peer list of another network".to_owned(),
+            Self::Unreadable => "peer list unreadable".to_owned(),
         }
     }
 }
@@ -248,7 +252,7 @@ impl RenderConfig {
         write_private(&self.out, &config).map_err(RenderError::writing("config", &self.out))?;
         if let Some((name, text)) = database.as_deref().and_then(database_connection_file) {
             let file = self.out.with_file_name(name);
-            write_private(&file, &text).map_err(RenderError::writing("database's address", &file))?;
+            write_private(&file, &text).map_err(RenderError::writing("database connection file", &file))?;
         }
         if let Some(directory) = &self.copy_to {
             program::copy_to(directory).map_err(RenderError::writing("copy of this program in", directory))?;
@@ -257,7 +261,7 @@ impl RenderConfig {
         let message = peers.report(&self.node).to_message(seed.public_key());
         fs::write(&self.report, message).map_err(RenderError::writing("report", &self.report))?;
         println!(
-            "{}: wrote {}, public key {}, {} own peers, {}",
+            "{}: wrote {}, public key {}, {} user-supplied peers, {}",
             self.node,
             self.out.display(),
             seed.public_key(),
@@ -273,7 +277,7 @@ impl RenderConfig {
         let message = Report::of_nothing().to_message(seed.public_key());
         fs::write(&self.report, message).map_err(RenderError::writing("report", &self.report))?;
         println!(
-            "{}: public key {}; the pod starts again once the quorum set of its group is made",
+            "{}: public key {}; the pod will restart once the operator has generated the group's quorum set",
             self.node,
             seed.public_key()
         );
@@ -322,7 +326,7 @@ impl RenderConfig {
         let text = match fs::read_to_string(file) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-            Err(error) => return Err(RenderError::reading("own peers", file)(error)),
+            Err(error) => return Err(RenderError::reading("user-supplied peers file", file)(error)),
         };
 
         let lines = text.lines().map(str::trim);
@@ -349,20 +353,23 @@ impl RenderConfig {
 
         for what in dropped.iter().take(MAX_WARNINGS) {
             eprintln!(
-                "warning: {}: {what} is left out: not what the operator writes",
+                "warning: {}: {what} is left out because it is not in the format that the operator writes",
                 self.peers.display()
             );
         }
         if dropped.len() > MAX_WARNINGS {
             let remaining = dropped.len() - MAX_WARNINGS;
-            eprintln!("warning: {}: {remaining} more are left out", self.peers.display());
+            eprintln!(
+                "warning: {}: {remaining} more invalid entries or addresses are left out",
+                self.peers.display()
+            );
         }
         Peers::Listed(list)
     }
 
     fn warn_unreadable(&self, reason: &str) -> Peers {
         eprintln!(
-            "warning: {} is unreadable, so only the user's own peers are used: {reason}",
+            "warning: {} is unreadable, so only the user-supplied peers are used: {reason}",
             self.peers.display()
         );
         Peers::Unreadable
@@ -383,7 +390,7 @@ pub(super) fn parse_peers_as(text: &str) -> Result<PeersAs, String> {
     match text {
         "Known" => Ok(PeersAs::Known),
         "Preferred" => Ok(PeersAs::Preferred),
-        _ => Err("write Known or Preferred".to_owned()),
+        _ => Err("use Known or Preferred".to_owned()),
     }
 }
 

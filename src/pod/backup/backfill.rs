@@ -116,7 +116,7 @@ impl<'a> Backfill<'a> {
 
         if walk.refill_from.is_some() && walk.failed_downloads == 0 {
             self.backup.volume.store.delete(&REFILL_MARKER.into()).await?;
-            info!("the volume has its history back");
+            info!("finished downloading the older history from the backup to the volume");
         }
         Ok(())
     }
@@ -254,7 +254,7 @@ impl Walk {
     async fn download(&mut self, backup: &Backup) -> Result<bool, BackupError> {
         let Backup { volume, remote } = backup;
         if !has_free_space(volume) {
-            warn!("the volume is too full for older history: raise spec.storage.size");
+            warn!("the volume is too full to download older history from the backup: raise spec.storage.size");
             self.refill_from = None;
             return Ok(false);
         }
@@ -277,7 +277,7 @@ async fn skip_checkpoint(remote: &Archive, checkpoint: u32, error: &BackupError)
         remote.newest_checkpoint().await?;
     }
 
-    warn!(checkpoint, %error, "an old checkpoint is left out");
+    warn!(checkpoint, %error, "skipped an old checkpoint that could not be copied between the volume and the backup");
     Ok(())
 }
 

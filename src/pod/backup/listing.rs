@@ -17,7 +17,7 @@ const LISTING_ELEMENTS: [&str; 2] = ["<ListBucketResult", "<IsTruncated>"];
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the answer is no listing of a bucket: set AWS_ENDPOINT_URL to the store's S3 API, not to its console or website"
+    "the response is not a bucket listing: set AWS_ENDPOINT_URL to the store's S3 API, not to its console or website"
 )]
 struct NotAListing;
 

@@ -52,28 +52,33 @@ pub(crate) enum BackupError {
     #[error("{}", with_innermost_cause(.0))]
     Store(Box<object_store::Error>),
     #[error(
-        "the store's certificate is of an unknown authority: give that authority's PEM as CA_CERTIFICATES. A pod reads that key of its Secret. For a command, run: export CA_CERTIFICATES=\"$(cat ca.pem)\""
+        "the object store's certificate is signed by an unknown authority: set CA_CERTIFICATES to that authority's \
+         PEM certificate. For a pod, add that key to the backup's Secret. For a command, run: export \
+         CA_CERTIFICATES=\"$(cat ca.pem)\""
     )]
     UnknownAuthority,
     #[error(transparent)]
     Setting(#[from] SettingError),
-    #[error("the store does not answer")]
+    #[error("the object store did not respond in time")]
     Timeout,
     #[error("{0} is missing or damaged")]
     Damaged(String),
-    #[error("{0} is missing or damaged, and this volume must replay it")]
+    #[error("{0} is missing or damaged, but is needed to catch up from the ledger on this volume")]
     Unreplayable(String),
-    #[error("it holds another history")]
+    #[error("the backup contains a different ledger history than this volume")]
     Foreign,
-    #[error("this volume has no checkpoint that continues it")]
+    #[error("this volume has no checkpoint that connects to the end of the backup")]
     Gap,
-    #[error("it has changed since the plan: stop whatever writes to it, and delete this pod")]
+    #[error(
+        "the backup has changed since the restore was planned: stop whatever writes to the backup, and delete this \
+         pod"
+    )]
     Changed,
     #[error("the backup holds no checkpoint: check its prefix")]
     Empty,
     #[error("the backup holds no checkpoint that ends at or before ledger {0}")]
     BeginsAfter(u32),
-    #[error("the new prefix holds another backup: give one that is not in use")]
+    #[error("the new prefix holds another backup: choose a prefix that is not in use")]
     Occupied,
 }
 

@@ -228,7 +228,7 @@ impl Backup {
                 size_on_volume: self.volume.size(path).await?,
             });
 
-            println!("the restore waits for a repair of the backup: {error}");
+            println!("the restore is waiting for the backup to be repaired: {error}");
             progress.send_modify(|progress| error.record_in(progress));
             sleep(retry_delay(self.remote.bytes_read() - bytes_before)).await;
         }
@@ -254,7 +254,10 @@ impl Backup {
         Box::pin(volume.add_replayed(remote, headers, volume_ledger)).await?;
         volume.add_checkpoint(remote, &checkpoint).await?;
         if let Err(error) = Box::pin(volume.add_previous(remote, headers)).await {
-            println!("Stellar RPC may start only at the next checkpoint: {error}");
+            println!(
+                "failed to download the previous checkpoint, so Stellar RPC may not start until the next checkpoint: \
+                 {error}"
+            );
         }
 
         // The marker makes the `history` sidecar download the older checkpoints in the background.

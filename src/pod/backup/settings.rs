@@ -45,7 +45,7 @@ fn invalid(key: &str, fix: &'static str) -> SettingError {
 }
 
 fn invalid_certificates() -> SettingError {
-    invalid(CERTIFICATES_ENV, "give whole certificates in PEM")
+    invalid(CERTIFICATES_ENV, "use complete certificates in PEM format")
 }
 
 /// Variables by name. Values are trimmed, and a variable with an empty value counts as unset.
@@ -115,7 +115,10 @@ impl Settings {
         }
         for (given, other) in [(KEY_ID_ENV, SECRET_KEY_ENV), (SECRET_KEY_ENV, KEY_ID_ENV)] {
             if self.0.contains_key(given) && !self.0.contains_key(other) {
-                return Err(invalid(other, "give both the ID of the key and its secret, or neither"));
+                return Err(invalid(
+                    other,
+                    "set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither",
+                ));
             }
         }
 
@@ -137,7 +140,7 @@ impl Settings {
 
         // The builder's own error is not used, because it quotes the value and does not name the variable.
         builder.build().map_err(|_| match self.find_rejected_variable(base) {
-            Some(name) => invalid(name, "remove it, or give a value that docs/backup.md lists"),
+            Some(name) => invalid(name, "remove the variable, or use a value listed in docs/backup.md"),
             None => invalid_certificates(),
         })
     }
@@ -217,14 +220,20 @@ fn validate(key: Key, value: &str) -> Result<(), &'static str> {
         | Key::MetadataEndpoint
         | Key::ContainerCredentialsFullUri => (
             is_valid_url(value),
-            "write https://HOST or http://HOST:PORT, without quotes or a password",
+            "use https://HOST or http://HOST:PORT, without quotes or a password",
         ),
-        Key::Region | Key::DefaultRegion => (is_valid_region(value), "write a name such as eu-west-1, without quotes"),
+        Key::Region | Key::DefaultRegion => (
+            is_valid_region(value),
+            "use a region name such as eu-west-1, without quotes",
+        ),
         // The secret is only hashed and never sent, and some stores allow any password.
-        Key::SecretAccessKey => (!value.contains(char::is_control), "write it on one line"),
+        Key::SecretAccessKey => (
+            !value.contains(char::is_control),
+            "remove line breaks and control characters from the value",
+        ),
         _ => (
             value.chars().all(|c| matches!(c, ' '..='~')) && !value.starts_with(['"', '\'']),
-            "write it on one line of ASCII, without quotes",
+            "use a single line of ASCII, without quotes",
         ),
     };
 

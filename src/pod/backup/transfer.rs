@@ -172,7 +172,10 @@ impl Archive {
             FileStatus::Missing => self.transfer(source, file, PutMode::Create).await?,
             FileStatus::Damaged => {
                 self.transfer(source, file, PutMode::Overwrite).await?;
-                warn!(path = file.path, "a damaged file was replaced");
+                warn!(
+                    path = file.path,
+                    "replaced a damaged history archive file with a valid copy"
+                );
             }
         }
         Ok(())

@@ -39,7 +39,7 @@ pub(in crate::pod) async fn run(
     kept_ledgers: Option<u32>,
     progress: watch::Sender<Progress>,
 ) -> Infallible {
-    info!(url = %shared.url, "copying the history archive");
+    info!(url = %shared.url, "backing up the history archive");
     let backup = loop {
         match shared.get().await {
             Ok(backup) => break backup,
@@ -69,7 +69,7 @@ async fn attempt(
 }
 
 fn report_error(error: &BackupError, progress: &watch::Sender<Progress>) {
-    warn!(%error, "the backup is not current");
+    warn!(%error, "failed to update the backup; will retry");
     progress.send_modify(|progress| error.record_in(progress));
 }
 
@@ -224,7 +224,7 @@ impl TipUploader<'_> {
             match result {
                 Ok(false) => return Ok(()),
                 Ok(true) => {
-                    debug!(ledger = number, "checkpoint copied");
+                    debug!(ledger = number, "checkpoint uploaded to the backup");
                     let is_restorable_alone = headers.first_needed_checkpoint() == number;
                     if is_restorable_alone {
                         self.report_safe(&headers, volume_end);
@@ -434,7 +434,7 @@ impl Backup {
             if on_volume.is_some_and(|content| content.hash != in_backup.hash) {
                 warn!(
                     path = file.path,
-                    "the backup has other content, so this checkpoint is not pruned"
+                    "a file differs between the volume and the backup, so its checkpoint is not pruned"
                 );
                 return Ok(false);
             }

@@ -201,8 +201,8 @@ pub(super) fn due_parameters(
             "this stellar-core supports protocol {supported}: raise spec.version to a release with protocol {protocol}"
         ))
     } else if lacks_settings {
-        let message = "the ledger has no valid settings with upgrades.sorobanSettingsKey: submit their transactions, \
-                       or remove a key that has expired";
+        let message = "the ledger has no valid Soroban settings under upgrades.sorobanSettingsKey: submit the \
+                       transactions that upload the settings, or remove the key if it has expired";
         Progress::Refused(message.to_owned())
     } else if due.is_empty() {
         Progress::Applied

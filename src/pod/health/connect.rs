@@ -181,13 +181,13 @@ impl Connector {
             }
             Ok(answer) if answer.contains("exception") => {
                 let answer = truncate(answer, MAX_QUOTE_LENGTH);
-                warn!(peer = %node, address, answer, "stellar-core refuses to dial a peer, which is tried again later");
+                warn!(peer = %node, address, answer, "stellar-core refused to dial a peer; will retry");
                 return false;
             }
             Ok(_) if attempts == 0 => {
-                info!(peer = %node, address, "stellar-core dials a peer to which it had no connection");
+                info!(peer = %node, address, "told stellar-core to dial a peer that is not connected");
             }
-            Ok(_) => debug!(peer = %node, address, attempts, "stellar-core dials a peer again"),
+            Ok(_) => debug!(peer = %node, address, attempts, "told stellar-core to dial a peer again"),
         }
         true
     }
@@ -227,7 +227,7 @@ impl Connector {
         let text = match tokio::fs::read_to_string(&self.peers_file).await {
             Ok(text) => text,
             Err(error) => {
-                debug!(file = %self.peers_file.display(), "the list of peers cannot be read: {error}");
+                debug!(file = %self.peers_file.display(), "the peer list cannot be read: {error}");
                 return None;
             }
         };
@@ -236,7 +236,10 @@ impl Connector {
             self.peer_list = match PeerList::parse(&text) {
                 Ok(list) => Some(Arc::new(list)),
                 Err(error) => {
-                    warn!("no peer is dialled until the list is repaired: {}", on_one_line(&error));
+                    warn!(
+                        "the peer list is invalid, so no peers are dialled until it is repaired: {}",
+                        on_one_line(&error)
+                    );
                     None
                 }
             };

@@ -73,7 +73,7 @@ impl LedgerReporter {
     pub(super) fn respond(&self, info: Option<&Value>, vote: Option<Vote>, query: &str) -> Response {
         match info.and_then(|info| self.report(info, vote, query)) {
             Some(report) => json_response(to_text(&report)),
-            None => (StatusCode::SERVICE_UNAVAILABLE, "stellar-core does not answer\n").into_response(),
+            None => (StatusCode::SERVICE_UNAVAILABLE, "stellar-core is not responding\n").into_response(),
         }
     }
 

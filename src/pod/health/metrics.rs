@@ -30,7 +30,7 @@ const INFO_GAUGES: [(&str, &str, &str); 20] = [
     ("ledger_base_reserve", "Base reserve in stroops", "/ledger/baseReserve"),
     (
         "ledger_max_tx_set_size",
-        "Most operations in a ledger",
+        "Maximum number of operations in a ledger",
         "/ledger/maxTxSetSize",
     ),
     (
@@ -70,12 +70,12 @@ const INFO_GAUGES: [(&str, &str, &str); 20] = [
     ),
     (
         "quorum_missing",
-        "Validators of the quorum set that are silent",
+        "Validators of the quorum set from which no votes are received",
         "/quorum/qset/missing",
     ),
     (
         "quorum_fail_at",
-        "Number of failures that would halt this validator",
+        "Number of validator failures that would halt this validator",
         "/quorum/qset/fail_at",
     ),
     (
@@ -85,22 +85,22 @@ const INFO_GAUGES: [(&str, &str, &str); 20] = [
     ),
     (
         "quorum_transitive_last_check_ledger",
-        "Ledger at which that was last checked",
+        "Ledger at which quorum intersection was last checked",
         "/quorum/transitive/last_check_ledger",
     ),
     (
         "quorum_transitive_node_count",
-        "Validators that this one depends on, directly or not",
+        "Validators that this validator depends on, directly or indirectly",
         "/quorum/transitive/node_count",
     ),
     (
         "history_publish_success_count",
-        "Checkpoints published to its history archives since it started",
+        "Checkpoints published to the history archives since stellar-core started",
         "/history/history.publish.success/count",
     ),
     (
         "history_publish_failure_count",
-        "Failed attempts to publish a checkpoint since it started",
+        "Failed attempts to publish a checkpoint since stellar-core started",
         "/history/history.publish.failure/count",
     ),
 ];
@@ -138,12 +138,12 @@ pub(super) fn render(
         ("voting", "1 while the validator votes, else 0", i64::from(is_voting)),
         (
             "group_peers",
-            "Other members in the list of the validator's group",
+            "Other members in the peer list of the validator's group",
             gauge_value(connections.listed),
         ),
         (
             "group_peers_connected",
-            "Those of them to which stellar-core has a connection",
+            "Members of the peer list to which stellar-core has a connection",
             gauge_value(connections.connected),
         ),
         (
@@ -206,7 +206,7 @@ fn register_core_metrics(registry: &mut Registry, info: &Value) {
         register_gauge(registry, &labels, name, &help, i64::from(state.starts_with(prefix)));
     }
 
-    let help = "Checkpoints that wait to be published to its history archives";
+    let help = "Checkpoints waiting to be published to the history archives";
     let queued = queued_checkpoints(info).unwrap_or(0);
     register_gauge(registry, &labels, "history_publish_queue", help, queued);
 
@@ -215,7 +215,7 @@ fn register_core_metrics(registry: &mut Registry, info: &Value) {
         if let Some(count) = info["history"][format!("history.publish.{outcome}")]["count"].as_u64() {
             let family = Family::<Labels, Counter>::default();
             family.get_or_create(&labels).inc_by(count);
-            let help = "Attempts to publish a checkpoint with this outcome since it started";
+            let help = "Attempts to publish a checkpoint with this outcome since stellar-core started";
             registry.register(format!("history_publish_{outcome}"), help, family);
         }
     }

@@ -87,16 +87,16 @@ pub struct Health {
     /// The validator is its own quorum and needs no peer.
     #[arg(long, env = "HEALTH_ALONE")]
     alone: bool,
-    /// A file with the upgrades that stellar-core is to vote for.
+    /// A file with the upgrades that stellar-core should vote for.
     #[arg(long, env = "HEALTH_UPGRADES")]
     upgrades: Option<PathBuf>,
-    /// The public keys of the validators of its home domain, separated by commas.
+    /// The public keys of the validators with the same home domain, separated by commas.
     #[arg(long, env = maintenance::MEMBERS_ENV)]
     organisation: Option<String>,
-    /// A directory on the validator's volume, whose free bytes and inodes it reports.
+    /// A directory on the validator's volume, used to measure the free bytes and inodes.
     #[arg(long, env = "HEALTH_DATA_DIR", default_value = DATA_DIR)]
     data_dir: PathBuf,
-    /// The backup that the history container writes, whose progress it reports.
+    /// The URL of the backup that the history container writes. If set, the backup's progress is reported.
     #[arg(long, env = crate::ledger::backup::URL_ENV)]
     backup: Option<String>,
     #[command(flatten)]
@@ -110,13 +110,13 @@ pub struct Health {
 #[derive(Debug, thiserror::Error)]
 pub enum HealthError {
     /// The address is in use, or not one of this pod's.
-    #[error("cannot listen on {address}: give another address with --listen")]
+    #[error("cannot listen on {address}: choose another address with --listen")]
     Listen {
         address: SocketAddr,
         #[source]
         source: std::io::Error,
     },
-    #[error("cannot answer probes")]
+    #[error("failed to serve the health endpoints")]
     Serve(#[from] std::io::Error),
 }
 
@@ -247,7 +247,10 @@ async fn get_listening(State(sidecar): State<Arc<Sidecar>>) -> (StatusCode, &'st
     if sidecar.peer_port.is_open().await {
         (StatusCode::OK, "listening\n")
     } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "stellar-core accepts no peers\n")
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "stellar-core is not accepting connections on its peer port\n",
+        )
     }
 }
 
@@ -324,7 +327,10 @@ struct LatestPoll {
 
 impl Default for LatestPoll {
     fn default() -> Self {
-        Self::new(Verdict::NotVoting("stellar-core was not asked yet".to_owned()), None)
+        Self::new(
+            Verdict::NotVoting("stellar-core has not been polled yet".to_owned()),
+            None,
+        )
     }
 }
 

@@ -60,7 +60,7 @@ impl OrganisationReporter {
     /// Responds with the report. `voting_ledger` is this validator's last closed ledger, or `None` if it is not voting.
     pub(super) async fn respond(&self, voting_ledger: Option<u32>, has_pending_uploads: bool) -> Response {
         let Some(mut report) = self.report(voting_ledger).await else {
-            return (StatusCode::SERVICE_UNAVAILABLE, "stellar-core does not answer\n").into_response();
+            return (StatusCode::SERVICE_UNAVAILABLE, "stellar-core is not responding\n").into_response();
         };
 
         report.uploads = has_pending_uploads;

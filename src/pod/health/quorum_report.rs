@@ -39,7 +39,7 @@ impl QuorumReporter {
             return json_response(report);
         }
 
-        let message = "stellar-core does not follow the ledger, or does not answer\n";
+        let message = "stellar-core is not in sync with the network, or is not responding\n";
         (StatusCode::SERVICE_UNAVAILABLE, message).into_response()
     }
 

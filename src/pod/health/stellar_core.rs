@@ -20,7 +20,7 @@ pub(super) struct StellarCore {
 /// A command did not get a usable response.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CommandError {
-    #[error("the URL has no host: give one such as http://127.0.0.1:11626/info with --info-url")]
+    #[error("the URL has no host: set --info-url to a URL such as http://127.0.0.1:11626/info")]
     NoHost,
     #[error(transparent)]
     Request(#[from] RequestError),

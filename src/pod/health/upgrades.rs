@@ -100,7 +100,9 @@ impl UpgradeVoter {
     /// refusal.
     async fn arm(&self, due: &Parameters, ledger_info: &LedgerInfo) -> Result<Option<String>, CommandError> {
         let Some(armed) = self.fetch_armed().await? else {
-            return Ok(Some("stellar-core does not say what it votes for".to_owned()));
+            return Ok(Some(
+                "stellar-core did not report which upgrades it is voting for".to_owned(),
+            ));
         };
         let Some(command) = arming::update_command(due, &armed, ledger_info) else {
             return Ok(None);
@@ -110,7 +112,7 @@ impl UpgradeVoter {
         let response = self.core.command(&command).await?;
         if !response.is_empty() {
             return Ok(Some(format!(
-                "stellar-core answers: {}",
+                "stellar-core rejected the upgrades: {}",
                 truncate(plain(&response), MAX_QUOTE_LENGTH)
             )));
         }
@@ -120,11 +122,11 @@ impl UpgradeVoter {
         let was_stored = armed.is_some_and(|armed| due.is_empty() || armed.time == due.time);
         if !was_stored {
             return Ok(Some(
-                "stellar-core accepts the upgrades, and does not keep them".to_owned(),
+                "stellar-core accepted the upgrades but did not store them; check its log".to_owned(),
             ));
         }
 
-        info!(command, "stellar-core's upgrades changed");
+        info!(command, "changed the network upgrades that stellar-core votes for");
         Ok(None)
     }
 
@@ -135,7 +137,7 @@ impl UpgradeVoter {
             && self.fetch_armed().await?.is_some_and(|armed| is_same(&armed, last_due))
         {
             self.core.command(CLEAR_COMMAND).await?;
-            info!("the upgrades are withdrawn");
+            info!("withdrew stellar-core's vote for network upgrades");
         }
 
         self.last_due = None;
@@ -281,8 +283,8 @@ mod tests {
         let mut pod = Replay::start().await;
         for (answers, words) in [
             (&[NOTHING, EXCEPTION][..], "Protocol version error"),
-            (&[NOTHING, ACCEPTED, NOTHING], "does not keep them"),
-            (&[EXCEPTION], "does not say"),
+            (&[NOTHING, ACCEPTED, NOTHING], "did not store them"),
+            (&[EXCEPTION], "did not report"),
         ] {
             let (progress, _) = pod.round(WANTED, answers).await;
             assert!(

@@ -52,7 +52,7 @@ impl Verdict {
         match self {
             Self::Voting { ledger, until } if now < *until => Ok(*ledger),
             Self::Voting { ledger, .. } => Err(format!(
-                "stellar-core does not answer, and ledger {ledger} is {} s old by now",
+                "stellar-core is not responding, and its last known ledger {ledger} is at least {} s old",
                 STALL_TIMEOUT.as_secs()
             )),
             Self::NotVoting(reason) => Err(reason.clone()),
@@ -269,7 +269,7 @@ impl Process {
         }
         if !self.is_voting {
             return Some(format!(
-                "no ledger has closed yet in step with its network, at ledger {number}"
+                "no ledger has closed yet in real time with the network; the last ledger is {number}"
             ));
         }
 

@@ -389,7 +389,7 @@ fn a_verdict_ends_without_a_further_answer() {
     judge.answer(seconds(0), &info("Synced!", 100, 2, 3));
     let verdict = judge.answer(seconds(10), &info("Synced!", 101, 4, 3));
     assert_eq!(verdict.at(seconds(42)), Ok(101));
-    assert!(verdict.at(seconds(43)).unwrap_err().contains("does not answer"));
+    assert!(verdict.at(seconds(43)).unwrap_err().contains("is not responding"));
 }
 
 #[test]

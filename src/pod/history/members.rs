@@ -52,7 +52,7 @@ pub(super) fn router(group: GroupArgs) -> Router {
         } else {
             (
                 StatusCode::SERVICE_UNAVAILABLE,
-                "no member has published a checkpoint\n",
+                "no validator in the peer list has published a checkpoint yet\n",
             )
         }
     });
@@ -60,7 +60,11 @@ pub(super) fn router(group: GroupArgs) -> Router {
     let files = get(
         move |Extension(connection): Extension<Permit>, method: Method, uri: Uri| async move {
             if !connection.client().is_loopback() {
-                return (StatusCode::FORBIDDEN, "only this pod may ask\n").into_response();
+                return (
+                    StatusCode::FORBIDDEN,
+                    "this path is only available from inside the pod\n",
+                )
+                    .into_response();
             }
             let servers = read_servers(&group).await.unwrap_or_default();
             proxy_file(servers, method, uri.path()).await

@@ -66,7 +66,7 @@ pub struct History {
     /// Keep this many of the newest ledgers, and delete older checkpoints every hour. Without it, nothing is deleted.
     #[arg(long, env = "HISTORY_KEEP_LEDGERS", value_parser = clap::value_parser!(u32).range(i64::from(MIN_KEPT_LEDGERS)..))]
     keep_ledgers: Option<u32>,
-    /// Copy each checkpoint to this place, s3://BUCKET/PREFIX. The variables of the AWS CLI give the credentials.
+    /// Back up each checkpoint to this URL, s3://BUCKET/PREFIX. Credentials come from the AWS environment variables.
     #[arg(long, env = backup::URL_ENV)]
     backup: Option<BackupUrl>,
     #[command(flatten)]
@@ -80,7 +80,7 @@ pub struct History {
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
     /// The address is in use, or not one of this pod's.
-    #[error("cannot listen on {address}: give another address with --listen")]
+    #[error("cannot listen on {address}: choose another address with --listen")]
     Listen {
         address: SocketAddr,
         #[source]

@@ -67,8 +67,11 @@ fn prune_forever(dir: &Path, kept_ledgers: u32, backup: Option<&LazyBackup>, run
         match catch_unwind(AssertUnwindSafe(|| prune(dir, kept_ledgers, may_delete, BATCH_SIZE))) {
             Ok(Ok(0)) => {}
             Ok(Ok(checkpoints)) => info!(checkpoints, "old checkpoints deleted"),
-            Ok(Err(error)) => warn!(error = &error as &dyn std::error::Error, "the archive is not pruned"),
-            Err(_) => error!("pruning has failed, and starts again"),
+            Ok(Err(error)) => warn!(
+                error = &error as &dyn std::error::Error,
+                "failed to prune the history archive; will retry"
+            ),
+            Err(_) => error!("pruning the history archive panicked; will retry"),
         }
 
         std::thread::sleep(if waits_for_backup { retry_delay } else { PRUNE_INTERVAL });
@@ -204,7 +207,7 @@ impl Archive {
     fn read_state(&self, path: &str) -> io::Result<State> {
         let mut text = Vec::new();
         self.0.open(path)?.take(MAX_STATE_BYTES as u64).read_to_end(&mut text)?;
-        State::parse_with_buckets(&text).ok_or_else(|| io::Error::other("it is no state of an archive"))
+        State::parse_with_buckets(&text).ok_or_else(|| io::Error::other("not a valid history archive state file"))
     }
 
     /// Deletes a file and any directories that become empty. Directories account for half of an archive's inodes.

@@ -35,7 +35,10 @@ pub(super) async fn stream_file(method: Method, server: (&str, u16), path: &str)
         }
         Err(error) => {
             let error = &error as &dyn std::error::Error;
-            warn!(member = server.0, path, error, "a member did not send its file");
+            warn!(
+                member = server.0,
+                path, error, "failed to fetch a file from another validator's history archive"
+            );
             StatusCode::BAD_GATEWAY.into_response()
         }
     }

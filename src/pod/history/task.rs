@@ -17,7 +17,7 @@ where
     loop {
         let Err(error) = tokio::spawn(start()).await;
         if error.is_panic() {
-            error!(task = name, %error, "a task has failed, and starts again");
+            error!(task = name, %error, "a background task panicked and will be restarted");
             on_panic();
         }
         tokio::time::sleep(RESTART_DELAY).await;

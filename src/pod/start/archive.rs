@@ -95,7 +95,7 @@ impl Archive {
         match run_command(host, Operation::Read, &self.commands.get, paths) {
             Ok(true) => host.read_bytes(local_file),
             Ok(false) => Observation::Absent,
-            Err(error) => Observation::Unknown(format!("get gives no answer: {error}")),
+            Err(error) => Observation::Unknown(format!("the archive's get command did not complete: {error}")),
         }
     }
 

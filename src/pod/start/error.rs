@@ -13,7 +13,7 @@ pub(super) enum StartError {
     /// A fact that a decision depends on could not be determined. The text gives the cause.
     #[error("{0}")]
     Unknown(String),
-    #[error("{} cannot be changed: make room on the volume, or correct its permissions", .0.display())]
+    #[error("{} cannot be changed: free up space on the volume, or correct its permissions", .0.display())]
     Write(PathBuf, #[source] io::Error),
     #[error("{0} is missing or damaged: delete this pod")]
     Missing(&'static str),
@@ -21,43 +21,45 @@ pub(super) enum StartError {
     Config(#[from] ConfigError),
     #[error("stellar-core cannot be run: check spec.image")]
     CannotRun(#[source] io::Error),
-    #[error("stellar-core {command} fails: {reason}")]
+    #[error("stellar-core {command} failed: {reason}")]
     Failed { command: String, reason: String },
 
     // The volume has an SQLite ledger that is incomplete or in the wrong place. `found` lists where its files are.
-    #[error("its volume has {found} without {}, and nothing was deleted. {layout}, or give it an empty volume", .layout.main)]
+    #[error("the volume has {found} without {}, and nothing was deleted. {layout}, or use an empty volume", .layout.main)]
     NoDatabase { found: String, layout: Layout },
-    #[error("its volume has {found} from a database that was moved. {layout}")]
+    #[error("the volume has {found} from a database that was moved without its write-ahead log. {layout}")]
     LogLeftBehind { found: String, layout: Layout },
-    #[error("its volume has its buckets in {found} and none at the top of buckets/. {layout}")]
+    #[error("the volume has its buckets in {found} and none directly in buckets/. {layout}")]
     BucketsElsewhere { found: String, layout: Layout },
     #[error("stellar-core cannot open {}, and {} is missing. {layout}", .layout.main, .layout.misc)]
     NoMisc { layout: Layout },
 
     // The PostgreSQL database does not match the volume.
-    #[error("its PostgreSQL database cannot be read: check validatorConfig.database, and the log of container new-db")]
+    #[error("the PostgreSQL database cannot be read: check validatorConfig.database, and the log of container new-db")]
     PostgresUnreadable,
     #[error(
-        "its volume has {0} and its PostgreSQL database is empty. Nothing was deleted. Restore the database, correct \
-         validatorConfig.database, or give it an empty volume"
+        "the volume has {0} but the PostgreSQL database is empty. Nothing was deleted. Restore the database, correct \
+         validatorConfig.database, or use an empty volume"
     )]
     PostgresEmpty(String),
-    #[error("{reason}. To delete any ledger in it: {command}")]
+    #[error("{reason}. To empty the database and delete any ledger in it: {command}")]
     Unconfirmed {
         reason: ConfirmationReason,
         command: String,
     },
 
     // Publishing to an archive could overwrite another history. `field` is the part of the spec that configures it.
-    #[error("history/ on its volume is the archive of another network: move it away, or correct spec.network")]
+    #[error(
+        "history/ on the volume is the archive of another network: move that directory away, or correct spec.network"
+    )]
     ForeignVolumeArchive,
     #[error(
-        "archive {name} has the passphrase of another network, and nothing was published. Give it a new path in {field}"
+        "archive {name} has the passphrase of another network, and nothing was published. Set a new path in {field}"
     )]
     ForeignArchive { name: String, field: &'static str },
     #[error(
-        "archive {name} goes up to ledger {checkpoint}, and its volume only to {volume_ledger}, so another validator wrote it. Give \
-         it a new path in {field}"
+        "archive {name} goes up to ledger {checkpoint}, but the volume only to {volume_ledger}, so another validator \
+         wrote the archive. Set a new path in {field}"
     )]
     ArchiveAhead {
         name: String,
@@ -67,15 +69,18 @@ pub(super) enum StartError {
     },
     #[error("archive {name} is not initialised: {cause}")]
     ArchiveUnreadable { name: String, cause: String },
-    #[error("stellar-core cannot read its volume: see the log of container new-db")]
+    #[error("stellar-core cannot read the ledger on the volume: see the log of container new-db")]
     VolumeUnreadable,
 
     // The operator's start permit cannot be carried out.
-    #[error("its archive cannot be read, so the restore waits: see the log of container stellar-core")]
+    #[error("the history archive cannot be read, so the restore is waiting: see the log of container stellar-core")]
     RestoreArchiveUnreadable,
-    #[error("another validator has published to its archive while it waited: stop that one, and delete this pod")]
+    #[error(
+        "another validator has published to this validator's history archive while the pod was waiting to start: stop \
+         the other validator, and delete this pod"
+    )]
     ArchiveAdvanced,
-    #[error("the restore has not reached the ledger of the plan")]
+    #[error("the restore has not reached the ledger named in the recovery plan")]
     NotRestored(#[source] Option<Box<Self>>),
 }
 
@@ -83,14 +88,15 @@ pub(super) enum StartError {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConfirmationReason {
     #[error(
-        "its volume has a bucket, and no ledger can be read from its PostgreSQL database: see the log of container new-db"
+        "the volume has a bucket file, but no ledger can be read from the PostgreSQL database: see the log of \
+         container new-db"
     )]
     LedgerUnreadable,
-    #[error("its image has no psql to check that its PostgreSQL database is empty")]
+    #[error("the stellar-core image has no psql to check that the PostgreSQL database is empty")]
     NoPsql,
     #[error(
-        "its volume is empty, and its PostgreSQL database has {0} tables with no record of this StellarNode. Give it the \
-         volume of that database, or an empty database"
+        "the volume is empty, but the PostgreSQL database has {0} tables with no record of this StellarNode. Use the \
+         volume that belongs to that database, or an empty database"
     )]
     ForeignTables(u32),
 }

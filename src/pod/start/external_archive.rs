@@ -101,7 +101,9 @@ fn read_root_state(host: &Host, archive: &Archive) -> Observation<State> {
     // The probe has a new name each time, so that no cache can serve it. Its content is its own path.
     let probe = format!(".well-known/write-test-{}", clock::now().as_nanosecond());
     if !archive.put(host, &probe, &probe) {
-        return Observation::Unknown("mkdir or put fails: check them, and the credentials".to_owned());
+        return Observation::Unknown(
+            "the archive's mkdir or put command failed: check both commands and their credentials".to_owned(),
+        );
     }
 
     let initialisation_was_interrupted = host.entry(archive.begun_marker()) == Observation::Present(());
@@ -118,7 +120,7 @@ fn read_root_state(host: &Host, archive: &Archive) -> Observation<State> {
             match archive.state(host, INITIAL_STATE) {
                 Observation::Present(_) => {
                     return Observation::Unknown(format!(
-                        "it has history, and get fails for {ROOT_STATE}: restore that file"
+                        "the archive has history, but the get command fails for {ROOT_STATE}: restore that file"
                     ));
                 }
                 Observation::Unknown(cause) => return Observation::Unknown(cause),
@@ -127,7 +129,9 @@ fn read_root_state(host: &Host, archive: &Archive) -> Observation<State> {
         }
 
         if !can_read_probe(host, archive, &probe) {
-            return Observation::Unknown("get does not return what put wrote: both must reach one place".to_owned());
+            return Observation::Unknown(
+                "the get command does not return what put wrote: point both commands at the same location".to_owned(),
+            );
         }
     }
 

@@ -77,7 +77,7 @@ pub(crate) struct Start {
 enum Container {
     /// Create the database and the archives, unless that would overwrite a ledger.
     Prepare(Prepare),
-    /// Carry out the order that await-ledger has left, and become stellar-core.
+    /// Run any restore or catch-up that await-ledger has prepared, then run stellar-core.
     Exec {
         /// stellar-core's HTTP port.
         #[arg(long, default_value_t = labels::HTTP_PORT, hide = true)]
@@ -93,13 +93,13 @@ struct Prepare {
     /// The validator, as namespace/name.
     #[arg(long)]
     node: NodeId,
-    /// The uid of its StellarNode, which a PostgreSQL database records.
+    /// The UID of the StellarNode, which is recorded in a PostgreSQL database to mark its owner.
     #[arg(long, default_value = "")]
     uid: String,
-    /// The version of its stellar-core.
+    /// The version of stellar-core in this image.
     #[arg(long)]
     core_version: String,
-    /// The address at which it reports its step.
+    /// The address on which to serve the startup progress to the operator.
     #[arg(long)]
     listen: Option<SocketAddr>,
 }

@@ -30,9 +30,9 @@ fn run_sql(host: &Host, operation: Operation, statement: &str) -> io::Result<Str
         &Until::Timeout(QUERY_TIMEOUT),
     ) {
         Ok(output) if output.is_success => Ok(output.stdout.trim().to_owned()),
-        Ok(_) => Err(io::Error::other("psql has failed")),
+        Ok(_) => Err(io::Error::other("psql exited with an error")),
         Err(error) => {
-            eprintln!("psql gives no answer: {error}");
+            eprintln!("psql did not complete: {error}");
             Err(error)
         }
     }

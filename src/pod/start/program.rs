@@ -30,7 +30,7 @@ pub(crate) fn copy_to(directory: &Path) -> io::Result<()> {
     let libraries: Vec<(&str, &str)> = trace.lines().filter_map(parse_library_line).collect();
     if !libraries.iter().any(|(name, _)| *name == LOADER) {
         return Err(io::Error::other(
-            "its loader is unknown: link it with glibc, or statically",
+            "cannot find this program's dynamic loader: link the program with glibc, or statically",
         ));
     }
 

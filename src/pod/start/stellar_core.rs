@@ -50,7 +50,7 @@ fn offline_info(host: &Host) -> Observation<Output> {
     let mut command = command(host, &["offline-info"], CONFIG_FILE);
     match process::run(host, Operation::Read, command.stdout(Stdio::piped()), &Until::Exit) {
         Ok(output) => Observation::Present(output),
-        Err(error) => Observation::Unknown(format!("stellar-core offline-info gives no answer: {error}")),
+        Err(error) => Observation::Unknown(format!("stellar-core offline-info did not complete: {error}")),
     }
 }
 

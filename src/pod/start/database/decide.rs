@@ -228,7 +228,7 @@ fn use_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, Start
     if postgres.tables == Observation::Absent {
         let found = match facts.ledger_files.as_ref().present() {
             Some(files) => describe_locations(files),
-            None => "run before".to_owned(),
+            None => "been used before".to_owned(),
         };
         return Err(StartError::PostgresEmpty(found));
     }

@@ -29,7 +29,7 @@ pub(super) fn facts(host: &Host, validator: &Prepare, database: &Database) -> Fa
     let mut ledger_files = if is_first_start {
         host.search(is_ledger_file)
     } else {
-        Observation::Unknown("its volume was not searched".to_owned())
+        Observation::Unknown("the volume was not searched for ledger files".to_owned())
     };
 
     let store = match database {

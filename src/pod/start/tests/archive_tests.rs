@@ -234,7 +234,7 @@ fn a_command_gets_the_words_that_stellar_core_would_give_it() {
     let commands = json!({ "get": "words  it's; $(HOME) $$ `id` a/{0}.{1} {{0}} *", "put": "false {0} {1}" });
     let pod = pod(&json!({ "history": { "publish": "Commands", "commands": commands } }));
     pod.install("words", "#!/bin/sh\nprintf '%s|' \"$@\" >../calls");
-    pod.assert_blocked("mkdir or put fails");
+    pod.assert_blocked("mkdir or put command failed");
     let files = format!("a/{ROOT_STATE}./tmp/.stellar-operator/received");
     assert_eq!(pod.calls(""), [format!("it's;|$(HOME)|$$|`id`|{files}|{{0}}|*|")]);
 }
@@ -280,7 +280,7 @@ fn a_doubted_volume_reads_its_archive_each_time_and_no_other_does() {
 fn a_validator_without_an_order_gets_no_archive_that_is_ahead_of_it() {
     let pod = pod(&elsewhere());
     pod.publish(6_463, r#""Private ; 2026""#);
-    pod.assert_blocked("goes up to ledger 6463, and its volume only to 6399");
+    pod.assert_blocked("goes up to ledger 6463, but the volume only to 6399");
     pod.set_unverified(true);
     assert!(pod.starts(), "the operator compares it with the network");
 }
@@ -387,6 +387,6 @@ fn a_download_that_is_killed_proves_no_archive_empty() {
         "fetch",
         "#!/bin/sh\ncase $1 in *.json) kill -KILL $$; esac; cp \"$1\" \"$2\"",
     );
-    pod.assert_blocked("get gives no answer");
+    pod.assert_blocked("get command did not complete");
     assert_eq!(pod.state(), PUBLISHED);
 }

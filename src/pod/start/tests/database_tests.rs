@@ -263,7 +263,7 @@ fn a_ledger_in_another_place_is_kept_and_named() {
         assert_kept(&pod, files);
     }
     let pod = postgres(0, &[bucket]);
-    pod.assert_blocked("has buckets/ and its PostgreSQL database is empty");
+    pod.assert_blocked("has buckets/ but the PostgreSQL database is empty");
     assert_kept(&pod, &[bucket]);
 }
 
@@ -345,7 +345,7 @@ fn buckets_wait_until_their_postgresql_has_shown_tables() {
 #[test]
 fn an_empty_postgresql_also_holds_a_volume_that_has_run() {
     postgres(0, &["buckets/bucket-1.xdr", READY_MARKER])
-        .assert_blocked("has buckets/ and its PostgreSQL database is empty");
+        .assert_blocked("has buckets/ but the PostgreSQL database is empty");
 }
 
 #[test]
@@ -384,7 +384,7 @@ fn a_stellar_core_that_is_killed_has_not_found_the_database_broken() {
     let files = ["buckets/bucket-1.xdr", "stellar.db", "stellar-misc.db", BEGUN_MARKER];
     let pod = sqlite(&files);
     pod.install("stellar-core", "#!/bin/sh\nkill -KILL $$");
-    pod.assert_blocked("checking the database: stellar-core offline-info gives no answer");
+    pod.assert_blocked("checking the database: stellar-core offline-info did not complete");
     assert_kept(&pod, &files);
 }
 
@@ -393,6 +393,6 @@ fn a_failure_names_its_step_and_only_the_last_words_of_stellar_core() {
     let pod = sqlite(&[]);
     let log = "Root account seed: secret\nx [FATAL] Got an exception: disk is full\nx [FATAL] Please report";
     pod.install("stellar-core", &format!("#!/bin/sh\necho '{log}' >&2; exit 1"));
-    let expected = "creating the database: stellar-core new-db fails: Got an exception: disk is full";
+    let expected = "creating the database: stellar-core new-db failed: Got an exception: disk is full";
     assert_eq!(pod.run(&[], |_| true).unwrap_err(), expected);
 }
