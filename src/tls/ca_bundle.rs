@@ -119,7 +119,7 @@ impl Configurations {
         match deadline(api.patch(&self.name, &patch_params(labels::MANAGER), &Patch::<()>::Json(patch))).await {
             Ok(_) => info!(kind, name = self.name, "wrote caBundle"),
             Err(error) if self.is_conflict(&error, &object, api).await? => {
-                info!(kind, name = self.name, %error, "caBundle not written, the configuration was changed meanwhile");
+                info!(kind, name = self.name, %error, "caBundle not written because the webhook configuration changed concurrently; retrying");
             }
             Err(error) => return Err(error),
         }

@@ -17,7 +17,7 @@ pub enum CertificateError {
     /// Not PEM, or not an X.509 certificate inside.
     #[error("not a certificate in PEM: {0}")]
     Unreadable(String),
-    #[error("holds no certificate")]
+    #[error("the PEM data contains no certificate")]
     Empty,
     #[error("the private key cannot be read: {0}")]
     Key(String),

@@ -15,12 +15,12 @@ use crate::util::digest;
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
     /// `rcgen` failed, for example because of an invalid name or a lack of randomness.
-    #[error("cannot make a certificate: {0}")]
+    #[error("failed to issue a certificate: {0}")]
     Make(#[from] rcgen::Error),
-    #[error("made a certificate that cannot be read")]
+    #[error("failed to parse the newly issued certificate")]
     Read(#[from] CertificateError),
     /// The validity is outside of the range of X.509 times.
-    #[error("the lifetime is out of range; give less than a hundred years")]
+    #[error("the certificate lifetime is out of range; use less than a hundred years")]
     Range,
 }
 

@@ -14,7 +14,7 @@ use rustls::sign::CertifiedKey;
 pub enum ServingError {
     #[error("the certificate cannot be read")]
     Certificate(#[source] rustls::pki_types::pem::Error),
-    #[error("there is no certificate in it")]
+    #[error("the certificate chain is empty")]
     Empty,
     #[error("the private key cannot be read")]
     Key(#[source] rustls::pki_types::pem::Error),

@@ -31,8 +31,8 @@ pub enum StoreError {
     },
     /// The Secret belongs to another program (rule R7).
     #[error(
-        "Secret {name} exists and is not ours (it has no label {}={}): delete it, or give another name with \
-         --certificate-secret and in the operator's Role",
+        "Secret {name} exists and is not managed by the operator (it has no label {}={}): delete it, or set another \
+         name with --certificate-secret and in the operator's Role",
         labels::MANAGED_BY,
         labels::OPERATOR
     )]

@@ -69,7 +69,7 @@ pub enum UpkeepError {
     Unusable(#[source] MaterialError),
     #[error("cannot serve the certificate")]
     Serving(#[from] ServingError),
-    #[error("cannot make a certificate")]
+    #[error("failed to issue a certificate")]
     Issue(#[from] IssueError),
     #[error("cannot read {}", path.display())]
     File {
@@ -196,7 +196,7 @@ impl Follower {
             };
             let next_change = self.keeper.wait_for_change(&mut triggers, max_wait);
             backoff
-                .wait("following the webhook's certificate", result, next_change)
+                .wait("loading the webhook's certificate", result, next_change)
                 .await;
         }
     }
@@ -246,8 +246,10 @@ impl Follower {
             })?;
             if !found.is_in_force() {
                 let kinds = found.different.join(" and ");
-                self.readiness
-                    .unmet(CA_BUNDLE, format!("our caBundle is not in {kinds} {name} yet"));
+                self.readiness.unmet(
+                    CA_BUNDLE,
+                    format!("the operator's caBundle is not in {kinds} {name} yet"),
+                );
                 return Ok(false);
             }
         }
@@ -298,7 +300,7 @@ impl Keeper {
             let max_wait = *result.as_ref().unwrap_or(&Duration::ZERO);
             let next_change = self.wait_for_change(&mut triggers, max_wait);
             backoff
-                .wait("keeping the webhook's certificate", result, next_change)
+                .wait("maintaining the webhook's certificate", result, next_change)
                 .await;
         }
     }
@@ -343,7 +345,7 @@ impl Keeper {
     async fn advance(&self, store: &Store, state: &KeeperState) -> Result<Option<Material>, UpkeepError> {
         let read = store.read().await?;
         let material = read.material.as_ref().unwrap_or_else(|error| {
-            warn!(%error, "the certificate Secret cannot be used; making a new certificate");
+            warn!(%error, "the certificate Secret cannot be used; issuing a new certificate");
             &None
         });
         let material = material.as_ref();
@@ -364,7 +366,7 @@ impl Keeper {
                 Ok(Some(after))
             }
             Err(StoreError::Conflict { .. }) => {
-                info!("the certificate Secret was written meanwhile; reading that next");
+                info!("another replica wrote the certificate Secret first; reading it again");
                 Ok(None)
             }
             Err(error) => Err(error.into()),

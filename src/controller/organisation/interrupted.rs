@@ -64,7 +64,8 @@ pub(super) fn check(validator: &Validator, membership: &OrgMembership, now: Time
         return None;
     }
 
-    let message = "it stopped voting before its turn, and keeps its template until it votes again";
+    let message = "the validator stopped voting while this update was pending, and keeps its old pod template until \
+                   it votes again";
     match describe_lasting_problem(validator, now) {
         Some(problem) => Some(Blocker::new(Severity::NeedsUser, format!("{message}, but {problem}"))),
         None => Some(Blocker::new(Severity::Waiting, message.to_owned())),
@@ -80,7 +81,10 @@ fn describe_lasting_problem(validator: &Validator, now: Timestamp) -> Option<Str
         return Some("its pod cannot run: see the condition PodBlocked".to_owned());
     }
     if stopped_at.is_some_and(|time| is_past(time, REJOIN_TIMEOUT, now)) {
-        return Some(format!("it has not for over {} minutes", REJOIN_TIMEOUT.as_secs() / 60));
+        return Some(format!(
+            "it has not voted for over {} minutes",
+            REJOIN_TIMEOUT.as_secs() / 60
+        ));
     }
     None
 }

@@ -223,13 +223,14 @@ impl Organisation<'_> {
         // outside its transitive quorum (`PendingEnvelopes::recvSCPEnvelope`).
         let may_be_disconnected = absent.node().is_none_or(|node| node.is_wanted() && node.is_voting());
         let hint = if may_be_disconnected {
-            ", or is not connected to it: check its ADDRESS"
+            ", or is not connected to this validator: check its ADDRESS in the quorum set"
         } else {
             ""
         };
 
         let name = absent.name();
-        let message = format!("it waits for {name} of its organisation, which takes no part in consensus{hint}");
+        let message =
+            format!("waiting for {name} of the same organisation, which is not taking part in consensus{hint}");
         Some(Blocker::new(severity, message))
     }
 
@@ -240,7 +241,10 @@ impl Organisation<'_> {
                 .is_some_and(|node| node.is_about_to_go() || slots.iter().any(|slot| slot.uid == node.uid))
         })?;
 
-        let message = format!("it waits for {} of its organisation, which restarts", restarting.name());
+        let message = format!(
+            "waiting for {} of the same organisation, which is restarting",
+            restarting.name()
+        );
         Some(Blocker::new(Severity::Waiting, message))
     }
 
@@ -261,7 +265,8 @@ impl Organisation<'_> {
             return None;
         }
 
-        let message = "the members of its organisation change, so two of them could have one window";
+        let message =
+            "this update changes the members of the organisation, so two of them could restart at the same time";
         Some(Blocker::new(Severity::NeedsUser, message.to_owned()))
     }
 
@@ -270,15 +275,20 @@ impl Organisation<'_> {
         let (severity, cause) = match self.poll {
             _ if self.membership.monitored_keys.is_none() => (
                 Severity::NeedsUser,
-                "its pod is of an earlier release, or has no list of its organisation",
+                "this validator's pod was created by an earlier release of the operator, or has no list of the \
+                 organisation's members",
             ),
-            MaintenancePoll::NotPolled => (Severity::Waiting, "its pod has not been asked yet"),
-            MaintenancePoll::NoResponse => (Severity::Waiting, "its pod does not answer the operator"),
-            MaintenancePoll::Report(_) => (Severity::Waiting, "its pod reports nothing of it"),
+            MaintenancePoll::NotPolled => (Severity::Waiting, "this validator's pod has not been polled yet"),
+            MaintenancePoll::NoResponse => (Severity::Waiting, "this validator's pod does not answer the operator"),
+            MaintenancePoll::Report(_) => (
+                Severity::Waiting,
+                "this validator's pod reports nothing about that member",
+            ),
         };
 
         let name = unknown.name();
-        let message = format!("it is not known whether {name} of its organisation takes part in consensus: {cause}");
+        let message =
+            format!("it is not known whether {name} of the same organisation takes part in consensus: {cause}");
         Some(Blocker::new(severity, message))
     }
 
@@ -291,7 +301,8 @@ impl Organisation<'_> {
 
         let name = member.name();
         let message = format!(
-            "{name} is not known to count the same validators as its organisation, so both could have one window"
+            "{name} may be configured with different organisation members, so it could restart at the same time as \
+             this validator"
         );
         Some(Blocker::new(Severity::Waiting, message))
     }

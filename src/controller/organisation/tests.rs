@@ -154,19 +154,19 @@ fn alone_in_its_cluster_it_goes_early_in_its_window_while_the_others_take_part()
     let cases: [(&str, Change, &str); 12] = [
         ("its first ledger", |it| _ = it.reports(48, &[]), ""),
         ("its fourth", |it| _ = it.reports(51, &[]), ""),
-        ("its fifth", |it| _ = it.reports(52, &[]), "the ledgers 84 to 87"),
-        ("another's window", |it| _ = it.reports(36, &[]), "the ledgers 48 to 51"),
+        ("its fifth", |it| _ = it.reports(52, &[]), ": ledgers 84 to 87"),
+        ("another's window", |it| _ = it.reports(36, &[]), ": ledgers 48 to 51"),
         (
             "one is missing",
             |it| _ = it.reports(48, &[('c', Presence::Missing)]),
-            "waits for core-c of its organisation, which takes no part in consensus, or is not connected",
+            "waiting for core-c of the same organisation, which is not taking part in consensus, or is not connected",
         ),
         (
             "another list",
             |it| _ = it.reports(48, &[('a', Presence::OtherMembers)]),
-            "core-a is not known to count",
+            "core-a may be configured with different organisation members",
         ),
-        ("a new leader", |_| {}, "has not been asked"),
+        ("a new leader", |_| {}, "has not been polled"),
         ("a blocked port", |it| _ = it.answers(None), "does not answer"),
         (
             "an earlier release",
@@ -176,13 +176,13 @@ fn alone_in_its_cluster_it_goes_early_in_its_window_while_the_others_take_part()
         (
             "a spec that drops them",
             |it| it.reports(48, &[]).affiliation().desired_members = Arc::default(),
-            "members of its organisation change",
+            "changes the members of the organisation",
         ),
         ("it does not vote", |it| pod(it.validator(0)).voting_since = None, ""),
         (
             "it only looks unready",
             |it| pod(it.reports(36, &[]).validator(0)).voting_since = None,
-            "its window",
+            "restart window",
         ),
     ];
     for network in ["mainnet", PRIVATE] {
@@ -201,7 +201,7 @@ fn across_operators_a_template_waits_for_a_spaced_window_and_for_steady_colleagu
             (
                 48,
                 None,
-                "264 to 267, in about 18 min at 5 s a ledger (may be overridden)",
+                "264 to 267, in about 18 min at 5 s per ledger (may be overridden)",
             ),
             (264, None, ""),
             (264, Some(136), ""),
@@ -209,7 +209,7 @@ fn across_operators_a_template_waits_for_a_spaced_window_and_for_steady_colleagu
             (
                 264,
                 Some(140),
-                "660 to 663, in about 33 min at 5 s a ledger (core-c was missing at ledger 140)",
+                "660 to 663, in about 33 min at 5 s per ledger (core-c was missing at ledger 140)",
             ),
         ] {
             let mut cluster = Cluster::new(network, "b", "abc");
@@ -436,7 +436,7 @@ fn a_stellar_node_of_another_namespace_counts_only_where_no_report_says_more() {
         cluster.reports(36, &[('b', Presence::Missing)]),
         "core-b",
     );
-    assert_holds("a claim to need no window", cluster.reports(40, &[]), "its window");
+    assert_holds("a claim to need no window", cluster.reports(40, &[]), "restart window");
     cluster.validator(1).pod = None;
     assert_holds("a claim to be down", cluster.reports(36, &[]), "");
 }
@@ -478,7 +478,12 @@ fn more_slots_take_no_two_of_one_organisation_down() {
     };
     let slots = make_plan(&cluster.0, &options).slots.into_values().next().unwrap();
     assert_eq!(slots.write.unwrap().slots.len(), 1);
-    assert!(slots.waiting.values().all(|reason| reason.contains("which restarts")));
+    assert!(
+        slots
+            .waiting
+            .values()
+            .all(|reason| reason.contains("which is restarting"))
+    );
 }
 
 #[test]

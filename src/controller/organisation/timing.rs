@@ -34,7 +34,9 @@ pub(super) fn wait_for_window(
         return None;
     }
     let Some(key) = validator.public_key.as_deref() else {
-        return Some("it waits for its pod to report its public key, which gives it a window".to_owned());
+        return Some(
+            "waiting for the pod to report its public key, which determines when the validator may restart".to_owned(),
+        );
     };
 
     // The spacing counts from the last ledger at which any member was missing.
@@ -64,8 +66,8 @@ pub(super) fn wait_for_window(
     let last = window.end();
     let minutes = (ledgers_to_wait * SECONDS_PER_LEDGER).div_ceil(60);
     Some(format!(
-        "it waits for its window in its organisation, the ledgers {first} to {last}, in about {minutes} min at \
-         {SECONDS_PER_LEDGER} s a ledger{cause}"
+        "waiting for this validator's restart window in its organisation: ledgers {first} to {last}, in about \
+         {minutes} min at {SECONDS_PER_LEDGER} s per ledger{cause}"
     ))
 }
 
@@ -95,6 +97,6 @@ pub(super) fn wait_for_spacing(
     let name = newest.name();
     let ledgers = spacing.ledgers;
     Some(format!(
-        "it waits until {end}, when {name} of its organisation has voted for {ledgers} ledgers"
+        "waiting until {end}, when {name} of the same organisation will have voted for {ledgers} ledgers"
     ))
 }

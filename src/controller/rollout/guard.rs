@@ -88,7 +88,7 @@ impl<'a> Guard<'a> {
         };
         let in_network = self.quorums(Scope::Network(&group.network), group, others);
         match in_network.and_then(|quorums| quorums.effect(validator)) {
-            Some(Effect::Waits(reason)) => Verdict::Wait(format!("{reason}; it waits until {end} at the latest")),
+            Some(Effect::Waits(reason)) => Verdict::Wait(format!("{reason}; waiting until {end} at the latest")),
             _ => Verdict::Allow,
         }
     }

@@ -14,8 +14,8 @@ pub(crate) fn wait_if_ledger_lost(validator: &Validator, node: &UserManagedNode)
     }
 
     let message = format!(
-        "it has no PVC for its ledger, so a restart loses that. If its pod does mount one, name that volume in the annotation \
-         {}. To accept the loss",
+        "the pod has no PVC for its ledger, so a restart would lose the ledger. If the pod does mount one, name that \
+         volume in the annotation {}. To accept the loss",
         labels::LEDGER_VOLUME
     );
     Some(wait_for_annotation(
@@ -34,7 +34,7 @@ pub(crate) fn wait_if_ledger_left_behind(validator: &Validator, node: &UserManag
         return None;
     }
 
-    let message = "its template has another PVC or subPath for the ledger than its pod, so the new pod may start empty. Revert that, or \
-               approve this pod";
+    let message = "the pod template uses a different PVC or subPath for the ledger than the running pod, so the new \
+                   pod may start empty. Revert that change, or approve the restart";
     Some(wait_for_annotation(message, validator, labels::APPROVE_RESTART, hash))
 }

@@ -22,8 +22,8 @@ fn for_links(snapshot: &Snapshot, name: &str) -> Need {
 #[test]
 fn linking_waits_for_a_starting_pod_and_for_no_crash_loop() {
     type Change = fn(&mut Validator);
-    let on_its_way = Some("it waits for stellar/d, whose pod is on its way");
-    let calm = Some("all must be unchanged for the propagation time");
+    let on_its_way = Some("waiting for stellar/d, whose pod is being replaced");
+    let calm = Some("waiting for the latest peer list to reach every machine");
     let cases: &[(&str, Change, Option<&str>)] = &[
         ("nothing", |_| {}, None),
         (
@@ -59,7 +59,7 @@ fn linking_waits_for_a_starting_pod_and_for_no_crash_loop() {
                 record.lost = Some(at(600));
             },
             // The list must drop its address first.
-            Some("its list is not written yet"),
+            Some("waiting for the operator to write the peer list"),
         ),
         (
             "its pod read the list a moment ago",
@@ -106,8 +106,8 @@ fn linking_waits_for_a_starting_pod_and_for_no_crash_loop() {
 fn a_list_of_the_future_holds_no_restart_back() {
     for (second, expected) in [
         (0, None),
-        (990, Some("all must be unchanged for the propagation time")),
-        (1010, Some("all must be unchanged for the propagation time")),
+        (990, Some("waiting for the latest peer list to reach every machine")),
+        (1010, Some("waiting for the latest peer list to reach every machine")),
         (4600, None),
         (400_000_000, None),
     ] {
@@ -130,7 +130,10 @@ fn a_pod_that_does_not_serve_is_not_restarted_for_peers_and_blocks_no_other() {
     let mut snapshot = lost();
     pod(&mut snapshot.validators[0]).ready = false;
     let reason = waits(&for_links(&snapshot, "a"));
-    assert_eq!(reason.as_deref(), Some("its pod does not serve its peer port"));
+    assert_eq!(
+        reason.as_deref(),
+        Some("waiting for the pod to accept connections on its peer port")
+    );
     assert_eq!(waits(&for_links(&snapshot, "b")), None);
 
     let options = Options::default();
@@ -141,7 +144,10 @@ fn a_pod_that_does_not_serve_is_not_restarted_for_peers_and_blocks_no_other() {
         let need = needs.into_iter().find(|need| need.cause == Cause::PeersChanged);
         waits(&need.unwrap())
     };
-    assert_eq!(for_peers("a").as_deref(), Some("its pod does not serve its peer port"));
+    assert_eq!(
+        for_peers("a").as_deref(),
+        Some("waiting for the pod to accept connections on its peer port")
+    );
     assert_eq!(for_peers("b"), None);
 }
 
@@ -174,10 +180,11 @@ fn a_recent_restart_for_links_holds_back_only_that_member() {
         view,
         pod_uid: None,
     });
-    let fuse = Some("it was restarted for the same members before".to_owned());
+    let fuse =
+        Some("the validator was recently restarted for the same peers; waiting to avoid a restart loop".to_owned());
     assert_eq!(needs_of(&snapshot, &options(), "a"), [(Cause::NotLinked, fuse)]);
     assert_eq!(needs_of(&snapshot, &options(), "b"), [(Cause::NotLinked, None)]);
-    let second = Some("stellar/b comes first".to_owned());
+    let second = Some("waiting for stellar/b to restart first".to_owned());
     assert_eq!(needs_of(&snapshot, &options(), "c"), [(Cause::NotLinked, second)]);
     snapshot.now = at(1501);
     assert_eq!(needs_of(&snapshot, &options(), "a"), [(Cause::NotLinked, None)]);
@@ -185,7 +192,8 @@ fn a_recent_restart_for_links_holds_back_only_that_member() {
 
 #[test]
 fn a_member_restarted_before_the_others_moved_is_linked_again_at_once() {
-    let fuse = || Some("it was restarted for the same members before".to_owned());
+    let fuse =
+        || Some("the validator was recently restarted for the same peers; waiting to avoid a restart loop".to_owned());
     let mut snapshot = lost();
     let list = snapshot.lists.values().next().unwrap().list.clone().unwrap();
     for (validator, second) in snapshot.validators.iter_mut().zip([900, 910, 920, 930]) {
@@ -231,7 +239,8 @@ fn an_address_dated_in_the_future_does_not_reset_the_fuse() {
     };
     workload(&mut snapshot.validators[0]).last_restart = Some(last);
     workload(&mut snapshot.validators[1]).member.as_mut().unwrap().since = at(5_000);
-    let fuse = Some("it was restarted for the same members before".to_owned());
+    let fuse =
+        Some("the validator was recently restarted for the same peers; waiting to avoid a restart loop".to_owned());
     assert_eq!(needs_of(&snapshot, &options(), "a"), [(Cause::NotLinked, fuse)]);
 }
 
@@ -254,7 +263,7 @@ fn members_that_dial_each_other_have_time_for_it_before_a_restart() {
         };
         wait.clone()
     };
-    let dialling = "first its members have some time to dial each other while they run".to_owned();
+    let dialling = "waiting to see whether the validators reconnect without a restart".to_owned();
     assert_eq!(wait(true, 930), Some(dialling));
     assert_eq!(wait(true, 870), None, "that did not help");
     assert_eq!(wait(false, 930), None, "an earlier version built their pods");

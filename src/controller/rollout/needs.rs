@@ -30,13 +30,13 @@ use crate::peers::{NodeId, Report, View};
 
 /// Message for a missing approval by [`APPROVE_RESTART`](crate::labels::APPROVE_RESTART).
 const NOT_APPROVED: &str =
-    "it waits for the annotation stellar.org/approve-restart with the value of status.peers.pendingHash";
+    "waiting for approval: set the annotation stellar.org/approve-restart to the value of status.peers.pendingHash";
 
 /// Message for a validator whose new seed is still in use elsewhere.
-const SEED_HELD: &str = "another validator's pod, or its stored pod template, still has its new seed";
+const SEED_HELD: &str = "the new seed is still used by another validator's pod or pod template";
 
 /// Message for a restart that has to load a peer list that is not stored yet.
-const LIST_NOT_WRITTEN: &str = "its list is not written yet";
+const LIST_NOT_WRITTEN: &str = "waiting for the operator to write the peer list";
 
 /// Tolerance for comparisons with Kubernetes timestamps, which are in whole seconds.
 const TIMESTAMP_TOLERANCE: Duration = Duration::from_secs(2);
@@ -243,13 +243,17 @@ impl<'a> Context<'a> {
     /// Delays a restart while more changes are likely, or while kubelets may still be mounting an old peer list.
     fn wait_for_quiet_group(&self) -> Option<Wait> {
         if !self.all_ready
-            && let Some(wait) = self.timed_wait(self.last_change, self.options.quiet, "its group is not quiet yet")
+            && let Some(wait) = self.timed_wait(
+                self.last_change,
+                self.options.quiet,
+                "waiting for the group's pods and peer list to stop changing",
+            )
         {
             return Some(wait);
         }
 
         if self.has_stale_read {
-            let message = "a pod read an older list than was published";
+            let message = "a pod loaded an outdated peer list; waiting for the current list to reach every machine";
             return self.timed_wait(self.last_change, self.options.propagation * 2, message);
         }
         None
@@ -266,7 +270,9 @@ impl<'a> Context<'a> {
             .or_else(|| wait_if_not_serving(validator))
             .or_else(|| self.limit_link_restarts(validator));
         if wait.is_none() && position > 0 {
-            wait = Some(Wait::For(format!("{} comes first", self.to_link[0].id).into()));
+            wait = Some(Wait::For(
+                format!("waiting for {} to restart first", self.to_link[0].id).into(),
+            ));
         }
 
         Some(Need {
@@ -279,18 +285,18 @@ impl<'a> Context<'a> {
     /// Delays a restart until the current addresses have reached the kubelets and the sidecars have tried them.
     fn wait_for_stable_addresses(&self) -> Option<Wait> {
         if let Some(node) = self.being_replaced {
-            let message = format!("it waits for {node}, whose pod is on its way");
+            let message = format!("waiting for {node}, whose pod is being replaced");
             return Some(Wait::For(message.into()));
         }
 
         let factor = if self.has_stale_read { 2 } else { 1 };
         let propagation = self.options.propagation * factor;
-        let message = "all must be unchanged for the propagation time";
+        let message = "waiting for the latest peer list to reach every machine";
         if let Some(wait) = self.timed_wait(self.last_change, propagation, message) {
             return Some(wait);
         }
 
-        let message = "first its members have some time to dial each other while they run";
+        let message = "waiting to see whether the validators reconnect without a restart";
         self.timed_wait(self.last_change, propagation + self.live_wait, message)
     }
 
@@ -328,7 +334,7 @@ impl<'a> Context<'a> {
     /// Prevents a restart loop when another program keeps editing the pod template.
     fn limit_drift_restarts(&self, workload: &Workload) -> Option<Wait> {
         let drift = workload.drift.as_ref()?;
-        let message = "its StatefulSet was applied a short time ago";
+        let message = "the operator updated the StatefulSet a short time ago, and is waiting to avoid a restart loop";
         self.timed_wait(drift.applied, self.options.restart_fuse, message)
     }
 
@@ -351,7 +357,7 @@ impl<'a> Context<'a> {
         };
 
         // Kubernetes timestamps are in whole seconds, so up to a second of the window is lost.
-        let message = "its group's specs are being changed";
+        let message = "specs in the group have just changed; waiting briefly so that one restart covers all changes";
         if let Some(wait) = self.timed_wait(last_edit, self.options.change_window, message) {
             return Some(wait);
         }
@@ -384,7 +390,7 @@ impl<'a> Context<'a> {
             return None;
         }
 
-        let message = "it was restarted for the same members before";
+        let message = "the validator was recently restarted for the same peers; waiting to avoid a restart loop";
         self.timed_wait(last_restart.at, self.options.restart_fuse, message)
     }
 
@@ -444,7 +450,7 @@ fn wait_for_new_validators(snapshot: &Snapshot, options: &Options, group: &Group
         })
         .max_by_key(|(end, _)| *end)?;
 
-    let message = format!("it waits for {}, which has not joined its group yet", newest.id);
+    let message = format!("waiting for {}, which has not joined its group yet", newest.id);
     Some(Wait::Until(end, message.into()))
 }
 

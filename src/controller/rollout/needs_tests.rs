@@ -140,7 +140,7 @@ fn a_spec_waits_for_a_seed_that_another_pod_still_runs_with() {
     changed(&mut snapshot.validators[0]);
     assert_eq!(needs_of(&snapshot, &options(), "a")[0], (Cause::SpecChanged, None));
     snapshot.validators[0].seed_held_by = Some("b-0".to_owned());
-    let held = Some("another validator's pod, or its stored pod template, still has its new seed".to_owned());
+    let held = Some("the new seed is still used by another validator's pod or pod template".to_owned());
     assert_eq!(needs_of(&snapshot, &options(), "a")[0], (Cause::SpecChanged, held));
     // A restart for its peers keeps its template.
     workload(&mut snapshot.validators[0]).spec_hash = Some("new".to_owned());
@@ -165,7 +165,10 @@ fn a_pod_that_mounts_another_list_is_not_restarted_to_read_that_again() {
 #[test]
 fn a_list_that_cannot_be_written_delays_a_new_version_only_for_a_while() {
     let options = Options::default();
-    for (second, expected) in [(960, Some("its list is not written yet".to_owned())), (300, None)] {
+    for (second, expected) in [
+        (960, Some("waiting for the operator to write the peer list".to_owned())),
+        (300, None),
+    ] {
         let mut snapshot = lost();
         snapshot.lists.values_mut().for_each(|list| {
             list.data.clear();
@@ -211,7 +214,7 @@ fn a_new_validator_that_waits_for_a_seed_blocks_no_other() {
     comes.workload = None;
     snapshot.validators.push(comes.into());
     let waits = |snapshot: &Snapshot| needs_of(snapshot, &Options::default(), "a")[0].1.clone();
-    let expected = "it waits for stellar/e, which has not joined its group yet";
+    let expected = "waiting for stellar/e, which has not joined its group yet";
     assert_eq!(waits(&snapshot).as_deref(), Some(expected));
     snapshot.validators[4].seed_held_by = Some("a-0".to_owned());
     assert_eq!(waits(&snapshot), None);

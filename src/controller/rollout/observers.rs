@@ -238,8 +238,8 @@ impl<'a> Observers<'a> {
 
             let state = self.describe_absence(observer, proposal, key);
             let message = format!(
-                "it waits for {absent}, which {state}: the quorum set of {owner} needs {threshold} of its {size}. \
-                 Bring that validator back, or remove it from the quorum sets",
+                "waiting for {absent}, which {state}: the quorum set of {owner} needs {threshold} of its {size} \
+                 members. Bring that validator back, or remove it from the quorum sets",
                 absent = name(key),
                 owner = observer.node.id,
                 threshold = observer.set.threshold,
@@ -271,8 +271,8 @@ impl<'a> Observers<'a> {
             Some(Down::Gone(validator)) if validator.suspended => "is suspended or scaled to 0".to_owned(),
             Some(Down::Deleted) => "was deleted".to_owned(),
             Some(Down::Gone(_) | Down::Returns(_)) => "does not vote".to_owned(),
-            None if proposal.stopping.contains(key) => "restarts".to_owned(),
-            None => format!("{} does not hear", observer.node.id),
+            None if proposal.stopping.contains(key) => "is restarting".to_owned(),
+            None => format!("{} receives no votes from", observer.node.id),
         }
     }
 

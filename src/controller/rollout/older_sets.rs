@@ -46,7 +46,7 @@ pub(super) fn halt_warning(voting: &[&Validator], volumes: &[Volume]) -> Option<
 
     let (owner, set) = first_stopped?;
     Some(format!(
-        "{HALT_WARNING}: the quorum set of {} needs {} of its {}",
+        "{HALT_WARNING}: the quorum set of {} needs {} of its {} members",
         owner.id,
         threshold(set),
         set.validators.len()
@@ -99,11 +99,11 @@ mod tests {
     fn each_validator_is_judged_by_the_set_that_it_runs_with() {
         // The old and the new set; who votes with each; and what the first that stops needs.
         for (old, new, with_old, with_new, expected) in [
-            ("abc", "abcd", "bcd", "", Some("stellar/b needs 3 of its 3")),
-            ("abc", "abcd", "c", "ad", Some("stellar/c needs 3 of its 3")),
+            ("abc", "abcd", "bcd", "", Some("stellar/b needs 3 of its 3 members")),
+            ("abc", "abcd", "c", "ad", Some("stellar/c needs 3 of its 3 members")),
             ("abc", "abcd", "", "abd", None),
             ("abcd", "ebcd", "bcd", "", None),
-            ("abcd", "ebcd", "cd", "e", Some("stellar/c needs 3 of its 4")),
+            ("abcd", "ebcd", "cd", "e", Some("stellar/c needs 3 of its 4 members")),
             ("abcd", "abcde", "cd", "ae", None),
             ("abcd", "abcde", "", "", None),
         ] {

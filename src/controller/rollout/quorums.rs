@@ -26,7 +26,7 @@ use crate::crd::Network;
 const MAX_KEYS: usize = 100_000;
 
 /// The prefix of every warning that a restart halts the network.
-pub(super) const HALT_WARNING: &str = "the network halts until it is back";
+pub(super) const HALT_WARNING: &str = "the network halts until this validator is back";
 
 /// The effect that restarting a voting validator has on the other validators.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -288,7 +288,7 @@ impl<'a> Quorums<'a> {
         if let Some(analysis) = blocked_sets.clone().find(|analysis| analysis.waiting_helps(key)) {
             let awaited = analysis.awaited.as_deref().unwrap_or("another validator");
             let threshold = analysis.describe_threshold(validator);
-            return Some(Effect::Waits(format!("it waits for {awaited}: {threshold}")));
+            return Some(Effect::Waits(format!("waiting for {awaited}: {threshold}")));
         }
 
         match blocked_sets.next() {
@@ -394,7 +394,7 @@ impl<'a> AnalysedSet<'a> {
             .or_else(|| self.others(except).next())
             .map(|owner| owner.id.to_string());
         format!(
-            "the quorum set of {} needs {} of its {}",
+            "the quorum set of {} needs {} of its {} members",
             owner.unwrap_or_default(),
             self.set.threshold,
             self.set.entry_count(),

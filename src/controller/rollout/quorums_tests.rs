@@ -71,7 +71,7 @@ fn wait_with(all: Vec<Validator>, options: &Options) -> Option<String> {
 
 /// A wait without the command at its end. The simulator types those.
 pub(super) fn without_override(wait: &str) -> String {
-    wait.split("; to restart it anyway: ").next().unwrap().to_owned()
+    wait.split("; to restart anyway: ").next().unwrap().to_owned()
 }
 
 fn wait(all: Vec<Validator>) -> Option<String> {
@@ -89,13 +89,13 @@ fn a_member_that_is_away_counts_by_the_quorum_sets_that_have_it() {
     goes_away(&mut all[4]);
     assert_eq!(wait(all.clone()), None, "no quorum set has it");
     goes_away(&mut all[3]);
-    let expected = "it waits for stellar/d, which does not vote: the quorum set of stellar/b needs 3 of its 4";
+    let expected = "waiting for stellar/d, which does not vote: the quorum set of stellar/b needs 3 of its 4 members";
     assert_eq!(wait(all.clone()).as_deref(), Some(expected));
     all[3].suspended = true;
     assert!(
         wait(all)
             .unwrap()
-            .starts_with("it waits for stellar/d, which is suspended")
+            .starts_with("waiting for stellar/d, which is suspended")
     );
 }
 
@@ -132,7 +132,7 @@ fn a_newcomer_that_has_not_reported_its_key_may_be_any_that_is_missing() {
     all[3].pod = None;
     let waits = wait(all.clone()).unwrap();
     assert!(
-        waits.starts_with("it waits for stellar/d, which has not joined"),
+        waits.starts_with("waiting for stellar/d, which has not joined"),
         "{waits}"
     );
     all[3].created = at(0);
@@ -144,7 +144,7 @@ fn members_are_counted_where_a_key_or_a_quorum_set_is_not_known_or_is_not_to_dec
     let mut all = voting(["a", "b", "c", "d", "e"], &set(3, "a b c d"));
     goes_away(&mut all[4]);
     assert_eq!(wait(all.clone()), None);
-    let counted = "it waits for stellar/e, which does not vote: the others cannot spare two";
+    let counted = "waiting for stellar/e, which does not vote: stopping another validator could lose the quorum";
     let changes: [fn(&mut [Validator]); 4] = [
         |all| all[0].public_key = None,
         |all| all[4].public_key = None,
@@ -186,7 +186,7 @@ fn a_quorum_set_of_another_namespace_holds_up_a_restart_only_for_a_while() {
         wait(all)
     };
     let expected = format!(
-        "it waits for tenant/t, which does not vote: the quorum set of tenant/s needs 2 of its 3; it waits until {} at the \
+        "waiting for tenant/t, which does not vote: the quorum set of tenant/s needs 2 of its 3 members; waiting until {} at the \
          latest",
         at(1001)
     );
@@ -207,7 +207,7 @@ fn members_are_counted_until_the_pods_have_the_new_quorum_sets() {
         wait(all)
     };
     // The set in their pods may need the fifth.
-    let counted = "it waits for stellar/e, which does not vote: the others cannot spare two";
+    let counted = "waiting for stellar/e, which does not vote: stopping another validator could lose the quorum";
     assert_eq!(with(900).as_deref(), Some(counted));
     assert_eq!(with(300), None, "the new sets may be what does without it");
 }

@@ -149,7 +149,7 @@ fn a_voter_that_is_not_back_after_its_slot_counts_as_down_for_the_network() {
     let waits = |plan: &SlotPlan| plan.waiting.get(&NodeId::new("b", "v")).cloned();
     let plan = with_slots(vec![stuck.clone(), changes("b", "v")], vec![held(true)]);
     assert_eq!(plan.write, None, "no validator gets a slot");
-    let expected = "it waits for a/v, whose restart has not ended within its deadline";
+    let expected = "waiting for a/v, whose restart has not ended within its deadline";
     assert_eq!(waits(&plan).as_deref(), Some(expected));
     // A holder that never voted blocks no other namespace beyond its deadline.
     let plan = with_slots(vec![stuck.clone(), changes("b", "v")], vec![held(false)]);
@@ -202,7 +202,7 @@ fn a_pod_about_to_be_replaced_without_a_known_slot_counts_as_down() {
         assert_eq!(given, [] as [&str; 0]);
         assert_eq!(
             waits.as_deref(),
-            Some("it waits for a/v, whose pod is about to be replaced")
+            Some("waiting for a/v, whose pod is about to be replaced")
         );
     }
     let (given, _) = about_to_go(|other| {

@@ -78,7 +78,7 @@ fn others_wait_for_a_member_that_voted_once() {
     assert_eq!(given, [] as [&str; 0]);
     assert_eq!(
         waits.as_deref(),
-        Some("it waits for stellar/e, which does not vote: the others cannot spare two")
+        Some("waiting for stellar/e, which does not vote: stopping another validator could lose the quorum")
     );
 }
 
@@ -88,7 +88,7 @@ fn others_wait_for_a_member_that_catches_up() {
     pod(&mut all[4]).started = Some(at(900));
     let (given, waits) = given(&seen(all, Vec::new()));
     assert_eq!(given, [] as [&str; 0]);
-    let expected = "it waits for stellar/e, which does not vote and may be catching up: the others cannot spare two";
+    let expected = "waiting for stellar/e, which does not vote and may be catching up: stopping another validator could lose the quorum";
     assert_eq!(waits.as_deref(), Some(expected));
 }
 
@@ -103,7 +103,7 @@ fn others_wait_a_limited_time_for_a_member_that_never_voted() {
     let (holders, waits) = given(&with(401));
     assert_eq!(holders, [] as [&str; 0]);
     let expected = format!(
-        "it waits for stellar/e, which joined and has not voted yet, until {} at the latest: the others cannot spare two",
+        "waiting for stellar/e, which joined and has not voted yet, until {} at the latest: stopping another validator could lose the quorum",
         at(1001)
     );
     assert_eq!(waits, Some(expected));
@@ -120,7 +120,10 @@ fn a_member_that_does_not_vote_gets_the_slot_first() {
     let (given, waits) = given(&seen(all, Vec::new()));
     // A change of a validator that does not vote costs no vote.
     assert_eq!(given, ["d"]);
-    assert_eq!(waits.as_deref(), Some("it is the slot of stellar/d"));
+    assert_eq!(
+        waits.as_deref(),
+        Some("stellar/d is restarting and holds the restart slot")
+    );
 }
 
 #[test]
@@ -150,7 +153,7 @@ fn a_changed_view_alone_restarts_no_member_while_none_votes() {
     assert_eq!(given, [] as [&str; 0]);
     assert_eq!(
         waits.as_deref(),
-        Some("it waits until another member of its group votes")
+        Some("waiting until another validator in the group votes")
     );
 }
 

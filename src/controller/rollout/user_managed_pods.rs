@@ -115,7 +115,7 @@ impl UserManagedPod<'_> {
     /// Names a pod that is not up, and says what is wrong with it.
     pub(super) fn describe_absence(&self) -> String {
         let state = if self.node.changed_role(self.validator.pod.as_ref()).is_some() {
-            "has another key, network or role"
+            "has a different key, network or role than before"
         } else if self.node.lacks_sidecar {
             "is not Ready"
         } else if !self.node.is_expected_to_vote() {

@@ -92,7 +92,7 @@ pub(crate) fn wait_if_manual_strategy(validator: &Validator) -> Option<Wait> {
         return None;
     }
 
-    let message = "the StatefulSet's updateStrategy leaves restarts to a person";
+    let message = "the StatefulSet's updateStrategy requires pods to be restarted manually";
     Some(Wait::ForPerson(message.into()))
 }
 
@@ -108,7 +108,9 @@ pub(crate) fn wait_if_not_serving(validator: &Validator) -> Option<Wait> {
     if validator.pod.as_ref().is_some_and(|pod| pod.ready) {
         return None;
     }
-    Some(Wait::For("its pod does not serve its peer port".into()))
+    Some(Wait::For(
+        "waiting for the pod to accept connections on its peer port".into(),
+    ))
 }
 
 /// Blocks a switch to a generated quorum set until that set exists. The new pod could only report its key and wait.
@@ -117,7 +119,7 @@ pub(crate) fn wait_for_generated_quorum(validator: &Validator) -> Option<Wait> {
     if generated.present.is_some() {
         return None;
     }
-    Some(Wait::For("the quorum set of its group is not made yet".into()))
+    Some(Wait::For("waiting for the group's quorum set to be generated".into()))
 }
 
 /// Blocks the restart if the existing StatefulSet cannot be updated to match the spec. The slot would never end.
@@ -126,9 +128,9 @@ pub(crate) fn wait_if_not_convertible(workload: &Workload) -> Option<Wait> {
         return None;
     }
 
-    let message = "the StatefulSet's selector does not select the pods that we build, or its volumeClaimTemplates have \
-                   no volume named data, and Kubernetes never changes these; or it has stellar-core in a container of \
-                   another name, or another owner: delete it and its pod, and the operator creates it again";
+    let message = "the StatefulSet cannot be updated in place: its selector does not match the operator's pods, its \
+                   volumeClaimTemplates have no volume named data, its stellar-core container has a different name, \
+                   or it has another owner. Delete the StatefulSet and its pod, and the operator creates them again";
     Some(Wait::ForPerson(message.into()))
 }
 

@@ -67,10 +67,10 @@ fn four_with_one_broken_wait_for_it_and_seven_do_not() {
     four.set_version(Good(1));
     assert_eq!(four.fewest_voting(minutes(20)), 3);
     assert_eq!(four.versions(), [0, 0, 0, 1].map(Good));
-    let waits = "it waits for stellar/validator-3, which does not vote: the quorum set of stellar/validator-";
+    let waits = "waiting for stellar/validator-3, which does not vote: the quorum set of stellar/validator-";
     let waiting = four.waiting();
     assert_eq!(waiting.len(), 3);
-    let says = |wait: &&String| wait.starts_with(waits) && wait.contains(" needs 3 of its 4; ");
+    let says = |wait: &&String| wait.starts_with(waits) && wait.contains(" needs 3 of its 4 members; ");
     assert!(waiting.iter().all(says), "{waiting:?}");
     four.host(3).broken = false;
     four.run(minutes(10));

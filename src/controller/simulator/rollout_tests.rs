@@ -136,7 +136,7 @@ fn a_member_that_never_votes_delays_the_others_only_for_the_join_wait_and_is_nam
     let waiting = world.waiting();
     assert_eq!(waiting.len(), 4, "{waiting:?}");
     let names_it =
-        |wait: &&String| wait.starts_with("it waits for stellar/validator-4, which joined and has not voted yet");
+        |wait: &&String| wait.starts_with("waiting for stellar/validator-4, which joined and has not voted yet");
     assert!(waiting.iter().all(names_it), "{waiting:?}");
 
     world.run(minutes(10));

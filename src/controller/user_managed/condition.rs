@@ -141,7 +141,8 @@ pub(super) fn evaluate(
 fn check_shared_key(observed: &Observed, validator: &Validator) -> Option<ConnectedCondition> {
     let shared = observed.shared_keys.get(&validator.id)?;
     let message = format!(
-        "its key {} also runs in {}, which harms consensus: stop one of them at once, and give it a seed of its own",
+        "this node's key {} also runs in {}, which harms consensus: stop one of the pods immediately, and use a \
+         separate seed for it",
         shared.key,
         shared.pods.join(", ")
     );
@@ -160,7 +161,7 @@ fn check_blocked_pod(validator: &Validator, node: &UserManagedNode) -> Option<Co
         _ => None,
     };
     let advice = match sidecar_setting {
-        Some((setting, annotation)) => format!("; the annotation {annotation} sets the {setting} of its sidecar"),
+        Some((setting, annotation)) => format!("; the annotation {annotation} sets the {setting} of the sidecar"),
         None => String::new(),
     };
 
@@ -183,12 +184,14 @@ fn describe_blocked_drain(
     let is_closed = stored_min_available.is_some_and(|min_available| *min_available >= budget.pods);
     let until = match &budget.awaited {
         Some(awaited) if *awaited != validator.id || !validator.is_voting() => format!("{awaited} votes and is Ready"),
-        _ if is_closed => "its network can spare it".to_owned(),
+        _ if is_closed => "the quorum is safe without this validator".to_owned(),
         _ => return None,
     };
 
     let command = restart_status::delete_command(validator)?;
-    Some(format!("a drain waits until {until}; to move it anyway: {command}"))
+    Some(format!(
+        "a drain waits until {until}; to move the pod anyway: {command}"
+    ))
 }
 
 /// Reports a requested restart that cannot go ahead until the user acts.
@@ -222,13 +225,17 @@ fn check_stateful_set(validator: &Validator, node: &UserManagedNode) -> Option<C
         if node.ordinal > 0 {
             return Some(leaving());
         }
-        return Some(ConnectedCondition::new(Healthy, "Stopped", "it is scaled to 0"));
+        return Some(ConnectedCondition::new(
+            Healthy,
+            "Stopped",
+            "the StatefulSet is scaled to 0",
+        ));
     }
 
     let is_updated_manually = workload.waits_for_person && !node.is_protected();
     if is_updated_manually && validator.pod.is_none() && validator.blocked().is_none() {
-        let message =
-            "it has no pod with the sidecar. Its updateStrategy replaces no pod: delete an older one yourself";
+        let message = "the StatefulSet has no pod with the operator's sidecar, and its updateStrategy does not replace pods: \
+             delete the old pod manually";
         return Some(ConnectedCondition::new(Waiting, "Starting", message));
     }
 
@@ -236,7 +243,7 @@ fn check_stateful_set(validator: &Validator, node: &UserManagedNode) -> Option<C
 }
 
 fn leaving() -> ConnectedCondition {
-    let message = "it has left its list, and its pod has not ended yet";
+    let message = "the node has left its peer list; waiting for its pod to terminate";
     ConnectedCondition::new(Waiting, "Leaving", message)
 }
 
@@ -256,23 +263,25 @@ fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<
 
     if stateful_set.replicas > MAX_PODS && node.has_distinct_seeds() {
         let message = format!(
-            "it asks for too many pods: kubectl scale statefulset {name} --namespace {namespace} --replicas {MAX_PODS}"
+            "the StatefulSet has more replicas than the operator supports: kubectl scale statefulset {name} \
+             --namespace {namespace} --replicas {MAX_PODS}"
         );
         return Some(ConnectedCondition::new(NeedsUser, "TooManyPods", &message));
     }
 
     if !stateful_set.is_admitted {
         let message = format!(
-            "it was stored while the webhook was down, so its label and annotations have no effect. To apply them, \
-             which replaces its pods: kubectl rollout restart statefulset {name} --namespace {namespace}"
+            "the StatefulSet was stored while the webhook was down, so its label and annotations have no effect. To \
+             apply them, which replaces its pods: kubectl rollout restart statefulset {name} --namespace {namespace}"
         );
         return Some(ConnectedCondition::new(NeedsUser, "NotAdmitted", &message));
     }
 
     if stateful_set.replicas > 1 && !node.has_distinct_seeds() {
         let message = format!(
-            "it asks for several pods, and two with one seed harm consensus: kubectl scale statefulset {name} \
-             --namespace {namespace} --replicas 1. If each has its own seed, add the annotation {}: \"true\"",
+            "the StatefulSet has several replicas, and pods that share a seed harm consensus: kubectl scale \
+             statefulset {name} --namespace {namespace} --replicas 1. If each pod has its own seed, add the \
+             annotation {}: \"true\"",
             labels::DISTINCT_SEEDS
         );
         return Some(ConnectedCondition::new(NeedsUser, "SecondPod", &message));
@@ -289,7 +298,7 @@ fn check_peer_list(snapshot: &Snapshot, validator: &Validator) -> Option<Connect
 
     if !config_map.ours {
         let message = format!(
-            "ConfigMap {name} is not managed by {}: name another one in the label {label}",
+            "ConfigMap {name} is not managed by {}: use a different ConfigMap name in the label {label}",
             labels::OPERATOR
         );
         return Some(ConnectedCondition::new(NeedsUser, PeersReady::NotOurs.into(), &message));
@@ -302,8 +311,8 @@ fn check_peer_list(snapshot: &Snapshot, validator: &Validator) -> Option<Connect
     }
 
     let message = format!(
-        "ConfigMap {name} serves {}, and its stellar-core is on {}: correct NETWORK_PASSPHRASE, or name another list \
-         in the label {label}",
+        "ConfigMap {name} lists the peers of {}, but this pod's stellar-core is on {}: correct NETWORK_PASSPHRASE, or \
+         name another peer list in the label {label}",
         Network::parse(list_network).display_name(),
         validator.network.display_name()
     );
@@ -352,22 +361,22 @@ fn describe_core_state(
             "SidecarUnreachable",
             short_timeout,
             format!(
-                "its sidecar does not answer: let the operator reach port {port} of its pod, in each NetworkPolicy and \
-                 service mesh",
+                "the pod's sidecar does not answer: allow the operator to reach port {port} of the pod in every \
+                 NetworkPolicy and service mesh",
                 port = labels::HEALTH_PORT
             ),
         ),
         State::Starting => (
             "Starting",
             long_timeout,
-            format!("its stellar-core does not answer on port {} yet", injected.command_port),
+            format!("stellar-core does not answer on port {} yet", injected.command_port),
         ),
         State::CommandPortClosed => (
             "CommandPortClosed",
             short_timeout,
             format!(
-                "its stellar-core takes no commands on port {port}, so it gets no peers: set HTTP_PORT={port}, or name \
-                 its port in the annotation {annotation}",
+                "stellar-core accepts no commands on port {port}, so the sidecar cannot send it peers: set \
+                 HTTP_PORT={port}, or set the actual port in the annotation {annotation}",
                 port = injected.command_port,
                 annotation = labels::COMMAND_PORT
             ),
@@ -376,7 +385,7 @@ fn describe_core_state(
             "PeerPortClosed",
             short_timeout,
             format!(
-                "its stellar-core accepts no peers on port {port}: set PEER_PORT={port}, or name its port in the \
+                "stellar-core accepts no peers on port {port}: set PEER_PORT={port}, or set the actual port in the \
                  annotation {annotation}",
                 port = injected.peer_port,
                 annotation = labels::PEER_PORT
@@ -385,20 +394,21 @@ fn describe_core_state(
         State::Undelivered => (
             "ListNotDelivered",
             short_timeout + options.live_wait,
-            "its stellar-core has no peer, and has not got the list: see the log of container health".to_owned(),
+            "stellar-core has no peers and has not received the peer list: check the log of container health"
+                .to_owned(),
         ),
         State::InSync if node.is_watcher() => {
-            let message = "it follows the ledger, and is no validator";
+            let message = "the node follows the ledger as a watcher, without voting";
             return (ConnectedCondition::new(Healthy, "Watching", message), None);
         }
         State::InSync if validator.is_voting() => {
-            let message = "it closes ledgers with its network";
+            let message = "the validator is closing ledgers with its network";
             return (ConnectedCondition::new(Healthy, "Voting", message), None);
         }
         State::Behind | State::InSync => (
             NOT_IN_SYNC,
             long_timeout,
-            "its stellar-core waits for its quorum, or catches up: its log says which".to_owned(),
+            "stellar-core is waiting for its quorum or catching up: check its log".to_owned(),
         ),
     };
 
@@ -408,7 +418,7 @@ fn describe_core_state(
     }
 
     let condition = if status.state == State::Undelivered {
-        ConnectedCondition::new(Waiting, "Starting", "it waits for the list of peers")
+        ConnectedCondition::new(Waiting, "Starting", "waiting for the peer list to reach the pod")
     } else {
         ConnectedCondition::new(Waiting, reason, &message)
     };
@@ -418,13 +428,13 @@ fn describe_core_state(
 /// Explains why there is no sidecar report for the node's current pod.
 fn describe_missing_report(validator: &Validator, node: &UserManagedNode) -> &'static str {
     match &validator.pod {
-        None if node.is_protected() => "it waits for its pod",
+        None if node.is_protected() => "waiting for the pod to be created",
         None => {
-            "it has no pod with the sidecar yet. With podManagementPolicy OrderedReady, delete an older pod that is \
-             not Ready"
+            "the StatefulSet has no pod with the operator's sidecar yet. With podManagementPolicy OrderedReady, \
+             delete an older pod that is not Ready"
         }
-        Some(_) if node.lacks_sidecar => "its pod has no sidecar, and counts by its readiness",
-        Some(pod) if pod.deleting => "its pod is stopping, and a new one follows",
-        Some(_) => "the operator has not heard from its pod yet",
+        Some(_) if node.lacks_sidecar => "the pod has no sidecar, so the operator relies on its readiness probe",
+        Some(pod) if pod.deleting => "the pod is terminating, and will be replaced once it has stopped",
+        Some(_) => "waiting for a status report from the pod",
     }
 }

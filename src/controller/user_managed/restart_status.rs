@@ -102,8 +102,8 @@ impl Restart<'_> {
 
         if self.are_votes_missing {
             return Some(rolling(
-                "its new pod follows the ledger, but the others do not hear its votes, and wait. If it stays so, roll \
-                 the change back",
+                "the new pod follows the ledger, but its votes do not reach the other validators, so the rollout is \
+                 waiting. If this persists, roll the change back",
             ));
         }
         if let Some(slot) = find_slot(snapshot, validator) {
@@ -116,7 +116,7 @@ impl Restart<'_> {
         }
 
         if matches!(self.pod.node.stateful_set.protection, Some(Protection::Ending(_))) {
-            let message = "its protection ends once each pod of its StatefulSet has the new template";
+            let message = "the operator stops managing this StatefulSet's restarts once every pod has the new template";
             return Some(ConnectedCondition::new(Waiting, "Leaving", message));
         }
         None
@@ -135,7 +135,7 @@ pub(super) fn find_slot<'a>(snapshot: &'a Snapshot, validator: &Validator) -> Op
 /// Explains why a user-managed pod is to be replaced.
 pub(crate) fn describe_cause(validator: &Validator) -> &'static str {
     if validator.is_outdated() {
-        "its template changed"
+        "the pod template changed"
     } else {
         "a restart was requested"
     }
@@ -157,18 +157,20 @@ fn describe_role_change(pod: &UserManagedPod<'_>) -> Option<ConnectedCondition> 
 
     let change = match (node.proven_role(), &new.key) {
         (None, Some(key)) => {
-            format!("has the key {key}. The old one had another template, and no sidecar to tell its key")
+            format!("has the key {key}. The old pod had a different template, and no sidecar to report its key")
         }
-        (None, None) => "is a watcher. The old one had another template, and no sidecar to tell its role".to_owned(),
+        (None, None) => {
+            "is a watcher. The old pod had a different template, and no sidecar to report its role".to_owned()
+        }
         (Some(old), _) if new.network != old.network => {
-            format!("is on {}, and the old one was not", validator.network.display_name())
+            format!("is on {}, but the old pod was not", validator.network.display_name())
         }
-        (Some(Role { key: Some(old), .. }), Some(new)) => format!("has the key {new}, and the old one had {old}"),
-        (Some(_), Some(_)) => "is a validator, and the old one was a watcher".to_owned(),
-        (Some(_), None) => "is a watcher, and the old one was a validator".to_owned(),
+        (Some(Role { key: Some(old), .. }), Some(new)) => format!("has the key {new}, but the old pod had {old}"),
+        (Some(_), Some(_)) => "is a validator, but the old pod was a watcher".to_owned(),
+        (Some(_), None) => "is a watcher, but the old pod was a validator".to_owned(),
     };
 
-    let message = format!("its new pod {change}. Roll the change back, or approve it");
+    let message = format!("the new pod {change}. Roll the change back, or approve it");
     let hash = records::role_approval_hash(validator, &new);
     let wait = wait_for_annotation(&message, validator, labels::APPROVE_RESTART, &hash);
     Some(ConnectedCondition::new(NeedsUser, "IdentityChanged", wait.reason()))
@@ -202,18 +204,18 @@ fn describe_slot(
 
     if !is_deleted && failed_recently(pod.validator, now) {
         return rolling(
-            "its last slot ended unused, and it has a new one: its Events name what the API server refused",
+            "the pod was not replaced and the operator is retrying; check the StatefulSet's Events for the API error",
         );
     }
     if !is_deleted || may_fix_pod {
         return rolling(&format!(
-            "{}, and its pod is being replaced",
+            "{}, and the pod is being replaced",
             describe_cause(pod.validator)
         ));
     }
     if pod.availability.is_up() {
         return rolling(&format!(
-            "its new pod is up, and keeps the slot for {} s",
+            "the new pod is up, and must stay up for {} s before the next restart begins",
             options.min_ready.as_secs()
         ));
     }
@@ -222,12 +224,13 @@ fn describe_slot(
     // only once the repair itself has taken too long.
     if deadline(slot, snapshot, options) > now || !is_past(slot.since, options.rollout_deadline, now) {
         return rolling(
-            "its new pod does not follow the ledger yet, and the others wait. If it stays so, roll the change back",
+            "the new pod does not follow the ledger yet, so the rollout is waiting. If this persists, roll the change \
+             back",
         );
     }
 
-    let message = "its new pod has not followed the ledger within the deadline, and the others wait: roll the change back, or \
-                   correct it";
+    let message = "the new pod did not sync with the network within the deadline, so the rollout is blocked: roll the \
+                   change back, or correct it";
     ConnectedCondition::new(NeedsUser, RolloutStalled::DeadlineExceeded.into(), message)
 }
 
@@ -244,13 +247,13 @@ fn describe_wait_for_slot(
     let mut message = format!(
         "{}; {}",
         describe_cause(validator),
-        wait.map_or("it waits for its slot", Wait::reason)
+        wait.map_or("waiting for a restart slot", Wait::reason)
     );
 
     let has_command =
         hold.is_some_and(|hold| matches!(hold.remedy, Remedy::InMessage | Remedy::Override | Remedy::Approval(_)));
     if !has_command {
-        message += &format!("; to replace it anyway: {}", delete_command(validator)?);
+        message += &format!("; to replace the pod anyway: {}", delete_command(validator)?);
     }
 
     Some(ConnectedCondition::new(

@@ -80,7 +80,9 @@ fn wait_if_voting_unknown(validator: &Validator) -> Option<Wait> {
     if pod.started.is_none() || pod.ready {
         return None;
     }
-    Some(Wait::For("it is not known whether it votes".into()))
+    Some(Wait::For(
+        "waiting until the operator can tell whether the validator is voting".into(),
+    ))
 }
 
 /// Returns the needs of the user-managed nodes that restart by pod deletion.
@@ -134,7 +136,7 @@ fn replacement_need(
 fn wait_until_recorded(pod: &UserManagedPod<'_>) -> Option<Wait> {
     let is_record_pending = pod.availability.is_up() && pod.node.is_protected() && !pod.is_recorded();
     if pod.availability == Availability::NotPolled || is_record_pending {
-        return Some(Wait::For("the operator has not heard from its pod yet".into()));
+        return Some(Wait::For("waiting for a status report from the pod".into()));
     }
     None
 }
@@ -151,7 +153,7 @@ fn wait_for_lower_ordinals(list: &UserManagedList<'_>, node: &UserManagedNode) -
             && other.node.ready_since.is_none()
     })?;
     let id = &unready.validator.id;
-    let message = format!("with OrderedReady, it would get no new pod until {id} is Ready");
+    let message = format!("with OrderedReady, Kubernetes would not recreate this pod until {id} is Ready");
     Some(Wait::For(message.into()))
 }
 
@@ -163,7 +165,8 @@ fn wait_if_below_partition(validator: &Validator, node: &UserManagedNode, hash: 
     }
 
     let message = format!(
-        "partition {} of its updateStrategy keeps it at its version. Lower the partition, or approve this pod",
+        "partition {} in the StatefulSet's updateStrategy keeps this pod at its current version. Lower the partition, \
+         or approve this pod",
         node.stateful_set.partition
     );
     Some(wait_for_annotation(&message, validator, labels::APPROVE_RESTART, hash))
@@ -199,7 +202,7 @@ fn wait_for_min_ready_seconds(
         .max_by_key(|(end, _)| *end)?;
 
     let message = format!(
-        "it waits until {end:.0}, when {} has been up for its minReadySeconds of {}",
+        "waiting until {end:.0}, when {} will have been up for its minReadySeconds of {}",
         last.validator.id,
         last.node.stateful_set.min_ready.as_secs()
     );
@@ -238,7 +241,7 @@ fn undelivered_list_need(
     let wait = if is_past(undelivered_since, timeout, snapshot.now) {
         wait_for_user(snapshot, options, validator, node, &hash)
     } else {
-        let message = "first its sidecar has some time to deliver the list";
+        let message = "waiting to see whether the sidecar delivers the peer list without a restart";
         Some(Wait::Until(later(undelivered_since, timeout), message.into()))
     };
 
@@ -269,11 +272,13 @@ fn wait_for_user(
     }
 
     if node.stateful_set.replicas > 1 && !node.has_distinct_seeds() {
-        return Some(Wait::ForPerson("its StatefulSet has more than one pod".into()));
+        return Some(Wait::ForPerson(
+            "the StatefulSet has more than one pod: scale it to 1 replica".into(),
+        ));
     }
 
     if options.restart == RestartMode::Manual && validator.approved.as_deref() != Some(hash) {
-        let message = "it waits for approval";
+        let message = "waiting for approval";
         return Some(wait_for_annotation(message, validator, labels::APPROVE_RESTART, hash));
     }
     None

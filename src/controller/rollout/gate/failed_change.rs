@@ -90,15 +90,24 @@ fn refusal(changed: &ChangedValidator, outcome: Outcome) -> Option<Refusal> {
     let wait = match outcome {
         Outcome::Voting => return None,
         Outcome::ProvenAt(end) => {
-            let message = format!("it waits until {end:.0}, when {node} has voted long enough with its changed template");
+            let message =
+                format!("waiting until {end:.0}, when {node} will have voted long enough with its new pod template");
             Wait::Until(end, message.into())
         }
         Outcome::NotVoting => {
-            Wait::For(format!("it waits for {node}, which got a changed template and does not vote: revert the change, or correct it there").into())
+            let message = format!(
+                "waiting for {node}, which got a changed template and does not vote: revert the change, or fix it on \
+                 that validator"
+            );
+            Wait::For(message.into())
         }
-        Outcome::Stopped => Wait::ForPerson(
-            format!("{node} got a changed template and was then stopped or deleted, so the change may be bad: revert it, or let that validator vote again").into(),
-        ),
+        Outcome::Stopped => {
+            let message = format!(
+                "{node} got a changed template and was then stopped or deleted, so the change may be bad: revert the \
+                 change, or let that validator vote again"
+            );
+            Wait::ForPerson(message.into())
+        }
     };
 
     Some(Refusal::new(wait, Remedy::Approval(record::approval_hash(changed))))

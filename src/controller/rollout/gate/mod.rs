@@ -422,8 +422,12 @@ impl Stop<'_, '_> {
     fn remedy_hint(&self, remedy: &Remedy) -> Option<String> {
         let (purpose, annotation, hash) = match remedy {
             Remedy::WaitBriefly | Remedy::Wait | Remedy::InMessage => return None,
-            Remedy::Override => ("to restart it anyway", labels::RESTART_ANYWAY, self.override_hash()?),
-            Remedy::Approval(hash) => ("to go on without it", labels::APPROVE_RESTART, hash.clone()),
+            Remedy::Override => ("to restart anyway", labels::RESTART_ANYWAY, self.override_hash()?),
+            Remedy::Approval(hash) => (
+                "to continue the rollout without that validator",
+                labels::APPROVE_RESTART,
+                hash.clone(),
+            ),
         };
         let (kind, name) = match self.gate.details(self.validator).user_managed {
             Some(_) => ("statefulset", self.validator.stateful_set()),

@@ -84,7 +84,7 @@ pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
         .slots
         .iter()
         .find(|slot| slot.group == *stop.list.id && (stop.user_managed.is_some() || slot.deletes_pod()))?;
-    let message = format!("it waits for {}, which restarts", slot.node);
+    let message = format!("waiting for {}, which is restarting", slot.node);
     Some(Refusal::waiting(message, Remedy::Wait))
 }
 
@@ -100,7 +100,7 @@ pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    Some(Refusal::waiting(format!("it waits for {node}, {reason}"), Remedy::Wait))
+    Some(Refusal::waiting(format!("waiting for {node}, {reason}"), Remedy::Wait))
 }
 
 /// Refuses a restart for changed peers while the group is halted. Reconnecting or recovering the group comes first.
@@ -114,7 +114,7 @@ pub(super) fn another_voter(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    let message = "it waits until another member of its group votes";
+    let message = "waiting until another validator in the group votes";
     Some(Refusal::waiting(message.to_owned(), Remedy::Wait))
 }
 
@@ -134,7 +134,7 @@ pub(super) fn closed_budget(stop: &Stop<'_, '_>) -> Option<Refusal> {
             && !gate.is_budget_closed(list)
     })?;
     let message = format!(
-        "it waits until PodDisruptionBudget {}/{} allows no eviction",
+        "waiting until PodDisruptionBudget {}/{} allows no eviction, so that a drain cannot stop a second validator",
         open_budget.namespace, open_budget.name
     );
     Some(Refusal::waiting(message, Remedy::WaitBriefly))
@@ -153,7 +153,10 @@ pub(super) fn unavailable(stop: &Stop<'_, '_>) -> Vec<(NodeId, &'static str)> {
 
 fn wait_for_slot(stop: &Stop<'_, '_>, slot: &Slot) -> Refusal {
     let holder = describe_holder(stop, slot);
-    Refusal::waiting(format!("it is the slot of {holder}"), Remedy::Wait)
+    Refusal::waiting(
+        format!("{holder} is restarting and holds the restart slot"),
+        Remedy::Wait,
+    )
 }
 
 /// Names the holder of `slot`. Adds an explanation if something other than readiness keeps the slot from ending.
@@ -163,10 +166,10 @@ fn describe_holder(stop: &Stop<'_, '_>, slot: &Slot) -> String {
     };
 
     if stop.gate.organisations.has_pending_uploads(holder) {
-        return format!("{} (it has checkpoints to publish)", slot.node);
+        return format!("{} (which still has checkpoints to publish)", slot.node);
     }
     if holder.is_voting() && stop.gate.vote_status(&slot.group, holder.public_key.as_deref()) == VoteStatus::Missing {
-        return format!("{} (the others do not hear its votes)", slot.node);
+        return format!("{} (whose votes do not reach the other validators)", slot.node);
     }
     slot.node.to_string()
 }

@@ -25,7 +25,7 @@ pub(super) fn others_vote(stop: &Stop<'_, '_>) -> Option<Refusal> {
     // For an eviction, only the members that the budget cannot count matter. The planned status lists them.
     let status = stop.gate.organisation_plan.statuses.get(&stop.validator.id)?;
     let missing = status.missing.first()?;
-    let message = format!("it waits for {missing} of its organisation");
+    let message = format!("waiting for {missing} of the same organisation to take part in consensus");
     Some(Refusal::waiting(message, Remedy::Wait))
 }
 
@@ -63,7 +63,7 @@ pub(super) fn spacing(stop: &Stop<'_, '_>) -> Option<Refusal> {
     }
 
     let message = format!(
-        "it waits until {end:.0}, when {} has been up for {} s",
+        "waiting until {end:.0}, when {} will have been up for {} s",
         newest.id,
         min_uptime.as_secs()
     );

@@ -51,7 +51,7 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    let message = format!("it waits for {first}: the others cannot spare two");
+    let message = format!("waiting for {first}: stopping another validator could lose the quorum");
     Some(Refusal::waiting(message, Remedy::Override))
 }
 
@@ -78,7 +78,7 @@ pub(super) fn user_managed_pods(stop: &Stop<'_, '_>) -> Option<Refusal> {
     } else {
         describe_restart_blocker(stop)?
     };
-    Some(Refusal::waiting(format!("it waits for {absent}"), Remedy::Override))
+    Some(Refusal::waiting(format!("waiting for {absent}"), Remedy::Override))
 }
 
 /// Describes a node that must come back before the restart, if there is one.
@@ -165,7 +165,7 @@ pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if let Some(observer) = observers.unpolled
         && (!stop.is_eviction() || gate.is_budget_closed(stop.list.id))
     {
-        let message = format!("the operator has not asked {} yet which votes it hears", observer.id);
+        let message = format!("waiting for the operator to check which votes {} receives", observer.id);
         return Some(Refusal::waiting(message, Remedy::WaitBriefly));
     }
 
@@ -174,7 +174,10 @@ pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if stop.list.user_managed.is_some() && stop.change() == Some(Change::Template) && observers.have_reported() {
         let end = gate.unsettled_until(stop.list.id, gate.options.quiet)?;
         return Some(Refusal::new(
-            Wait::Until(end, "its list has just changed".into()),
+            Wait::Until(
+                end,
+                "the peer list has just changed; waiting for the validators to report any missing votes".into(),
+            ),
             Remedy::WaitBriefly,
         ));
     }
@@ -313,7 +316,7 @@ pub(super) fn halt_warning(list: &ListContext<'_, '_>, holder: &Validator) -> Op
 
     let proposal = plain_proposal(holder.public_key.as_deref());
     let veto = list.observers?.veto(&proposal, str::to_owned);
-    veto.map(|_| format!("{HALT_WARNING}: another validator of the quorum sets is absent"))
+    veto.map(|_| format!("{HALT_WARNING}: another validator in the quorum sets is not voting"))
 }
 
 impl<'a> Stop<'_, 'a> {
