@@ -105,7 +105,7 @@ fn scheduling_failure(status: &PodStatus) -> Option<Blocked> {
     Some(Blocked {
         reason: PodBlocked::Unschedulable,
         passes: detail.contains("unbound immediate PersistentVolumeClaims"),
-        message: format!("no node takes its pod: {detail}"),
+        message: format!("the pod cannot be scheduled: {detail}"),
     })
 }
 
@@ -125,8 +125,8 @@ fn missing_ipv4(status: &PodStatus) -> Option<Blocked> {
     Some(Blocked {
         reason: PodBlocked::NoIpv4Address,
         message: format!(
-            "its pod has the address {address} and none of IPv4, the only one that stellar-core uses: give the pods of the \
-             cluster both (dual stack)"
+            "the pod has the address {address} but no IPv4 address, which stellar-core requires: configure the \
+             cluster to assign both (dual stack)"
         ),
         passes: false,
     })
@@ -186,7 +186,7 @@ fn event_blocker(event: &Event) -> Option<Blocked> {
         let api_error = message.split_once("failed error: ").map_or(message, |(_, error)| error);
         return Some(Blocked {
             reason: PodBlocked::PodRefused,
-            message: format!("the API server refuses its pod: {}", sanitise(api_error)),
+            message: format!("the API server refuses the pod: {}", sanitise(api_error)),
             passes: false,
         });
     }
@@ -223,8 +223,8 @@ fn container_blocker(status: &ContainerStatus) -> Option<Blocked> {
     let awaits_quorum_set = (name == labels::QUORUM_CONTAINER && state.running.is_some())
         || termination.is_some_and(|termination| termination.exit_code == i32::from(KEY_REPORTED));
     if awaits_quorum_set {
-        let message = "it has reported its public key, and starts once all validators of its group have: their quorum set is \
-                       made from these keys";
+        let message = "the pod has reported its public key and is waiting for the other validators in its group to \
+                       report theirs; the quorum set is generated from these keys";
         return Some(Blocked {
             reason: PodBlocked::AwaitsQuorumSet,
             message: message.to_owned(),
@@ -241,7 +241,7 @@ fn container_blocker(status: &ContainerStatus) -> Option<Blocked> {
     let (reason, message) = match kubelet_reason {
         "CreateContainerConfigError" => (
             PodBlocked::CreateContainerConfigError,
-            format!("container {name} cannot be made: {detail}. Create or correct that, and the pod starts by itself"),
+            format!("container {name} cannot be created: {detail}. The pod starts automatically once this is fixed"),
         ),
         "CreateContainerError" | "RunContainerError" | "PreCreateHookError" | "PostStartHookError" => (
             PodBlocked::CreateContainerError,
@@ -299,7 +299,7 @@ fn describe_failure(name: &str, termination: &ContainerStateTerminated) -> Strin
     let blocks_on_purpose = VOLUME_WRITERS.contains(&name) && code == i32::from(BLOCKED_EXIT_CODE);
     if blocks_on_purpose && let Some(message) = &termination.message {
         let detail = truncate(without_seeds(message.clone()), MAX_HOLD_MESSAGE_CHARS);
-        return format!("container {name} holds the pod: {detail}");
+        return format!("container {name} is blocking the pod: {detail}");
     }
 
     let reason = match termination.reason.as_deref() {
@@ -309,9 +309,9 @@ fn describe_failure(name: &str, termination: &ContainerStateTerminated) -> Strin
 
     let quoted = sanitise(quotable_message(name, termination));
     let detail = if termination.reason.as_deref() == Some("OOMKilled") {
-        "it ran out of memory, so raise its limits.memory".to_owned()
+        "the container ran out of memory; raise its limits.memory".to_owned()
     } else if quoted.is_empty() {
-        format!("`kubectl logs` with `-c {name} --previous` says why")
+        format!("run `kubectl logs` with `-c {name} --previous` to see the cause")
     } else {
         quoted
     };
@@ -375,8 +375,8 @@ mod tests {
                 0,
                 Some((
                     PodBlocked::CreateContainerConfigError,
-                    "container render-config cannot be made: secret \"seed\" not found. Create or correct that, and the pod \
-                     starts by itself",
+                    "container render-config cannot be created: secret \"seed\" not found. The pod starts \
+                     automatically once this is fixed",
                 )),
             ),
             (
@@ -419,7 +419,8 @@ mod tests {
                 0,
                 Some((
                     PodBlocked::CrashLoopBackOff,
-                    "container stellar-core ended with exit code 137 (OOMKilled): it ran out of memory, so raise its limits.memory",
+                    "container stellar-core ended with exit code 137 (OOMKilled): the container ran out of memory; \
+                     raise its limits.memory",
                 )),
             ),
             (
@@ -449,8 +450,8 @@ mod tests {
                 0,
                 Some((
                     PodBlocked::AwaitsQuorumSet,
-                    "it has reported its public key, and starts once all validators of its group have: their quorum set is made \
-                     from these keys",
+                    "the pod has reported its public key and is waiting for the other validators in its group to \
+                     report theirs; the quorum set is generated from these keys",
                 )),
             ),
             (
@@ -460,8 +461,8 @@ mod tests {
                 0,
                 Some((
                     PodBlocked::AwaitsQuorumSet,
-                    "it has reported its public key, and starts once all validators of its group have: their quorum set is made \
-                     from these keys",
+                    "the pod has reported its public key and is waiting for the other validators in its group to \
+                     report theirs; the quorum set is generated from these keys",
                 )),
             ),
             ("await-quorum-set", waiting("PodInitializing", ""), &none, 0, None),
@@ -487,7 +488,7 @@ mod tests {
             { "type": "Ready", "status": "False" },
             { "type": "PodScheduled", "status": "False", "message": "0/1 nodes are available: 1 Insufficient cpu." },
         ]);
-        let message = "no node takes its pod: 0/1 nodes are available: 1 Insufficient cpu".to_owned();
+        let message = "the pod cannot be scheduled: 0/1 nodes are available: 1 Insufficient cpu".to_owned();
         let expected = Some((PodBlocked::Unschedulable, message));
         assert_eq!(of(&json!({ "conditions": conditions })), expected);
         let pod = json!({
@@ -533,7 +534,7 @@ mod tests {
             of(&json!({ "containerStatuses": all })).unwrap().1
         };
         let log = "[Process WARNING] process 7 exited 1: curl https://a:b@c\n[Ledger INFO] Ledger close complete: 12\n";
-        assert!(told(log).ends_with("--previous` says why"));
+        assert!(told(log).ends_with("--previous` to see the cause"));
         assert_eq!(
             told(&format!(
                 "{log}[default FATAL] Got an exception: no\n[default FATAL] Please report this bug\n"
@@ -552,7 +553,7 @@ mod tests {
             0
         )]);
         let (_, message) = of(&json!({ "initContainerStatuses": all })).unwrap();
-        assert_eq!(message, format!("container new-db holds the pod: {why}"));
+        assert_eq!(message, format!("container new-db is blocking the pod: {why}"));
     }
 
     #[test]

@@ -249,12 +249,8 @@ impl Caches {
         let mut names = describe_incomplete("stellarnodes", &self.nodes, parts);
         names.extend(describe_incomplete("statefulsets", &stores(&self.stateful_sets), parts));
         names.extend(pods);
-        names.extend(describe_incomplete(
-            "lists among the configmaps",
-            &self.peer_lists,
-            parts,
-        ));
-        names.extend(describe_incomplete("names of the configmaps", &config_maps, parts));
+        names.extend(describe_incomplete("peer list configmaps", &self.peer_lists, parts));
+        names.extend(describe_incomplete("metadata of the configmaps", &config_maps, parts));
         names.extend(describe_incomplete("poddisruptionbudgets", &self.budgets, parts));
         names.extend(describe_incomplete("leases", &self.leases, lease_scope));
         names.extend(self.namespaces.incomplete());

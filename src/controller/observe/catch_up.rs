@@ -79,7 +79,7 @@ where
                     if timeout(retry_after(attempt), self.wait_for(pending)).await.is_ok() {
                         return;
                     }
-                    format!("the watch of {kind} {part} lags")
+                    format!("the watch of {kind} {part} lags behind the API server")
                 }
                 Err(error) if error.code() == Some(403) && if_forbidden == IfForbidden::Skip => return,
                 Err(error) => {
@@ -91,7 +91,7 @@ where
             if attempt == 1 {
                 tracing::warn!("{problem}; the new leader waits until its cache has caught up");
             } else {
-                tracing::debug!("{problem}; the new leader still waits");
+                tracing::debug!("{problem}; the new leader is still waiting for its cache to catch up");
             }
         }
     }

@@ -68,7 +68,7 @@ impl Namespaces {
         if is_complete {
             None
         } else {
-            Some("the namespaces themselves".to_owned())
+            Some("the Namespace objects".to_owned())
         }
     }
 
@@ -145,7 +145,7 @@ pub(crate) async fn follow_namespaces(
             tracing::warn!(
                 namespace,
                 error = error as &dyn std::error::Error,
-                "namespace cannot be read; its restarts stay paused or not, as before"
+                "failed to read the Namespace; retrying, and using its last known pause-restarts setting until then"
             );
         }
         is_failing = failure.is_some();

@@ -262,7 +262,7 @@ impl<K: DeserializeOwned> Entry<K> {
         if self.unpacked.is_none() {
             match self.packed.unpack() {
                 Ok(object) => self.unpacked = Some(Arc::new(object)),
-                Err(error) => tracing::error!(%error, "a cached object cannot be read back"),
+                Err(error) => tracing::error!(%error, "failed to decode a cached object; ignoring the object"),
             }
         }
         self.unpacked.clone()

@@ -53,6 +53,8 @@ use crate::peers::NodeId;
 
 /// Takes the place of the spec hash in a template's identifier, which therefore changes only when a restart is
 /// requested.
+///
+/// The value must not change, because slots store these identifiers.
 const PLACEHOLDER_SPEC_HASH: &str = "guest";
 
 /// The user-managed StatefulSets, each with the name of the peer list that it has joined.

@@ -79,11 +79,7 @@ async fn poll_forever(api: Api<PvcMetadata>, latest: LatestVolumes, caches: Arc<
     loop {
         let volumes = read(&api).await.unwrap_or_else(|error| {
             let error = &error as &dyn std::error::Error;
-            tracing::warn!(
-                namespace = api.namespace(),
-                error,
-                "volume claims not read; tried again"
-            );
+            tracing::warn!(namespace = api.namespace(), error, "failed to list the PVCs; retrying");
             None
         });
 

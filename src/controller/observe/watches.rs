@@ -156,7 +156,11 @@ impl Watches {
         let kind = kind.to_owned();
         self.tasks.spawn(async move {
             let panicked = survive(task).await.is_none();
-            tracing::error!(kind, panicked, "a watch ended for good");
+            tracing::error!(
+                kind,
+                panicked,
+                "a watch stopped permanently, so its cache is no longer updated"
+            );
             broken.notify_one();
         });
     }
@@ -220,7 +224,7 @@ impl Outage {
     fn log(&mut self, kind: &str, error: &watcher::Error) {
         let expired = matches!(error, watcher::Error::WatchError(status) if status.code == 410);
         if self.record_failure(Instant::now()) && !expired {
-            tracing::error!(kind, %error, "a watch failed; retrying, and the cache keeps its objects meanwhile");
+            tracing::error!(kind, %error, "a watch failed; retrying, and using the cached objects until then");
         } else {
             tracing::debug!(kind, %error, "a watch failed; retrying");
         }

@@ -52,26 +52,28 @@ const STELLAR_UID: i64 = 10_011_001;
 /// The reason why a StellarNode's objects cannot be built.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    #[error("spec.validatorConfig is missing: a node of type Validator needs it")]
+    #[error("spec.validatorConfig is missing: it is required when nodeType is Validator")]
     NoValidatorConfig,
-    #[error("spec.horizonConfig or spec.sorobanConfig is missing: a node of that type needs it")]
+    #[error("spec.horizonConfig or spec.sorobanConfig is missing: set the one that matches nodeType")]
     NoServerConfig,
-    #[error("historyArchiveUrls is absent and {0} has no default: write the URLs of its history archives")]
+    #[error(
+        "historyArchiveUrls is absent and {0} has no default: set it to the URLs of the network's history archives"
+    )]
     NoArchives(String),
     /// The webhook would refuse the StellarNode.
     #[error("{0}")]
     Refused(String),
     /// The parsed StellarNode cannot be serialized: a bug in this program.
-    #[error("the StellarNode cannot be written as JSON")]
+    #[error("failed to serialise the StellarNode as JSON")]
     Json(#[from] serde_json::Error),
     /// The object has no name, namespace or uid, so it does not come from an API server.
     #[error("the StellarNode has no {0}")]
     NoMetadata(&'static str),
     /// The webhook's defaults do not fit the StatefulSet: a bug in this program.
-    #[error("the StatefulSet cannot be completed")]
+    #[error("failed to apply the webhook's defaults to the StatefulSet")]
     Defaults(#[from] json_patch::PatchError),
     /// stellar-core would refuse the config.
-    #[error("the config of stellar-core cannot be made")]
+    #[error("failed to build the stellar-core config")]
     Config(#[from] ConfigError),
 }
 

@@ -26,7 +26,7 @@ pub struct OtherOwner {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// The existing object, given by kind and name, is not managed by the operator.
-    #[error("{0} is there and not managed by stellar-operator: rename or delete it")]
+    #[error("{0} already exists and is not managed by stellar-operator: rename or delete it")]
     NotOurs(String),
     /// The existing object has the operator's label, but another owner controls it.
     #[error("{object} belongs to {owner}")]

@@ -40,14 +40,14 @@ impl Serving<'_> {
 
         if self.suspended {
             // A suspended node is Ready once it has stopped. GitOps tools would take `False` for an unfinished rollout.
-            let message = "it is suspended: its Deployment is scaled to 0, Service and storage stay";
+            let message = "the node is suspended: its Deployment is scaled to 0, and its Service and storage are kept";
             Finding::new(Ready::Suspended, is_rolled_out, message)
         } else if self.replicas == 0 {
             Finding::new(Ready::NoReplicas, is_rolled_out, "spec.replicas is 0")
         } else if are_all_ready && is_rolled_out {
-            Finding::new(Ready::PodsReady, true, "its pods are Ready")
+            Finding::new(Ready::PodsReady, true, "the pods are Ready")
         } else if are_all_ready {
-            let message = "its pods are Ready, and are still being replaced by those of its spec";
+            let message = "the pods are Ready, but the rollout of the current spec has not finished";
             Finding::new(Ready::NotRolledOut, false, message)
         } else {
             let message = format!("{ready} of {} pods are Ready", self.replicas);
@@ -57,13 +57,14 @@ impl Serving<'_> {
 
     fn progressing(&self) -> Finding {
         if self.deadline_exceeded().is_some() {
-            let message = "its rollout makes no progress";
+            let message = "the Deployment's rollout has exceeded its progress deadline; check why the new pods are \
+                           not Ready";
             Finding::new(Progressing::ProgressDeadlineExceeded, false, message)
         } else if self.is_rollout_complete() {
-            let message = "all its pods are of its current spec";
+            let message = "all pods match the current spec";
             Finding::new(Progressing::RolloutComplete, false, message)
         } else {
-            let message = "its pods are being replaced by those of its current spec";
+            let message = "the pods are being updated to the current spec";
             Finding::new(Progressing::RollingOut, true, message)
         }
     }
@@ -82,7 +83,7 @@ impl Serving<'_> {
             return Finding::new(Degraded::ProgressDeadlineExceeded, true, message);
         }
 
-        Finding::new(Degraded::AsExpected, false, "nothing stands in its way")
+        Finding::new(Degraded::AsExpected, false, "the Deployment reports no problems")
     }
 
     fn is_rollout_complete(&self) -> bool {

@@ -31,15 +31,15 @@ pub(crate) fn in_use(conflict: &InUse) -> NodeReport {
         Exclusive::Seed => (
             Ready::SeedInUse,
             format!(
-                "it is not started, because two nodes with one seed harm consensus and {holder} has the same: write \
-                 another Secret in seedSecretRef, or suspend or delete one of the two"
+                "the validator is not started because {holder} has the same seed, and two nodes with one seed harm \
+                 consensus: set seedSecretRef to another Secret, or suspend or delete one of the two"
             ),
         ),
         Exclusive::Database => (
             Ready::DatabaseInUse,
             format!(
-                "it is not started, because it would wipe its database and {holder} has the same: write another key in \
-                 database.secretKeyRef, or delete one of the two"
+                "the validator is not started because {holder} has the same database, which a start would wipe: point \
+                 database.secretKeyRef to another database, or delete one of the two"
             ),
         ),
     };
@@ -58,12 +58,13 @@ pub(crate) fn name_conflict(replicas: i32, obstacle: &Obstacle) -> NodeReport {
     let operator = labels::OPERATOR;
     let message = match obstacle {
         Obstacle::NotOurs(object) => format!(
-            "{object} is there and not managed by {operator}: rename or delete it, or label it {}={operator} to hand it over",
+            "{object} already exists and is not managed by {operator}: rename or delete it, or label it {}={operator} \
+             to hand it over",
             labels::MANAGED_BY,
         ),
         Obstacle::Owned { object, owner } => format!(
-            "{object} is labelled as managed by {operator} and belongs to {owner}, which goes on changing it: take that out \
-             of its ownerReferences to hand it over, or delete it",
+            "{object} is labelled as managed by {operator} but belongs to {owner}, which still controls it: remove \
+             that owner from its ownerReferences to hand it over, or delete the object",
         ),
     };
 
@@ -87,7 +88,7 @@ pub(crate) fn not_ours(replicas: i32, message: String) -> NodeReport {
 
 /// Reports that the API server rejects one of the node's objects for a reason outside the spec, such as a quota.
 pub(crate) fn refused(replicas: i32, ready_replicas: i32, message: &str) -> NodeReport {
-    let message = format!("the API server refuses its objects: {message}");
+    let message = format!("the API server refuses the node's objects: {message}");
     NodeReport {
         storage: None,
         replicas,

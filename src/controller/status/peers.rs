@@ -219,7 +219,7 @@ impl Reporter<'_> {
             .is_some_and(|quorum| quorum.present.is_none());
         if awaits_quorum_set && validator.workload.is_none() && validator.public_key.is_some() && validator.is_wanted()
         {
-            let message = "it gets a pod once the quorum set of its group is made";
+            let message = "the pod will be created once the group's quorum set has been generated";
             return Some(Finding::new(PodBlocked::AwaitsQuorumSet, true, message));
         }
 
@@ -232,16 +232,18 @@ impl Reporter<'_> {
     fn rollout_stalled(&self) -> Option<Finding> {
         if self.is_lease_unreadable {
             let lease = labels::slots_lease_name(self.validator.network.short_hash());
-            let message =
-                format!("the Lease {lease} cannot be read: no validator on this network restarts until it is deleted");
+            let message = format!(
+                "the Lease {lease} cannot be read, which blocks all validator restarts on this network: delete the \
+                 Lease"
+            );
             return Some(Finding::new(RolloutStalled::TurnsUnreadable, true, message).warning());
         }
 
         let mut stalled_restarts = self.slot_plan?.stalled.iter();
         let (_, holder) = stalled_restarts.find(|(peer_list, _)| self.group.includes(peer_list))?;
         let message = format!(
-            "the restart of {holder} has not ended within its deadline: no other restarts in its group until it does. \
-             Revert or correct its spec"
+            "the restart of {holder} has not ended within its deadline and blocks all other restarts in the group. \
+             Revert or correct that validator's spec"
         );
         Some(Finding::new(RolloutStalled::DeadlineExceeded, true, message).warning())
     }
@@ -293,9 +295,9 @@ impl Reporter<'_> {
         {
             Finding::new(Joined::Ready, true, format!("joined at {}", member.record.joined))
         } else if self.validator.suspended {
-            Finding::new(Joined::Suspended, false, "it is suspended")
+            Finding::new(Joined::Suspended, false, "the validator is suspended")
         } else {
-            Finding::new(Joined::NeverReady, false, "its pod has not been ready yet")
+            Finding::new(Joined::NeverReady, false, "the validator's pod has not been ready yet")
         }
     }
 
@@ -312,13 +314,17 @@ impl Reporter<'_> {
         }
 
         if missing.is_empty() {
-            let message = format!("group {} reaches over all namespaces that it names", peer_group.name);
+            let message = format!(
+                "peer group {} includes all the namespaces that it lists",
+                peer_group.name
+            );
             return Some(Finding::new(PeerGroupJoined::Joined, true, message));
         }
 
         let message = format!(
-            "not joined with {}: a validator on this network there has to list {local_namespace} under the name {}, \
-             the operator to watch it and to run with --cross-namespace-groups",
+            "not joined with {}: each of these namespaces needs a validator on this network that lists \
+             {local_namespace} in a peerGroup named {}, and the operator must watch them and run with \
+             --cross-namespace-groups",
             missing.join(", "),
             peer_group.name
         );
@@ -329,26 +335,26 @@ impl Reporter<'_> {
         if self.validator.is_voting() {
             let has_operator_probe = self.validator.workload.as_ref().is_none_or(|workload| workload.reports);
             let message = if has_operator_probe {
-                "its pod is Ready"
+                "the pod is Ready"
             } else {
-                "its pod is Ready by its own probe, which may pass without a vote"
+                "the pod is Ready by its own probe, which may pass even if the validator is not voting"
             };
             return Finding::new(Voting::PodReady, true, message);
         }
 
         if let Some(end) = self.catch_up_deadline {
             let message = format!(
-                "its stellar-core serves its peers and does not vote yet: it waits for a quorum of them, or for the next checkpoint \
-                 in a history archive; from {end} on it counts as one that does not vote"
+                "stellar-core accepts peers but is not voting yet: it is waiting for a quorum, or for the next \
+                 checkpoint in a history archive; after {end} the operator treats the validator as not voting"
             );
             return Finding::new(Voting::CatchingUp, false, message);
         }
 
         if self.is_left_behind && self.are_others_voting() {
-            let message = "its stellar-core serves its peers and has not voted for longer than the next checkpoint takes, while others \
-                           of its network do. Either no archive that it reads answers or has the ledgers after its own last one, or \
-                           its quorum set is not met, or it holds another ledger than they do. Keep its volume until you know which: \
-                           docs/archives.md, \"A validator that stays behind\"";
+            let message = "stellar-core accepts peers but has not voted for over a checkpoint interval, although \
+                           other validators are voting. Either no reachable history archive has the missing ledgers, \
+                           or its quorum set is not satisfied, or its ledger has diverged from theirs. Keep its \
+                           volume until you know which: docs/archives.md, \"A validator that stays behind\"";
             return Finding::new(Voting::LeftBehind, false, message).warning();
         }
 
@@ -358,9 +364,9 @@ impl Reporter<'_> {
             .as_ref()
             .is_some_and(|pod| pod.ready && !pod.deleting);
         let message = if accepts_peers {
-            "its stellar-core serves its peers and does not vote: its log says what it waits for"
+            "stellar-core accepts peers but is not voting: check its log for the cause"
         } else {
-            "its pod is not Ready"
+            "the pod is not Ready"
         };
         Finding::new(Voting::PodNotReady, false, message)
     }
@@ -379,7 +385,8 @@ impl Reporter<'_> {
     fn peers_ready(&self, member: Option<&Member<'_>>) -> Finding {
         if self.is_on_wrong_network() {
             let message = format!(
-                "ConfigMap {} serves {}, and this validator is on {}: give it another validatorConfig.knownPeersRef.name",
+                "ConfigMap {} is the peer list for {}, but this validator is on {}: set a different \
+                 validatorConfig.knownPeersRef.name",
                 self.group.id.name,
                 self.group.network.display_name(),
                 self.validator.network.display_name(),
@@ -389,7 +396,7 @@ impl Reporter<'_> {
 
         if self.group.action == ListAction::NotOurs {
             let message = format!(
-                "ConfigMap {} is not managed by {}: rename it, or give another validatorConfig.knownPeersRef.name",
+                "ConfigMap {} is not managed by {}: rename it, or set a different validatorConfig.knownPeersRef.name",
                 self.group.id.name,
                 labels::OPERATOR
             );
@@ -397,7 +404,11 @@ impl Reporter<'_> {
         }
 
         if member.is_none() {
-            return Finding::new(PeersReady::NotJoined, false, "it is not a member of its group");
+            return Finding::new(
+                PeersReady::NotJoined,
+                false,
+                "the validator is not a member of its group",
+            );
         }
 
         if let Some(need) = self.needs.iter().find(|need| need.cause != Cause::SpecChanged) {
@@ -410,20 +421,20 @@ impl Reporter<'_> {
 
         if let Some(reconnection) = self.reconnection {
             let message = format!(
-                "not all members of its group vote or can reach each other by the addresses that they loaded; \
+                "not all members of the group are voting or can reach each other at the addresses that they loaded; \
                  {reconnection}"
             );
             return Finding::new(PeersReady::NotConnected, false, message);
         }
 
         if self.group.views.get(&self.validator.id) == Some(loaded_view) {
-            return Finding::new(PeersReady::Loaded, true, "its pod loaded all members of its group");
+            return Finding::new(PeersReady::Loaded, true, "the pod loaded the current peer list");
         }
 
         let message = if self.validator.pod.as_ref().is_some_and(|pod| pod.dials_peers) {
-            "its pod loaded an older list and dials later members while it runs; its group is connected"
+            "the pod loaded an older peer list but connects to new members while it runs; the group is connected"
         } else {
-            "its pod loaded an older list, and its group is connected"
+            "the pod loaded an older peer list, but the group is connected"
         };
         Finding::new(PeersReady::Linked, true, message)
     }
@@ -431,36 +442,36 @@ impl Reporter<'_> {
     fn describe_pending_restart(&self, need: &Need) -> String {
         let is_group_connected = self.reconnection.is_none();
         let cause = match need.cause {
-            Cause::NotLinked if is_group_connected => "it does not follow its network, and needs a restart",
-            Cause::NotLinked => "its group is not connected, and it has to load the list again",
-            Cause::PeersChanged | Cause::SpecChanged => "the members of its group changed since it started",
+            Cause::NotLinked if is_group_connected => "the validator is not following its network and needs a restart",
+            Cause::NotLinked => "the group is not connected, so the validator must reload the peer list",
+            Cause::PeersChanged | Cause::SpecChanged => "the group's members have changed since the pod started",
         };
 
         match need.wait.as_ref().map(Wait::reason).or(self.slot.wait_reason) {
             Some(wait) if !self.slot.is_held => format!("{cause}; {wait}"),
-            _ => format!("{cause}; it is being restarted{}", self.halt_suffix()),
+            _ => format!("{cause}; the validator is being restarted{}", self.halt_suffix()),
         }
     }
 
     /// Returns the `PeersReady` condition for a member whose pod is not known to have loaded the peer list.
     fn peers_not_loaded(&self) -> Finding {
         if self.pod_report() == Some(&Report::Unreadable) {
-            let message = "its pod could not read the list of peers and runs with its own knownPeers: delete the pod \
+            let message = "the pod could not read the peer list and uses only the spec's knownPeers: delete the pod \
                            to try again";
             return Finding::new(PeersReady::ListUnreadable, false, message).warning();
         }
 
         if self.validator.has_foreign_pod() {
             let message = format!(
-                "the operator can neither restart its pod nor tell it of peers. To keep this StatefulSet, delete the \
-                 StellarNode and label the StatefulSet {}={}",
+                "the operator can neither restart this validator's pod nor update its peers. To keep this \
+                 StatefulSet, delete the StellarNode and label the StatefulSet {}={}",
                 labels::JOIN,
                 self.group.id.name
             );
             return Finding::new(PeersReady::NotReported, false, message);
         }
 
-        let message = "its pod has not reported yet what it loaded";
+        let message = "waiting for the pod to report which peers it loaded";
         Finding::new(PeersReady::NotReported, false, message)
     }
 }
@@ -473,7 +484,7 @@ fn describe_reconnection(
     plans: &BTreeMap<String, SlotPlan>,
 ) -> String {
     if options.restart == RestartMode::Never {
-        return "no validator is restarted for it, because of --restart never".to_owned();
+        return "no validator is restarted to reconnect the group, because of --restart never".to_owned();
     }
 
     let next_restart = group
@@ -487,7 +498,7 @@ fn describe_reconnection(
         })
         .min_by_key(|(_, need)| ExpectedStart::from_need(need));
     let Some((node, need)) = next_restart else {
-        return "no member that lacks links may be restarted for it".to_owned();
+        return "none of the disconnected members may be restarted".to_owned();
     };
 
     let wait_reason = need.wait.as_ref().map(Wait::reason).or_else(|| {
@@ -495,8 +506,8 @@ fn describe_reconnection(
         slot_plan.waiting.get(node).map(String::as_str)
     });
     match wait_reason {
-        Some(wait) => format!("{node} is to be restarted for it; {wait}"),
-        None => format!("{node} is being restarted for it"),
+        Some(wait) => format!("{node} will be restarted to reconnect the group; {wait}"),
+        None => format!("{node} is being restarted to reconnect the group"),
     }
 }
 

@@ -230,7 +230,7 @@ fn a_validator_left_behind_reports_causes_and_a_way_out() {
             assert_eq!(plan.wake, Some(samples::at(wake)), "{what}: no event reports its end");
         }
         for cause in [
-            "no archive that it reads",
+            "no reachable history archive",
             "quorum set",
             "Keep its volume",
             "docs/archives.md",
@@ -278,7 +278,10 @@ fn an_unconnected_group_reports_the_next_restart_and_its_wait() {
     };
     let unlinked = RestartMode::Unlinked;
     let message = said(&snapshot, unlinked);
-    assert!(message.ends_with("stellar/a is being restarted for it"), "{message}");
+    assert!(
+        message.ends_with("stellar/a is being restarted to reconnect the group"),
+        "{message}"
+    );
     for validator in &mut snapshot.validators {
         let view = PeerList::new(samples::at(0), Vec::new());
         let view = snapshot
@@ -296,11 +299,11 @@ fn an_unconnected_group_reports_the_next_restart_and_its_wait() {
         samples::workload(validator).last_restart = Some(last);
     }
     let message = said(&snapshot, unlinked);
-    let fused = "stellar/a is to be restarted for it; it was restarted for the same members before";
+    let fused = "stellar/a will be restarted to reconnect the group; it was restarted for the same members before";
     assert!(message.ends_with(fused), "{message}");
     let message = said(&snapshot, RestartMode::Never);
     assert!(
-        message.ends_with("no validator is restarted for it, because of --restart never"),
+        message.ends_with("no validator is restarted to reconnect the group, because of --restart never"),
         "{message}"
     );
 }

@@ -77,7 +77,7 @@ pub(super) fn validator_condition(
     let is_active = validator.is_wanted();
     if !is_active {
         if matches!(controller_progress, Progress::Done) && validator.pod.is_some() {
-            return Some(Finding::new(Reconciling::Progressing, true, "its pod is being stopped"));
+            return Some(Finding::new(Reconciling::Progressing, true, "the pod is being stopped"));
         }
         return progress_condition(controller_progress);
     }
@@ -122,7 +122,7 @@ pub(super) fn validator_condition(
 
     let is_being_replaced = has_slot || !is_pod_current;
     if matches!(controller_progress, Progress::Done) && is_being_replaced {
-        let message = "its pod is being replaced, and its slot is not over";
+        let message = "the pod is being replaced, and the restart has not finished";
         return Some(Finding::new(Reconciling::Progressing, true, message));
     }
     progress_condition(controller_progress)

@@ -33,14 +33,15 @@ pub(super) fn condition(
 ) -> Finding {
     let Some(need) = needs.iter().find(|need| need.cause == Cause::SpecChanged) else {
         if let Some(pause) = pause {
-            let message = format!("nothing waits; {}", pause.reason());
+            let message = format!("no update is pending; {}", pause.reason());
             return Finding::new(UpdatePending::Paused, false, message);
         }
-        return Finding::new(UpdatePending::UpToDate, false, "its pod template is that of its spec");
+        return Finding::new(UpdatePending::UpToDate, false, "the pod template matches the spec");
     };
 
     if slot.is_retrying_write {
-        let message = "its last slot ended with nothing written, and it is tried again; what the API server refused is in its Events";
+        let message = "the update was not applied and will be retried; check the StellarNode's Events for the API \
+                       error";
         return Finding::new(UpdatePending::NotWritten, true, message);
     }
 
@@ -48,14 +49,16 @@ pub(super) fn condition(
     let workload = validator.workload.as_ref();
     let has_drifted = workload.is_some_and(|workload| workload.drift.is_some());
     if slot.is_held && !slot.is_for_peers && !has_drifted {
-        let message = format!("its new pod template is being rolled out{halt_suffix}");
+        let message = format!("the new pod template is being rolled out{halt_suffix}");
         return Finding::new(UpdatePending::Rolling, true, message);
     }
 
     let wait = match &need.wait {
         Some(wait) => wait.reason().to_owned(),
-        None if slot.is_for_peers => format!("it first restarts for its peers, with its running template{halt_suffix}"),
-        None => slot.wait_reason.unwrap_or("it waits for its slot").to_owned(),
+        None if slot.is_for_peers => {
+            format!("the validator first restarts with its current template to reload its peers{halt_suffix}")
+        }
+        None => slot.wait_reason.unwrap_or("waiting for a restart slot").to_owned(),
     };
     let message = format!("{}; {wait}", template::reason(validator));
     if has_drifted {

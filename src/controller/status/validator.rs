@@ -75,18 +75,19 @@ impl Running<'_> {
         let is_rolled_out = self.progressing().reason == Progressing::RolloutComplete.into();
 
         if awaits_release(self.node) {
-            let message = "it is suspended, and stops once the quorum set of its group can spare it";
+            let message = "the validator is suspended, and will stop once its group can keep a quorum without it";
             Finding::new(Ready::Suspended, false, message)
         } else if self.node.spec.suspended {
             // A suspended node is Ready once it has stopped. GitOps tools would take `False` for an unfinished rollout.
-            let message = "it is suspended: its StatefulSet is scaled to 0, Service and storage stay";
+            let message = "the validator is suspended: its StatefulSet is scaled to 0, and its Service and storage \
+                           are kept";
             Finding::new(Ready::Suspended, is_rolled_out, message)
         } else if self.ready_replicas() < self.replicas {
             Finding::new(Ready::PodNotReady, false, self.not_ready_message())
         } else if is_rolled_out {
-            Finding::new(Ready::PodReady, true, "its pod is Ready")
+            Finding::new(Ready::PodReady, true, "the pod is Ready")
         } else {
-            let message = "its pod is Ready, and is still to be replaced by that of its spec";
+            let message = "the pod is Ready, but has not been updated to the current spec yet";
             Finding::new(Ready::NotRolledOut, false, message)
         }
     }
@@ -96,10 +97,10 @@ impl Running<'_> {
             && let Some(cause) = problem.not_ready_cause()
         {
             let condition = problem.condition_type();
-            return format!("{cause}: the condition {condition} has the way out");
+            return format!("{cause}: see the condition {condition} for how to fix this");
         }
 
-        "its pod is not Ready".to_owned()
+        "the pod is not Ready".to_owned()
     }
 
     /// Warns if the pod template comes from an earlier release that gave private networks no history archive.
@@ -118,14 +119,15 @@ impl Running<'_> {
             return None;
         }
 
-        let message = "its pod template is of a version that gave private networks no history archive, and stellar-core \
-                       does not start without one: write validatorConfig.history.publish: Volume, and it gets one in its slot";
+        let message = "the pod template is from an operator version that gave private networks no history archive, \
+                       and stellar-core does not start without one: set validatorConfig.history.publish: Volume to \
+                       restart the validator with an archive";
         Some(Finding::new(Degraded::NoArchive, true, message).warning())
     }
 
     fn progressing(&self) -> Finding {
         let Some(stored) = self.stored else {
-            return Finding::new(Progressing::Creating, true, "its StatefulSet is being created");
+            return Finding::new(Progressing::Creating, true, "the StatefulSet is being created");
         };
 
         let status = stored.status.clone().unwrap_or_default();
@@ -138,13 +140,14 @@ impl Running<'_> {
         if !is_observed || status.replicas != self.replicas || (has_new_revision && !is_updated_manually) {
             Finding::new(Progressing::RollingOut, true, "waiting for the pod to become ready")
         } else if has_outdated_pod {
-            let message = "its StatefulSet's updateStrategy leaves it to a person to delete the pod";
+            let message = "the StatefulSet's updateStrategy does not replace the pod automatically: delete the pod to \
+                           update it";
             Finding::new(Progressing::WaitsForPerson, false, message)
         } else if self.replicas > 0 && built_from(stored) != Some(self.spec_hash) {
-            let message = "its changed spec waits for its slot to restart";
+            let message = "the spec has changed, and the validator is waiting for a restart slot";
             Finding::new(Progressing::WaitsForTurn, false, message)
         } else {
-            Finding::new(Progressing::RolloutComplete, false, "its pod is that of its spec")
+            Finding::new(Progressing::RolloutComplete, false, "the pod matches the spec")
         }
     }
 }
@@ -325,10 +328,10 @@ mod tests {
         for (reason, expected) in [
             (
                 "VolumeFull",
-                "its volume is full: the condition StorageHealthy has the way out",
+                "its volume is full: see the condition StorageHealthy for how to fix this",
             ),
-            ("BytesLow", "its pod is not Ready"),
-            ("OfALaterRelease", "its pod is not Ready"),
+            ("BytesLow", "the pod is not Ready"),
+            ("OfALaterRelease", "the pod is not Ready"),
         ] {
             let mut node = node(false);
             let conditions = json!([{ "type": "StorageHealthy", "status": "False", "reason": reason }]);

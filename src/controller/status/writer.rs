@@ -320,9 +320,9 @@ fn log_failure(error: &ApplyError, node: &NodeId) {
     let conflict = error.is_conflict();
     let error = error as &dyn std::error::Error;
     if conflict {
-        tracing::debug!(validator = %node, error, "status changed meanwhile; deciding again");
+        tracing::debug!(validator = %node, error, "the StellarNode changed before its status was written; retrying");
     } else {
-        tracing::warn!(validator = %node, error, "status not written; retrying");
+        tracing::warn!(validator = %node, error, "failed to write the status; retrying");
     }
 }
 

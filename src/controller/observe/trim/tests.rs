@@ -201,7 +201,7 @@ fn decisions_are_the_same_on_trimmed_objects() {
     ] {
         assert!(other_full.contains(needle), "{needle} in {other_full}");
     }
-    for (scheduled, needle) in [("True", "container new-db ended"), ("False", "no node takes")] {
+    for (scheduled, needle) in [("True", "container new-db ended"), ("False", "cannot be scheduled")] {
         let [whole, part] = [false, true].map(|is_trimmed| {
             let mut objects = blocked(objects(false), scheduled);
             if is_trimmed {
