@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 /// Maximum length of a backup URL. S3 allows 1,024 characters for a key, of which a file's path takes up to 95.
 const MAX_URL_LENGTH: usize = 512;
 
-/// Where the archive on the volume is copied to.
+/// The object store to which the validator's history archive is backed up.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct BackupConfig {
-    /// s3://BUCKET/PREFIX. All validators of a network share one, and no other network may use it.
+    /// Location of the backup, as s3://BUCKET/PREFIX. All validators of a network share one URL, and no other network may use it.
     #[schemars(length(max = MAX_URL_LENGTH))]
     pub(crate) url: String,
     /// Name of a Secret, in the same namespace, with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and, for a store other than Amazon's, AWS_ENDPOINT_URL. The operator does not read it. Default: the role of the pod.
@@ -21,24 +21,24 @@ pub(crate) struct BackupConfig {
     pub(crate) credentials_secret_ref: Option<String>,
 }
 
-/// What is safe outside of the cluster.
+/// The ledgers that have been backed up.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct BackupStatus {
-    /// The newest ledger of this validator that its pod has checked in the backup.
+    /// The newest ledger of this validator that its pod has verified in the backup.
     #[schemars(extend("format" = "int64"))]
     pub(crate) ledger: u32,
-    /// The backup has every checkpoint from this ledger on. It falls while older history is copied.
+    /// The ledger from which the backup has every checkpoint. It decreases as older history is uploaded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "int64"))]
     pub(crate) first_ledger: Option<u32>,
-    /// The number of older checkpoints that cannot be copied, because they are damaged or lie below a hole. They stay on the volume.
+    /// The number of older checkpoints that cannot be uploaded, because they are damaged or precede a gap in the archive. They stay on the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "int64"))]
     pub(crate) uncopied_checkpoints: Option<u32>,
 }
 
-/// How far a restore from the backup is.
+/// The progress of a restore from the backup.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RestoreStatus {
@@ -62,11 +62,13 @@ pub(crate) struct BackupUrl {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UrlError {
     #[error(
-        "write s3://BUCKET/PREFIX; the address of another store than Amazon's goes into AWS_ENDPOINT_URL of the Secret"
+        "use the form s3://BUCKET/PREFIX; for a store other than Amazon S3, set AWS_ENDPOINT_URL in the credentials \
+         Secret"
     )]
     Scheme,
     #[error(
-        "write s3://BUCKET/PREFIX in at most {MAX_URL_LENGTH} of A-Z, a-z, 0-9, '.', '_', '-' and '/', with no '.' or '/' after a '/'"
+        "use the form s3://BUCKET/PREFIX, with at most {MAX_URL_LENGTH} letters, digits, '.', '_', '-' or '/'; no \
+         path segment may be empty or start with '.'"
     )]
     Characters,
 }

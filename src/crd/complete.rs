@@ -57,11 +57,11 @@ pub struct AddedSpec {
     /// The added fields of `sorobanConfig`.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "is_default")]
     pub(crate) soroban_config: AddedServerConfig,
-    /// Further volumes of the pods, as in a pod's spec. Each is a secret, configMap, projected, downwardAPI, emptyDir or csi.
+    /// Additional volumes for the pods, as in a pod's spec. Each must be a secret, configMap, projected, downwardAPI, emptyDir or csi volume.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "volumes::schema")]
     pub(crate) volumes: Vec<Value>,
-    /// Where the main container mounts those volumes. A validator's container new-db mounts them too.
+    /// Where the main container mounts the volumes in spec.volumes. A validator's new-db init container mounts them too.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MAX_VOLUMES))]
     pub(crate) volume_mounts: Vec<Mount>,
@@ -71,7 +71,7 @@ pub struct AddedSpec {
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct AddedServerConfig {
-    /// Resources of each of the operator's sidecars, which a server has that follows the validators of its namespace. Default: 50m of CPU and 64Mi of memory, as request and as limit.
+    /// Resources for each of the operator's sidecars, which are added if this node follows the validators in its namespace. Default: 50m of CPU and 64Mi of memory, as both request and limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<ResourceRequirements>")]
     pub(crate) helper_resources: Option<Lenient<ResourceRequirements>>,
@@ -82,7 +82,7 @@ pub(crate) struct AddedServerConfig {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct AddedValidatorConfig {
-    /// The upgrades of the network that this validator votes for. A change restarts nothing. With this field the operator replaces what was armed by hand; without it, it arms nothing.
+    /// The network upgrades that this validator votes for. Changing them causes no restart. If set, this replaces any upgrades that were configured manually in stellar-core; if unset, the operator configures none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Upgrades>")]
     pub upgrades: Option<Lenient<Upgrades>>,
@@ -95,11 +95,11 @@ pub struct AddedValidatorConfig {
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct AddedHistory {
-    /// With publish: Volume, how many of the newest ledgers the archive keeps. Older checkpoints are deleted for good, and a node that was away for longer needs an empty volume. Default: nothing is deleted.
+    /// The number of recent ledgers to keep in the archive, with publish: Volume. Older checkpoints are deleted permanently, so a node that falls further behind must restart with an empty volume. Default: keep everything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = MIN_KEPT_LEDGERS), extend("format" = "int32"))]
     pub(crate) keep_ledgers: Option<u32>,
-    /// With publish: Volume on a private network, an object store that gets a copy of each checkpoint. The network can be restored from it alone.
+    /// An object store to which every checkpoint is backed up. The network can be restored from this backup alone. Requires publish: Volume and a private network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupConfig>,
 }
@@ -109,19 +109,19 @@ pub(crate) struct AddedHistory {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct AddedStatus {
-    /// What the validator's stellar-core last said of its ledger.
+    /// The protocol version and pending upgrades, as last reported by the validator's stellar-core.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub ledger: Option<LedgerStatus>,
-    /// What the operator knows of this validator's ledger on a private network, and what it plans.
+    /// The state of this validator's ledger on a private network, and any recovery plan.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryStatus>,
-    /// What the operator knows of the other validators of its home domain.
+    /// The state of the other validators with the same home domain.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub organisation: Option<OrganisationStatus>,
-    /// What history.backup has made safe outside of the cluster. Absent while the pod does not tell.
+    /// The ledgers that have been backed up to history.backup. Absent until the pod reports them.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupStatus>,
-    /// How far the restore from the backup is. Present only while the pod restores.
+    /// The progress of a restore from the backup. Present only while the pod is restoring.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub(crate) restore: Option<RestoreStatus>,
 }

@@ -13,14 +13,14 @@ pub(crate) const MIN_KEPT_LEDGERS: u32 = 1000;
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("has(self.commands) == (self.publish == 'Commands')")
-        .message("history.commands is given exactly when history.publish is Commands"),
+        .message("history.commands must be set if, and only if, history.publish is Commands"),
     validation = Rule::new("!has(self.credentialsSecretRef) || self.publish == 'Commands'")
-        .message("history.credentialsSecretRef is for history.publish: Commands")
+        .message("history.credentialsSecretRef requires history.publish: Commands")
 )]
 pub struct HistoryConfig {
-    /// Volume: an archive on the validator's own volume, which the operator creates and serves to the other validators of its group. Commands: an archive that history.commands reach. None: no archive.
+    /// Where to publish history. Volume: to an archive on the validator's volume, which the operator creates and serves to the other validators of its group. Commands: to an external archive, using history.commands. None: do not publish.
     pub publish: Publish,
-    /// The commands that reach the archive, with publish: Commands.
+    /// The commands that read and write the external archive, with publish: Commands.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commands: Option<HistoryCommands>,
     /// Name of a Secret, in the same namespace, each key of which becomes an environment variable of the commands, for example AWS_ACCESS_KEY_ID. The operator does not read it.
@@ -31,11 +31,11 @@ pub struct HistoryConfig {
 /// Where a validator publishes history.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
 pub enum Publish {
-    /// On its own volume.
+    /// To an archive on the validator's volume.
     Volume,
-    /// Nowhere.
+    /// History is not published.
     None,
-    /// Where its commands write.
+    /// To an external archive, using the configured commands.
     Commands,
 }
 
@@ -47,7 +47,7 @@ pub struct HistoryCommands {
     pub get: String,
     /// Stores the local file {0} as the archive's file {1}, for example: aws s3 cp {0} s3://bucket/{1}
     pub put: String,
-    /// Creates the archive's directory {0}, where it needs that.
+    /// Creates the directory {0} in the archive. Omit it if the store has no directories.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mkdir: Option<String>,
 }

@@ -18,22 +18,22 @@ pub struct HorizonConfig {
     /// Key of that Secret. Default DATABASE_URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database_secret_key: Option<String>,
-    /// URL of the stellar-core to submit transactions to. Default: the captive core in the same pod, which a Horizon that ingests has.
+    /// URL of the stellar-core to submit transactions to. Default: the captive core in the same pod, if ingestion is enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stellar_core_url: Option<String>,
-    /// Whether it reads the ledger, with a captive core in its own pod, and writes it into the database.
+    /// Whether Horizon ingests ledgers into its database, using a captive core in its own pod.
     #[serde(default = "yes")]
     pub enable_ingest: bool,
-    /// Whether a Horizon that ingests brings the database's schema up to its version when it starts.
+    /// Whether an ingesting Horizon migrates the database schema when it starts.
     #[serde(default = "yes")]
     pub auto_migration: bool,
-    /// Settings of the captive core, as stellar-core's TOML. Whom it trusts has a default on testnet, and on a private network with validators in this namespace.
+    /// Settings of the captive core, as stellar-core's TOML. The quorum set has a default on testnet, and on a private network with validators in this namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub captive_core_config: Option<String>,
     /// URLs of history archives. Default: those of SDF on its networks, and on a private network those of the validators in this namespace.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history_archive_urls: Vec<String>,
-    /// Accepted and without effect: Horizon has no such setting any more.
+    /// Ignored, because Horizon no longer has this setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ingest_workers: Option<i32>,
 }
@@ -45,20 +45,20 @@ pub struct SorobanConfig {
     /// URL of the stellar-core to submit transactions to. Default: the captive core in the same pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stellar_core_url: Option<String>,
-    /// Settings of the captive core, as stellar-core's TOML. Whom it trusts has a default on testnet, and on a private network with validators in this namespace.
+    /// Settings of the captive core, as stellar-core's TOML. The quorum set has a default on testnet, and on a private network with validators in this namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub captive_core_config: Option<String>,
     /// URLs of history archives. Default: those of SDF on its networks, and on a private network those of the validators in this namespace.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history_archive_urls: Vec<String>,
-    /// URL of the friendbot that getNetwork names. Default: that of SDF, on its test networks.
+    /// URL of the friendbot that getNetwork returns. Default: SDF's friendbot, on SDF's test networks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub friendbot_url: Option<String>,
-    /// Most events of one getEvents response.
+    /// Maximum number of events in a getEvents response.
     #[serde(default = "max_events")]
     #[schemars(range(min = 1))]
     pub max_events_per_request: i32,
-    /// Accepted and without effect: Stellar RPC always simulates.
+    /// Ignored, because Stellar RPC always supports transaction simulation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enable_preflight: Option<bool>,
 }

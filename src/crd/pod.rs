@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The fields of a StellarNode's spec that concern its pods alone.
+/// The fields of a StellarNode's spec that customise its pods.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct PodSettings {
     /// Annotations to add to the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_annotations: Option<BTreeMap<String, String>>,
-    /// Labels to add to the pods; those of the operator, app.kubernetes.io/name, instance, component and managed-by, are refused.
+    /// Labels to add to the pods. The operator's own labels (app.kubernetes.io/name, instance, component and managed-by) are not allowed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_labels: Option<BTreeMap<String, String>>,
     /// Labels that a machine must have for the pods to run on it.
@@ -24,7 +24,7 @@ pub struct PodSettings {
     /// Taints of machines that the pods tolerate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tolerations: Vec<Toleration>,
-    /// Affinity of the pods, as in a pod's spec; it replaces the default, by which the operator keeps nodes off each other's machines. With Stellar's own images, a preference for amd64 is added unless it names an architecture. An empty one switches both off.
+    /// Affinity of the pods, as in a pod's spec. It replaces the default anti-affinity, which spreads nodes across machines. With Stellar's own images, a preference for amd64 is added unless the affinity names an architecture. An empty object disables both.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "preserved")]
     pub affinity: Option<Value>,
@@ -44,29 +44,29 @@ pub struct PodSettings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 86400))]
     pub termination_grace_period_seconds: Option<i64>,
-    /// Further environment of the main container, and of the commands of archives; names that the operator sets are refused.
+    /// Additional environment variables for the main container and for history archive commands. Names that the operator sets are not allowed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub env: Vec<EnvVar>,
-    /// Probes of the main container, each in place of the operator's own.
+    /// Probes for the main container. Each replaces the operator's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probes: Option<Box<Probes>>,
-    /// Further containers of the pods, as in a pod's spec; they may mount the volumes data and tmp, and those of spec.volumes. The pod is Ready only while each of them is.
+    /// Additional containers for the pods, as in a pod's spec. They may mount the data and tmp volumes, and those in spec.volumes. The pod is Ready only while all of them are.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "containers")]
     pub sidecars: Vec<Value>,
 }
 
-/// Probes of the main container, each in place of the operator's own.
+/// Probes for the main container. Each replaces the operator's default.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Probes {
-    /// When the container is restarted; a validator has none by default, and one that depends on consensus restarts validators together.
+    /// The liveness probe. A validator has none by default, because a probe that depends on consensus would restart all validators at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub liveness: Option<Probe>,
-    /// When the container is Ready; the lists of peers are made from which validators are.
+    /// The readiness probe. Its result decides which validators are added to peer lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub readiness: Option<Probe>,
-    /// When the container has started; the other probes wait for it.
+    /// The startup probe. The other probes begin once it has succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub startup: Option<Probe>,
 }
@@ -86,7 +86,7 @@ fn containers(_: &mut SchemaGenerator) -> Schema {
             "x-kubernetes-preserve-unknown-fields": true,
             "required": ["name", "image"],
             "properties": {
-                "name": { "type": "string", "description": "Name of the container; none that the operator uses." },
+                "name": { "type": "string", "description": "Name of the container. It must differ from the names of the operator's containers." },
                 "image": { "type": "string", "description": "Image of the container, with its tag." },
             },
         },

@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use super::StellarNode;
 
-/// The quorum set of a validator whose spec leaves it to the operator.
+/// Settings for a quorum set that the operator generates.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupQuorum {
-    /// Whom the quorum set consists of. Group: the validators that have the same knownPeersRef.
+    /// Which validators form the quorum set. Group: the validators that have the same knownPeersRef.
     pub from: QuorumSource,
-    /// How many percent of them must agree. Default 67.
+    /// The percentage of the set's validators that must agree. Default 67.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     // The API server warns of the format uint8.
     #[schemars(range(min = 51, max = 100), extend("format" = "int32"))]
@@ -27,23 +27,23 @@ pub struct GroupQuorum {
     pub is_alone: bool,
 }
 
-/// Whom a quorum set is made from.
+/// Which validators form a generated quorum set.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
 pub enum QuorumSource {
     /// The validators of the group.
     Group,
 }
 
-/// The quorum set that the operator made for a validator.
+/// A quorum set that the operator has generated.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct QuorumStatus {
-    /// Since when it is this one.
+    /// When this quorum set was generated.
     pub since: Time,
-    /// How many percent of its validators must agree.
+    /// The percentage of the set's validators that must agree.
     #[schemars(range(min = 51, max = 100), extend("format" = "int32"))]
     pub threshold_percent: u8,
-    /// Public keys (G…) of its validators.
+    /// Public keys (G…) of the validators in the set.
     pub validators: Vec<String>,
 }
 

@@ -5,70 +5,70 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What the operator knows of this validator's ledger, and what it plans. Absent while the validator votes.
+/// The state of a validator's ledger, and any recovery plan. Absent while the validator is voting.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 #[non_exhaustive]
 pub struct RecoveryStatus {
-    /// How far a recovery is. Absent without one.
+    /// The current phase of the recovery. Absent if none is in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub phase: Option<RecoveryPhase>,
-    /// The last ledger on its volume, as its pod reported it before its start.
+    /// The last ledger on the validator's volume, as reported by its pod before starting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume: Option<ClosedLedger>,
-    /// The last ledger that its running stellar-core reported. A volume that holds less was rolled back.
+    /// The last ledger that stellar-core reported while running. A volume with an older ledger has been rolled back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_reported: Option<ClosedLedger>,
-    /// Whether it has voted before, as its volume or its StatefulSet showed. Its network has begun, also if those are lost.
+    /// Whether the validator's volume or StatefulSet has shown that it voted before. This keeps the network from being treated as new if those are lost.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_voted: bool,
-    /// A ledger of this validator for which another validator has another hash.
+    /// A ledger of this validator for which another validator has a different hash, which indicates a fork.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fork: Option<ClosedLedger>,
-    /// The public key of the only validator that its pod trusts.
+    /// The public key of the only validator that this validator temporarily trusts while it catches up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub follows: Option<String>,
-    /// Whether its ledgers may still rise although its pod is not Ready. Only a person stops such a validator.
+    /// Whether the validator may still be closing ledgers although its pod is not Ready. The operator stops such a validator only on request.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_close_ledgers: bool,
-    /// The last request for a comparison, by the annotation stellar.org/recover.
+    /// The latest request to compare the validators' volumes, made with the stellar.org/recover annotation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<RecoveryRequest>,
-    /// The plan, once all volumes were compared.
+    /// The recovery plan. Present once all volumes have been compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plan: Option<RecoveryPlan>,
-    /// Of a Horizon or SorobanRpc: it has no pods while this is present.
+    /// Keeps a Horizon or SorobanRpc stopped during a recovery. The node has no pods while this is present.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) hold: Option<ServerHold>,
 }
 
-/// The stop of a Horizon or SorobanRpc for a plan that may lose ledgers.
+/// Keeps a Horizon or SorobanRpc stopped for a recovery plan that may lose ledgers.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ServerHold {
-    /// The hash of that plan.
+    /// The hash of the recovery plan.
     pub(crate) plan: String,
-    /// The ledger from which the network goes on.
+    /// The ledger from which the network resumes.
     pub(crate) ledger: ClosedLedger,
-    /// Whether its data may hold lost ledgers. It then starts only once its annotation stellar.org/reset has the hash of the plan.
+    /// Whether the node's data may contain lost ledgers. If so, it starts only once its stellar.org/reset annotation is set to the plan's hash.
     pub(crate) needs_reset: bool,
 }
 
-/// How far a recovery is.
+/// The phase of a recovery.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecoveryPhase {
-    /// A pod waits for the others, or for their reports.
+    /// The pod is waiting for other validators to vote or to report their volumes.
     Comparing,
-    /// The plan waits for a person.
+    /// The plan is waiting for the user's confirmation.
     NeedsConfirmation,
-    /// The operator carries out the plan.
+    /// The operator is carrying out the plan.
     Recovering,
     /// The validator trusts one other validator until its next restart.
     Following,
-    /// No quorum votes, and the operator does not act alone.
+    /// No quorum is voting, and manual action is required.
     Halted,
-    /// Two validators hold different ledgers of one number.
+    /// Two validators have different hashes for the same ledger number.
     Forked,
 }
 
@@ -76,25 +76,25 @@ pub enum RecoveryPhase {
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClosedLedger {
-    /// Its number. An empty volume holds ledger 1.
+    /// The ledger number. An empty volume is at ledger 1.
     #[schemars(extend("format" = "int64"))]
     pub number: u32,
-    /// The first 16 digits of its hash.
+    /// The first 16 hexadecimal digits of the ledger's hash.
     pub hash: String,
 }
 
-/// A request for a comparison. It outlasts its annotation: only a comparison or a running quorum answers it.
+/// A request to compare the validators' volumes. Removing its annotation does not close it; only a comparison or a voting quorum does.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct RecoveryRequest {
     /// A digest of the annotation's value.
     pub digest: String,
-    /// Whether it still waits for its answer.
+    /// Whether the request is still pending.
     pub open: bool,
 }
 
-/// How a halted network goes on, and what that may cost.
+/// How a halted network will resume, and which ledgers may be lost.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 #[non_exhaustive]
@@ -103,13 +103,13 @@ pub struct RecoveryPlan {
     pub hash: String,
     /// The validator with the newest ledger, as namespace/name.
     pub source: String,
-    /// The number of that ledger. With 1 the network starts over.
+    /// The ledger number from which the network resumes. 1 means that it starts over.
     #[schemars(extend("format" = "int64"))]
     pub ledger: u32,
-    /// Whether only the backup holds that ledger.
+    /// Whether the plan's ledger is on no volume, and must be restored from the backup.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub from_backup: bool,
-    /// What this validator does.
+    /// This validator's role in the plan.
     pub role: RecoveryRole,
     /// Whether it is proven that no ledger is lost.
     pub lossless: bool,
@@ -117,34 +117,34 @@ pub struct RecoveryPlan {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "int64"))]
     pub lost_up_to: Option<u32>,
-    /// Validators and claims that were not compared, and may hold newer ledgers. At most ten are named.
+    /// Validators and PVCs that were not compared, and may have newer ledgers. At most ten are listed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub not_compared: Vec<String>,
     /// The Horizon and RPC nodes that may hold lost ledgers, and need a reset. At most ten are named.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub needs_reset: Vec<String>,
-    /// Validators that the written quorum sets need, and that do not take part. The plan cannot vote without them. At most ten are named.
+    /// Absent validators that the quorum sets in the specs require. The network cannot resume without them. At most ten are listed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lacks: Vec<String>,
-    /// Whether the generated quorum set becomes that of the present validators.
+    /// Whether the generated quorum set will be replaced by a set of the remaining validators.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replaces_quorum_set: bool,
-    /// Whether a pod of another namespace runs with the key of one of these validators.
+    /// Whether a pod in another namespace is running with the key of one of these validators, which suggests that they are a restored copy.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub original_runs: bool,
 }
 
-/// What a validator does in a plan.
+/// A validator's role in a recovery plan.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecoveryRole {
-    /// It goes on from its own ledger.
+    /// The validator resumes from the ledger on its volume.
     #[default]
     Continue,
-    /// It trusts only the source until it votes.
+    /// The validator trusts only the plan's source until it is voting.
     Follow,
-    /// It starts once the others vote, and catches up.
+    /// The validator starts once the others are voting, and catches up.
     CatchUp,
-    /// It fetches the backup, and goes on from its last checkpoint.
+    /// The validator downloads the backup, and resumes from its last checkpoint.
     Restore,
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::quorum::QuorumStatus;
 use super::storage::RetentionPolicy;
 
-/// What the operator last saw and did.
+/// The most recently observed state of the StellarNode.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct StellarNodeStatus {
@@ -26,27 +26,27 @@ pub struct StellarNodeStatus {
     /// Number of pods ready.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub ready_replicas: Option<i32>,
-    /// Selects its pods, for whoever scales it.
+    /// Label selector for the node's pods, used by the scale subresource.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
-    /// Where it is reached inside the cluster: the URL of a Horizon or SorobanRpc, name and peer port of a validator's pod.
+    /// The node's address inside the cluster: the URL of a Horizon or SorobanRpc, or the host name and peer port of a validator's pod.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
-    /// The volume claim, and what would happen to it now if the StellarNode were deleted.
+    /// The node's PVC, and what would happen to it if the StellarNode were deleted now.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub storage: Option<StorageStatus>,
-    /// What this validator knows of its peers, and whether a restart is pending.
+    /// The validator's peers, and whether a restart is pending.
     #[serde(default, deserialize_with = "readable", skip_serializing_if = "Option::is_none")]
     pub peers: Option<PeersStatus>,
 }
 
-/// The volume claim of a node as it is.
+/// The current state of a node's PVC.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct StorageStatus {
-    /// Name of the claim.
+    /// Name of the PVC.
     pub claim: String,
-    /// The policy that is in force, which storage.retentionPolicy asks for.
+    /// The retention policy that is currently in effect. It follows storage.retentionPolicy.
     pub retention_policy: RetentionPolicy,
 }
 
@@ -62,25 +62,25 @@ pub(super) fn readable<'de, D: serde::Deserializer<'de>, T: serde::de::Deseriali
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct PeersStatus {
-    /// The address at which the others dial this validator.
+    /// The address at which other validators connect to this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
-    /// Where it was last dialled, while it has no running pod and no StatefulSet of the operator's own remembers this.
+    /// The validator's last known address. Present while it has no running pod, and no operator-managed StatefulSet records the address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<LostAddress>,
-    /// Its public key (G…), as its pod last reported it.
+    /// The validator's public key (G…), as last reported by its pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_key: Option<String>,
-    /// The quorum set that the operator made, with spec.validatorConfig.quorum.
+    /// The generated quorum set, if spec.validatorConfig.quorum is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<QuorumStatus>,
-    /// Why that quorum set does not follow the validators of the group yet.
+    /// Why the generated quorum set cannot yet be updated to match the group's validators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum_held: Option<String>,
-    /// Number of other members of its group. In a large group it may follow some two minutes later.
+    /// Number of other members in the validator's group. In a large group, this can lag by about two minutes.
     #[serde(default)]
     pub known: i32,
-    /// Number of other members that its running pod loaded at its start; absent where the pod does not report it.
+    /// Number of other members that the running pod loaded when it started. Absent if the pod does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loaded: Option<i32>,
     /// Why a restart is pending: PeersChanged, NotLinked or SpecChanged.
@@ -91,13 +91,13 @@ pub struct PeersStatus {
     pub pending_hash: Option<String>,
 }
 
-/// An address that nobody answers at.
+/// The address of a pod that no longer runs.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct LostAddress {
     /// The address, with the port.
     pub address: String,
-    /// Since when; the others are told the address for a grace period from then.
+    /// When the address was lost. It stays in the peer list for a grace period after this time.
     pub since: Time,
 }
 
@@ -105,14 +105,14 @@ pub struct LostAddress {
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Condition {
-    /// What the condition is about.
+    /// The type of the condition.
     pub r#type: String,
     /// True, False or Unknown.
     pub status: String,
-    /// One word that says why.
+    /// A machine-readable reason for the status.
     #[serde(default)]
     pub reason: String,
-    /// One sentence that says why, for people.
+    /// A human-readable explanation of the status.
     #[serde(default)]
     pub message: String,
     /// When the status last changed.

@@ -15,13 +15,13 @@ pub struct StorageConfig {
     /// Size of the volume, for example 100Gi. It can grow and never shrinks.
     #[serde(default = "default_storage_size")]
     pub size: String,
-    /// What happens to the volume when the StellarNode is deleted: Retain (default) or Delete. It is in force once status.storage says so. A Horizon server's goes with its pod.
+    /// What happens to the volume when the StellarNode is deleted: Retain (default) or Delete. A change takes effect once status.storage shows it. A Horizon server's volume is always deleted with its pod.
     #[serde(default)]
     pub retention_policy: RetentionPolicy,
-    /// PersistentVolume (default), or EmptyDir: a directory of the machine's that is lost with the pod, for which size and class mean nothing. A validator's never changes.
+    /// PersistentVolume (default) or EmptyDir. An EmptyDir is deleted with the pod, and ignores size and storageClass. A validator's mode cannot be changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<StorageMode>,
-    /// Annotations of the volume claim.
+    /// Annotations to add to the PVC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub annotations: Option<BTreeMap<String, String>>,
 }
@@ -52,19 +52,19 @@ impl Default for StorageConfig {
 /// Where a node keeps its data.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
 pub enum StorageMode {
-    /// On a volume of its own.
+    /// On a persistent volume.
     #[default]
     PersistentVolume,
-    /// In a directory of the machine's, lost with the pod.
+    /// In an emptyDir, which is deleted with the pod.
     EmptyDir,
 }
 
 /// What happens to a volume when its StellarNode is deleted.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
 pub enum RetentionPolicy {
-    /// The volume claim is deleted with the StellarNode.
+    /// The PVC is deleted with the StellarNode.
     Delete,
-    /// The volume claim stays.
+    /// The PVC is kept.
     #[default]
     Retain,
 }

@@ -36,7 +36,8 @@ use super::storage::StorageConfig;
     doc = "A StellarNode is a node of a Stellar network: a validator, a Horizon API server or a Stellar RPC server. The \
            operator turns it into a StatefulSet or a Deployment, and connects the validators of a group.",
     validation = Rule::new("size(self.metadata.name) <= 52 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
-        .message("metadata.name must be at most 52 of a-z, 0-9 and -, first a letter, last no -: it names a Service and pods"),
+        .message("metadata.name must be at most 52 lowercase letters, digits or hyphens, start with a letter and end \
+             with a letter or digit, because it names a Service and pods"),
     printcolumn = r#"{"name":"Type","type":"string","jsonPath":".spec.nodeType"}"#,
     printcolumn = r#"{"name":"Network","type":"string","jsonPath":".spec.network"}"#,
     printcolumn = r#"{"name":"Ready","type":"string","jsonPath":".status.conditions[?(@.type==\"Ready\")].status"}"#,
@@ -53,33 +54,33 @@ use super::storage::StorageConfig;
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("self.nodeType == oldSelf.nodeType")
-        .message("nodeType never changes: create another StellarNode"),
+        .message("nodeType cannot be changed: create another StellarNode"),
     validation = Rule::new("has(self.validatorConfig) == (self.nodeType == 'Validator')")
-        .message("validatorConfig is given exactly when nodeType is Validator"),
+        .message("validatorConfig must be set if, and only if, nodeType is Validator"),
     validation = Rule::new("has(self.horizonConfig) == (self.nodeType == 'Horizon')")
-        .message("horizonConfig is given exactly when nodeType is Horizon"),
+        .message("horizonConfig must be set if, and only if, nodeType is Horizon"),
     validation = Rule::new("has(self.sorobanConfig) == (self.nodeType == 'SorobanRpc')")
-        .message("sorobanConfig is given exactly when nodeType is SorobanRpc"),
+        .message("sorobanConfig must be set if, and only if, nodeType is SorobanRpc"),
     validation = Rule::new("self.nodeType != 'Validator' || self.replicas <= 1")
-        .message("replicas is 1 for a Validator: two nodes with one seed harm consensus"),
+        .message("replicas must be 1 for a Validator: two nodes with one seed harm consensus"),
     // The API server does not ask the webhook about `/scale`. Of other updates the webhook says more, with the field.
     validation = Rule::new("self.nodeType != 'Validator' || self.replicas != 0 || oldSelf.replicas == 0")
-        .message("replicas is 1 for a Validator: to stop it, write suspended: true"),
+        .message("replicas must be 1 for a Validator: to stop it, set suspended: true"),
     validation = Rule::new("self.nodeType != 'SorobanRpc' || self.replicas <= 1 || self.replicas <= oldSelf.replicas || \
         !has(self.storage) || (has(self.storage.mode) && self.storage.mode == 'EmptyDir')")
-        .message("replicas is 1 for a SorobanRpc with a volume: pods cannot share it"),
+        .message("replicas must be at most 1 for a SorobanRpc with a volume: pods cannot share it"),
     validation = Rule::new("self.nodeType != 'Validator' || \
         (has(self.storage) && has(self.storage.mode) && self.storage.mode == 'EmptyDir') == \
         (has(oldSelf.storage) && has(oldSelf.storage.mode) && oldSelf.storage.mode == 'EmptyDir')")
-        .message("storage.mode of a Validator never changes: create another StellarNode"),
+        .message("storage.mode of a Validator cannot be changed: create another StellarNode"),
     validation = Rule::new("!has(self.validatorConfig) || !has(oldSelf.validatorConfig) || \
         has(self.validatorConfig.database) == has(oldSelf.validatorConfig.database)")
-        .message("validatorConfig.database is neither added nor removed later: create another StellarNode")
+        .message("validatorConfig.database cannot be added or removed after creation: create another StellarNode")
 )]
 pub struct StellarNodeSpec {
-    /// What the node is: Validator takes part in consensus, Horizon and SorobanRpc serve APIs. It never changes.
+    /// The type of node: a Validator takes part in consensus, while Horizon and SorobanRpc serve APIs. Cannot be changed.
     pub node_type: NodeType,
-    /// The network: mainnet (also Public), testnet, futurenet, or the passphrase of a private network. It never changes.
+    /// The network: mainnet (also Public), testnet, futurenet, or the passphrase of a private network. Cannot be changed.
     #[schemars(length(min = 1))]
     pub network: String,
     /// Tag of the container image, for example 27.1.0.
@@ -101,22 +102,22 @@ pub struct StellarNodeSpec {
     /// The volume for the database and the buckets. Without it, Horizon and SorobanRpc keep them in the pod and lose them with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<StorageConfig>,
-    /// Number or percentage of pods of a Horizon or SorobanRpc that must stay while nodes are drained; not with maxUnavailable.
+    /// Number or percentage of a Horizon's or SorobanRpc's pods that must stay available while machines are drained. Cannot be combined with maxUnavailable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_available: Option<IntOrString>,
-    /// Number or percentage of pods of a Horizon or SorobanRpc that may go while nodes are drained; not with minAvailable.
+    /// Number or percentage of a Horizon's or SorobanRpc's pods that may be unavailable while machines are drained. Cannot be combined with minAvailable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_unavailable: Option<IntOrString>,
-    /// Settings of a validator; exactly the block of the node's type is given.
+    /// Settings of a validator. Required if nodeType is Validator, and not allowed otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub validator_config: Option<ValidatorConfig>,
-    /// Settings of a Horizon server; exactly the block of the node's type is given.
+    /// Settings of a Horizon server. Required if nodeType is Horizon, and not allowed otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub horizon_config: Option<HorizonConfig>,
-    /// Settings of a Stellar RPC server; exactly the block of the node's type is given.
+    /// Settings of a Stellar RPC server. Required if nodeType is SorobanRpc, and not allowed otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub soroban_config: Option<SorobanConfig>,
-    /// What concerns the pods alone.
+    /// Settings that customise the pods.
     #[serde(flatten)]
     pub pod: PodSettings,
 }
@@ -125,7 +126,7 @@ fn one() -> i32 {
     1
 }
 
-/// What a StellarNode is.
+/// The type of a StellarNode.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, JsonSchema, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum NodeType {
     /// Takes part in consensus; the only type that peer discovery looks at.
@@ -149,13 +150,13 @@ pub struct ValidatorConfig {
     /// Where the seed comes from: Secret (default), or KMS, a file that a CSI driver or agent puts into the pod.
     #[serde(default)]
     pub key_source: KeySource,
-    /// Where the seed's file is, with keySource KMS.
+    /// The location of the seed file, with keySource KMS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kms_config: Option<KmsConfig>,
-    /// Whom this validator trusts, as stellar-core's TOML: a QUORUM_SET table, or arrays of HOME_DOMAINS and VALIDATORS.
+    /// The validators that this validator trusts, as stellar-core's TOML: a QUORUM_SET table, or arrays of HOME_DOMAINS and VALIDATORS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum_set: Option<String>,
-    /// The operator makes the quorum set, in place of quorumSet. For private networks only.
+    /// Has the operator generate the quorum set, as an alternative to quorumSet. For private networks only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<GroupQuorum>,
     /// Port on which other validators reach this one: 1 to 65535, not 11626 (stellar-core's HTTP port), 11628 (the health sidecar's) or another sidecar's port. Default 11625. Below 1024 a non-root process may not be able to bind it. Changing it restarts this validator, and the others in turn.
@@ -163,25 +164,25 @@ pub struct ValidatorConfig {
     // The API server warns of the format uint16.
     #[schemars(range(min = 1, max = 65535), extend("format" = "int32"))]
     pub peer_port: Option<u16>,
-    /// The ConfigMap in which the operator keeps the addresses of the validators that belong together. Default stellar-peers, key KNOWN_PEERS.
+    /// The ConfigMap in which the operator keeps the peer list of this validator's group. Default stellar-peers, key KNOWN_PEERS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known_peers_ref: Option<KnownPeersRef>,
     /// Joins this validator's group with those of other namespaces. It takes effect only where both namespaces list each other, the operator watches both, and it runs with --cross-namespace-groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_group: Option<PeerGroup>,
-    /// Further peers of the user's own, host or host:port, beside the discovered ones.
+    /// Peers to use in addition to the discovered ones, as host or host:port.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub known_peers: Vec<String>,
-    /// How the peers are written into stellar-core's config: Known (default), or Preferred, which it keeps connections to before others.
+    /// How the peers are written into stellar-core's config: Known (default), or Preferred, which gives those connections priority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peers_as: Option<PeersAs>,
-    /// Further settings of stellar-core as TOML, merged into its config; keys that the operator owns are refused.
+    /// Additional stellar-core settings as TOML, merged into the generated config. Keys that the operator manages are not allowed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub core_config: Option<String>,
     /// Home domain of this validator, written to stellar-core as NODE_HOME_DOMAIN.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home_domain: Option<String>,
-    /// Where this validator publishes history. Default: on its own volume if its network is a private one and no archive is named to read from, else nowhere.
+    /// Where this validator publishes history. By default, it publishes to its own volume if the network is private and no archive is configured to read from. Otherwise it does not publish.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistoryConfig>,
     /// Whether stellar-core fetches history from the archives in historyArchiveUrls.
@@ -193,10 +194,10 @@ pub struct ValidatorConfig {
     /// Whether stellar-core replays all of history instead of catching up to the recent part.
     #[serde(default)]
     pub catchup_complete: bool,
-    /// A database of the validator's own in place of SQLite on the volume. It is given from the start or never.
+    /// A dedicated external database to use instead of SQLite on the volume. Cannot be added or removed after creation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<DatabaseConfig>,
-    /// Resources of the operator's containers in the pod: render-config, await-ledger, health and history, each. With history.backup, await-ledger has those of stellar-core. What it does not name keeps its default: cpu 50m and memory 64Mi, as request and as limit.
+    /// Resources for each of the operator's containers in the pod: render-config, await-ledger, health and history. With history.backup, await-ledger uses stellar-core's resources instead. Unset values default to cpu 50m and memory 64Mi, as both request and limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub helper_resources: Option<ResourceRequirements>,
 }
@@ -237,13 +238,13 @@ pub enum KeySource {
     Kms,
 }
 
-/// Where the seed's file is, with keySource KMS.
+/// The location of the seed file, with keySource KMS.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct KmsConfig {
     /// Path of the file that holds the seed, inside the pod.
     pub seed_path: String,
-    /// The CSI driver that provides the file, as an inline volume of the pod: it is mounted at the directory of seedPath, read-only, for the program that writes stellar-core's config and for nothing else. Without it an agent is to put the file there.
+    /// The inline CSI volume that provides the seed file. It is mounted read-only at the directory of seedPath, and only for the program that writes stellar-core's config. If unset, an agent must inject the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub csi: Option<CSIVolumeSource>,
 }
@@ -258,7 +259,7 @@ pub struct KnownPeersRef {
     /// Key of the ConfigMap; always KNOWN_PEERS.
     #[serde(default = "default_peers_key")]
     #[schemars(length(max = 253))]
-    #[x_kube(validation = Rule::new("self == 'KNOWN_PEERS'").message("the key is always KNOWN_PEERS"))]
+    #[x_kube(validation = Rule::new("self == 'KNOWN_PEERS'").message("the key must be KNOWN_PEERS"))]
     pub key: String,
 }
 

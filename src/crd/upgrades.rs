@@ -13,16 +13,16 @@ use serde::{Deserialize, Serialize};
 
 use super::Network;
 
-/// The upgrades of its network that a validator votes for.
+/// The network upgrades that a validator votes for.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Upgrades {
-    /// The protocol version: a number, or on a private network Newest, the newest that all its nodes support. An upgrade cannot be undone.
+    /// The protocol version to vote for. On a private network, Newest selects the newest version that all nodes support; otherwise use a number. An upgrade cannot be undone.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<IntOrString>")]
     pub protocol_version: Option<Protocol>,
-    /// The least fee of an operation, in stroops.
+    /// The minimum fee per operation, in stroops.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1), extend("format" = "int32"))]
     pub base_fee: Option<u32>,
@@ -30,7 +30,7 @@ pub struct Upgrades {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1), extend("format" = "int32"))]
     pub base_reserve: Option<u32>,
-    /// The most operations in a ledger.
+    /// The maximum number of operations in a ledger.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1), extend("format" = "int32"))]
     pub max_tx_set_size: Option<u32>,
@@ -38,7 +38,7 @@ pub struct Upgrades {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 88))]
     pub soroban_settings_key: Option<String>,
-    /// When the vote begins, such as 2027-01-20T17:00:00Z. Default on a private network: at once. Other networks need it.
+    /// When the vote begins, such as 2027-01-20T17:00:00Z. On a private network the default is immediately. Required on other networks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<Time>,
 }
@@ -68,12 +68,15 @@ impl Upgrades {
         if !network.is_private() {
             let name = network.display_name();
             if self.protocol_version == Some(Protocol::Newest) {
-                let message = format!("the validators of {name} agree on a protocol beforehand: write its number");
+                let message = format!(
+                    "the validators of {name} agree on a protocol version in advance: use its \
+                     number instead of Newest"
+                );
                 problems.push(("protocolVersion", message));
             }
             if self.time.is_none() && *self != Self::default() {
                 let message = format!(
-                    "absent: the validators of {name} vote at an agreed time: write it as 2027-01-20T17:00:00Z"
+                    "the validators of {name} vote at an agreed time: set that time, in the form 2027-01-20T17:00:00Z"
                 );
                 problems.push(("time", message));
             }
@@ -84,7 +87,8 @@ impl Upgrades {
             .as_deref()
             .is_some_and(|key| !is_settings_key(key))
         {
-            let message = "this is no key: write the last line that `stellar-core get-settings-upgrade-txs` prints";
+            let message =
+                "not a valid settings key: use the last line that `stellar-core get-settings-upgrade-txs` prints";
             problems.push(("sorobanSettingsKey", message.to_owned()));
         }
 
@@ -99,7 +103,7 @@ impl Upgrades {
 
     /// Returns the message for a desired protocol version that is older than the ledger's.
     pub(crate) fn downgrade_message(desired: u32, ledger: u32) -> String {
-        format!("the ledger has protocol {ledger} and cannot go back to {desired}: write {ledger} or more")
+        format!("the ledger has protocol {ledger} and cannot go back to {desired}: use {ledger} or higher")
     }
 }
 
@@ -124,7 +128,7 @@ impl TryFrom<IntOrString> for Protocol {
             IntOrString::Int(number) => u32::try_from(number).ok(),
         };
         let number = number.filter(|number| *number > 0);
-        number.map(Self::Number).ok_or("write a number such as 27, or Newest")
+        number.map(Self::Number).ok_or("use a number such as 27, or Newest")
     }
 }
 
@@ -139,7 +143,7 @@ impl From<Protocol> for IntOrString {
     }
 }
 
-/// What a validator's stellar-core last said of its ledger.
+/// The protocol version and pending upgrades, as last reported by a validator's stellar-core.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -147,7 +151,7 @@ pub struct LedgerStatus {
     /// The protocol version of the last closed ledger.
     #[schemars(with = "Option<i64>")]
     pub protocol_version: u32,
-    /// The upgrades that stellar-core votes for, in its own words.
+    /// The upgrades that stellar-core is set to vote for, as stellar-core describes them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub armed: Option<String>,
 }

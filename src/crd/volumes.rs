@@ -14,10 +14,10 @@ pub(crate) struct Mount {
     pub(crate) name: String,
     /// Absolute path in the container, outside of the operator's own mounts.
     pub(crate) mount_path: String,
-    /// The file or directory of the volume that is mounted. Default: all of it.
+    /// The file or directory within the volume to mount. Default: the whole volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sub_path: Option<String>,
-    /// Whether the container may only read it.
+    /// Whether the volume is mounted read-only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) read_only: Option<bool>,
 }
@@ -33,7 +33,7 @@ pub(super) fn schema(_: &mut SchemaGenerator) -> Schema {
             "x-kubernetes-preserve-unknown-fields": true,
             "required": ["name"],
             "properties": {
-                "name": { "type": "string", "description": "Name of the volume; none that the operator uses." },
+                "name": { "type": "string", "description": "Name of the volume. It must differ from the names of the operator's volumes." },
             },
         },
     })

@@ -126,7 +126,7 @@ impl TryFrom<String> for Name {
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte));
         if !is_plain || text.len() > Self::MAX_LENGTH {
-            return Err("it names no variable or file");
+            return Err("expected the name of a Secret key or the path of an archive file");
         }
 
         let mut padded = [0; Self::MAX_LENGTH];

@@ -77,7 +77,7 @@ impl TryFrom<String> for Ledger {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        const ERROR: &str = "a ledger is written number:hash";
+        const ERROR: &str = "expected a ledger in the form number:hash";
 
         let (number, hash) = text.split_once(':').ok_or(ERROR)?;
         Ok(Self {

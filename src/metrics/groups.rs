@@ -59,16 +59,16 @@ type GroupGauge = (&'static str, &'static str, fn(&GroupMetrics) -> usize);
 
 #[rustfmt::skip]
 const GAUGES: [GroupGauge; 10] = [
-    ("peers", "Addresses in a group's list.", |group| group.peers),
-    ("validators", "Validators that name a group's list and are to run, those included that have not joined it.", |group| group.validators),
-    ("members", "Validators that read a group's list and have joined it.", |group| group.members),
-    ("voting_members", "Members whose pod is Ready, which says that they vote.", |group| group.voting),
-    ("group_members", "Members of a whole group, those included that read its ConfigMaps in other namespaces.", |group| group.group_members),
-    ("group_voting_members", "Those of them that vote.", |group| group.group_voting),
-    ("shared_seeds", "Validators that name a group's list and whose running pod reports the public key of another running pod.", |group| group.shared_seeds),
-    ("list_not_ours", "1 while a ConfigMap of the list's name belongs to another owner and is never written, else 0.", |group| usize::from(group.not_ours)),
+    ("peers", "Addresses in a group's peer list.", |group| group.peers),
+    ("validators", "Validators that use a peer list and should be running, including those that have not joined it yet.", |group| group.validators),
+    ("members", "Validators that use a peer list and have joined it.", |group| group.members),
+    ("voting_members", "Members of a peer list that are voting, as shown by a Ready pod.", |group| group.voting),
+    ("group_members", "Members of the whole group, including those in other namespaces.", |group| group.group_members),
+    ("group_voting_members", "Voting members of the whole group, including those in other namespaces.", |group| group.group_voting),
+    ("shared_seeds", "Validators of a peer list whose pod reports the same public key as another running pod.", |group| group.shared_seeds),
+    ("list_not_ours", "1 if the peer list cannot be written because its ConfigMap is not managed by the operator, else 0.", |group| usize::from(group.not_ours)),
     ("group_connected", "1 if the members of a group can all reach each other by the addresses that they loaded, else 0.", |group| usize::from(group.connected)),
-    ("rollout_stalled", "1 while a restart of a group is not done within its deadline, or the Lease of its slots cannot be read, else 0.", |group| usize::from(group.stalled)),
+    ("rollout_stalled", "1 if a restart in the group has missed its deadline, or the Lease that records restart slots is unreadable, else 0.", |group| usize::from(group.stalled)),
 ];
 
 /// Labels of a group.
@@ -189,32 +189,32 @@ impl Collector for Groups {
         let tolerated = groups
             .iter()
             .filter_map(|group| Some((group.labels(), group.tolerated?)));
-        let help = "Validators of a whole group that can still fail, by their quorum sets, before one that votes stops. Absent \
-                    where that is not known, or depends on validators outside of the cluster.";
+        let help = "How many more validators of the whole group can fail before a voting validator loses its quorum. \
+             Absent if that is unknown or depends on validators outside the cluster.";
         encode_gauge(&mut encoder, "tolerated_failures", help, tolerated)?;
 
         let unreachable = groups
             .iter()
             .filter_map(|group| Some((group.labels(), group.unreachable?)));
-        let help = "Validators that name a group's list and whose stellar-core does not answer the operator as a peer. Only with \
-                    --probe-peers.";
+        let help = "Validators of a peer list that do not respond to the operator on their peer port. Exported only \
+             with --probe-peers.";
         encode_gauge(&mut encoder, "unreachable_validators", help, unreachable)?;
 
         let pending = groups.iter().flat_map(|group| {
             let causes = group.pending.iter();
             causes.map(|(cause, count)| (group.labels_with("cause", cause), *count))
         });
-        let help = "Validators of a group that have a reason to be restarted, by the first of their reasons.";
+        let help = "Validators of a group that need a restart, by the first cause.";
         encode_gauge(&mut encoder, "pending_restarts", help, pending)?;
 
         let blocked = groups.iter().flat_map(|group| {
             let reasons = group.blocked.iter();
             reasons.map(|(reason, count)| (group.labels_with("reason", reason), *count))
         });
-        let help = "Validators that name a group's list and whose pod cannot run, by the reason of their condition PodBlocked.";
+        let help = "Validators of a peer list whose pod cannot run, by the reason of the PodBlocked condition.";
         encode_gauge(&mut encoder, "pods_blocked", help, blocked)?;
 
-        let help = "StellarNodes of a type, or joined StatefulSets, by each condition, its status and its reason.";
+        let help = "StellarNodes and user-managed StatefulSets, by node type, condition, status and reason.";
         let series = nodes
             .iter()
             .flat_map(|counts| counts.iter())
@@ -226,7 +226,7 @@ impl Collector for Groups {
         let series = awaited.iter().map(|name| ([("namespace", plain(name))], 1));
         encode_gauge(&mut encoder, "namespace_awaited", help, series)?;
 
-        let help = "1 for the volume claim of each StellarNode, with the labels of the kubelet's metrics of volumes.";
+        let help = "1 for each StellarNode's PVC, labelled so that it can be joined with the kubelet's volume metrics.";
         let series = pvcs.as_deref().into_iter().flatten().map(|(namespace, name)| {
             let labels = [("namespace", plain(namespace)), ("persistentvolumeclaim", plain(name))];
             (labels, 1)
@@ -234,7 +234,7 @@ impl Collector for Groups {
         encode_gauge(&mut encoder, "volume_claim", help, series)?;
 
         // "Turns" is the released name for restart slots.
-        let help = "Slots held now: validators that the operator may have down.";
+        let help = "Restart slots in use: the number of validators that the operator may currently have taken down.";
         let mut gauge = encoder.encode_descriptor("turns", help, None, MetricType::Gauge)?;
         gauge.encode_gauge(slots)
     }

@@ -60,8 +60,8 @@ impl Readiness {
 
         // Log only transitions between met and unmet, and not every new reason.
         match (before, reason) {
-            (Some(Some(_)), None) => info!(condition, "condition of readiness met"),
-            (Some(None), Some(reason)) => warn!(condition, reason, "condition of readiness no longer met"),
+            (Some(Some(_)), None) => info!(condition, "readiness condition met"),
+            (Some(None), Some(reason)) => warn!(condition, reason, "readiness condition no longer met"),
             _ => {}
         }
     }

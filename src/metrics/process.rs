@@ -56,7 +56,7 @@ impl Collector for Process {
         }
 
         if let Some(limit) = max_open_files(&read("/proc/self/limits")) {
-            let help = "Largest possible number of open file descriptors.";
+            let help = "Maximum number of open file descriptors.";
             encode_gauge(&mut encoder, "max_fds", help, None, limit)?;
         }
 

@@ -63,7 +63,10 @@ impl fmt::Display for Holder {
         match self {
             Self::Validator(name) => write!(formatter, "validator {name}"),
             Self::Pod { validator, pod } => {
-                write!(formatter, "pod {pod} of validator {validator}, which has not ended,")
+                write!(
+                    formatter,
+                    "pod {pod} of validator {validator}, which has not terminated,"
+                )
             }
             Self::StatefulSet(name) => {
                 write!(formatter, "the pod template of StatefulSet {name}, which has replicas,")

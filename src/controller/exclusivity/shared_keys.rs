@@ -146,8 +146,8 @@ impl SharedKey {
     /// Returns the `SeedInUse` condition for the validator.
     pub fn finding(&self) -> Finding {
         let message = format!(
-            "its pod reports the public key {}, and so does {}: two nodes with one seed harm consensus; suspend one of the two \
-             at once, and give it a seed of its own",
+            "the validator's pod reports the public key {}, and so does {}: two nodes with one seed harm consensus; \
+             suspend one of them immediately and give it a different seed",
             self.key,
             self.pods.join(", "),
         );

@@ -82,8 +82,9 @@ impl DepartingValidators {
 pub(crate) fn status_message(validator: &Validator) -> String {
     let NodeId { namespace, name } = &validator.id;
     format!(
-        "it is suspended, and runs until the others vote with a quorum set without it. To stop it now, which can halt the \
-         network: kubectl scale statefulset {name} --namespace {namespace} --replicas=0"
+        "the validator is suspended, but keeps running until the others vote with a quorum set that excludes it. To \
+         stop it now, which can halt the network, run: kubectl scale statefulset {name} --namespace {namespace} \
+         --replicas=0"
     )
 }
 

@@ -67,7 +67,7 @@ pub(super) fn for_group<'a>(
 ) -> Result<InitialSet<'a>, String> {
     let members = initial_members(staying);
     if members.is_empty() {
-        return Err("all its validators are suspended".to_owned());
+        return Err("all validators in the group are suspended".to_owned());
     }
     if let Some(unknown) = members.iter().find(|member| member.public_key.is_none()) {
         return Err(format!("the public key of {} is not known yet", unknown.id));
@@ -76,17 +76,17 @@ pub(super) fn for_group<'a>(
         .iter()
         .any(|validator| is_in_quiet_period(validator, snapshot, options))
     {
-        return Err("more validators may follow within --quiet".to_owned());
+        return Err("waiting for the --quiet period to end, in case more validators are created".to_owned());
     }
     if members.len() > MAX_GENERATED_VALIDATORS {
         let count = members.len();
         return Err(format!(
-            "it has {count} validators, and the operator makes sets of {MAX_GENERATED_VALIDATORS}"
+            "the group has {count} validators, but a generated quorum set can have at most {MAX_GENERATED_VALIDATORS}"
         ));
     }
 
     let Some(volumes) = volumes.in_namespace(&group.id.namespace) else {
-        return Err("the volume claims of its namespace are not read yet".to_owned());
+        return Err("waiting for the operator to read the namespace's PVCs".to_owned());
     };
     let volumes = volumes_with_history(snapshot, &group.id, &group.network, &group.nodes, volumes);
 
@@ -104,7 +104,7 @@ pub(super) fn for_group<'a>(
     let set = (keys.collect(), percent);
     if let Some(risk) = describe_fork_risk(snapshot, group, &members, &volumes) {
         approval::require(staying, &(&set, &risk))
-            .map_err(|command| format!("{risk}. To start all the same: {command}"))?;
+            .map_err(|command| format!("{risk}. To start anyway, run: {command}"))?;
     }
 
     Ok(set)

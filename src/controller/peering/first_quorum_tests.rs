@@ -64,7 +64,7 @@ fn the_first_set_waits_for_all_keys() {
     assert_eq!(twice, "stellar/a and stellar/d have the same seed");
     assert_eq!(
         with(&|one| one.created = at(995)),
-        "more validators may follow within --quiet"
+        "waiting for the --quiet period to end, in case more validators are created"
     );
 }
 
@@ -78,7 +78,10 @@ fn the_first_set_of_a_network_that_runs_has_its_validators_alone() {
         "the others would make a network of their own"
     );
     all[0].created = at(995);
-    assert_eq!(first(all, volumes()), "more validators may follow within --quiet");
+    assert_eq!(
+        first(all, volumes()),
+        "waiting for the --quiet period to end, in case more validators are created"
+    );
 }
 
 #[test]
@@ -95,7 +98,7 @@ fn a_member_by_its_name_alone_has_not_run() {
 fn the_volumes_are_read_first_and_only_then() {
     let waiting = snapshot(new_validators("ab"));
     let (set, held) = outcome(&waiting, &Volumes::Read(BTreeMap::new()));
-    assert_eq!(set + &held, "the volume claims of its namespace are not read yet");
+    assert_eq!(set + &held, "waiting for the operator to read the namespace's PVCs");
     assert_eq!(pvc_namespaces(&waiting), ["stellar"].into());
     assert!(pvc_namespaces(&snapshot(network("ab"))).is_empty());
 }

@@ -183,7 +183,7 @@ impl<'a> Generator<'a> {
         let shrinks = next.validators.len() < current.validators.len();
         if shrinks && change_window_end(self.snapshot, self.options, nodes).is_some() {
             return Err(Blocker::Temporary(
-                "more validators may leave within --change-window".to_owned(),
+                "waiting for --change-window to end, in case more validators are suspended or deleted".to_owned(),
             ));
         }
 
@@ -217,7 +217,8 @@ impl<'a> Generator<'a> {
             Some(_) | None => format!("run the validator {missing_key} again, with its seed and its volume"),
         };
         let halted = format!(
-            "the network is halted: its quorum set needs {} of its {} validators, and {} remain. To lose nothing, {remedy}",
+            "the network is halted: its quorum set needs {} of its {} validators, and {} remain. To recover without \
+             losing ledgers, {remedy}",
             threshold(current),
             current.validators.len(),
             keys_where(staying, |validator| is_in_set(validator, current)).len(),
@@ -235,7 +236,7 @@ impl<'a> Generator<'a> {
         if !self.compared.contains(&group.id) {
             let command = ledger_condition::recover_command(&group.id.namespace, &group.id.name);
             return Err(Blocker::NeedsUser(format!(
-                "{halted}. To go on with those that remain: {command}"
+                "{halted}. To continue with only the remaining validators, run: {command}"
             )));
         }
 
@@ -287,18 +288,20 @@ fn find_step_blocker(
 ) -> Option<String> {
     if let Some(outdated) = nodes.iter().find(|validator| !runs_with(validator, current)) {
         return Some(format!(
-            "{} still runs with an earlier set, or may start with one",
+            "{} still runs with an earlier quorum set, or may start with one",
             outdated.id
         ));
     }
 
-    for (set, label) in [(current, "present"), (next, "next")] {
+    for (set, label) in [(current, "current"), (next, "next")] {
         if !is_quorum(nodes, set, Validator::is_voting) {
             let not_voting = staying
                 .iter()
                 .find(|validator| is_in_set(validator, set) && !validator.is_voting());
-            let detail = not_voting.map_or_else(String::new, |validator| format!(": it waits for {}", validator.id));
-            return Some(format!("too few validators of the {label} set vote{detail}"));
+            let detail = not_voting.map_or_else(String::new, |validator| format!(": waiting for {}", validator.id));
+            return Some(format!(
+                "too few validators of the {label} quorum set are voting{detail}"
+            ));
         }
     }
 
@@ -310,7 +313,7 @@ fn find_step_blocker(
     let rekeyed = staying
         .iter()
         .find(|validator| !is_in_set(validator, current) && !validator.is_voting() && has_voted(validator))?;
-    Some(format!("{} has a new seed, and does not vote with it yet", rekeyed.id))
+    Some(format!("{} has a new seed, and is not voting with it yet", rekeyed.id))
 }
 
 /// Returns a status message if the operator cannot be sure which validators the group has.
@@ -393,7 +396,10 @@ impl<'a> KeyIndex<'a> {
             if let Some(lists) = self.lists.get(&entry)
                 && let Some(other) = lists.iter().find(|other| **other != list)
             {
-                return Some(format!("the validator {key} reads another list, {}", other.name));
+                return Some(format!(
+                    "the validator {key} is in the quorum set but uses another peer list, {}",
+                    other.name
+                ));
             }
             if self.without_node.contains(&entry) {
                 return Some(format!("the validator {key} still runs without a StellarNode"));

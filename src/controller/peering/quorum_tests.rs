@@ -114,7 +114,7 @@ fn it_says_what_holds_it() {
         all[1].suspended = true;
         older(all);
     };
-    let expected = "stellar/c still runs with an earlier set, or may start with one";
+    let expected = "stellar/c still runs with an earlier quorum set, or may start with one";
     assert_eq!(after("abcd", leaves).1, expected);
 }
 
@@ -124,13 +124,13 @@ fn a_set_changes_only_while_it_and_the_next_one_can_close_ledgers() {
         stop(&mut all[3]);
         stop_voting(&mut all[2]);
     });
-    let expected = "too few validators of the present set vote: it waits for stellar/c";
+    let expected = "too few validators of the current quorum set are voting: waiting for stellar/c";
     assert_eq!(halted, ("abcd".to_owned(), expected.to_owned()));
     let would_halt = after("abcd", |all| {
         all[3].suspended = true;
         stop_voting(&mut all[2]);
     });
-    let expected = "too few validators of the next set vote: it waits for stellar/c";
+    let expected = "too few validators of the next quorum set are voting: waiting for stellar/c";
     assert_eq!(would_halt, ("abcd".to_owned(), expected.to_owned()));
 }
 
@@ -142,7 +142,7 @@ fn one_that_is_resumed_alone_does_not_become_a_network_of_its_own() {
     let (set, held) = outcome(&snapshot(all.clone()), &Volumes::Ignored);
     assert_eq!(set, "abcd");
     assert!(
-        held.contains("needs 3 of its 4 validators, and 1 remain. To lose nothing, resume b."),
+        held.contains("needs 3 of its 4 validators, and 1 remain. To recover without losing ledgers, resume b."),
         "{held}"
     );
     let reports = plan(&snapshot(all.clone()), &Volumes::Ignored).reports;
@@ -161,7 +161,10 @@ fn one_that_left_first_and_is_resumed_first_says_whom_it_waits_for() {
         stop_voting(&mut all[3]);
     });
     assert_eq!(set, "abc");
-    assert!(held.contains("and 0 remain. To lose nothing, resume a."), "{held}");
+    assert!(
+        held.contains("and 0 remain. To recover without losing ledgers, resume a."),
+        "{held}"
+    );
 }
 
 #[test]
@@ -182,7 +185,7 @@ fn a_new_seed_replaces_the_old_one_in_one_step() {
         rotate(all);
         stop_voting(&mut all[3]);
     });
-    let expected = "stellar/d has a new seed, and does not vote with it yet";
+    let expected = "stellar/d has a new seed, and is not voting with it yet";
     assert_eq!(starting, ("abcd".to_owned(), expected.to_owned()));
     assert_eq!(after("abcd", rotate).0, "abcx");
 }

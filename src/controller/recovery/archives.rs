@@ -62,8 +62,8 @@ pub(super) fn allow_join(group: &RecoveryGroup<'_>, member: &Participant<'_>) ->
 pub(super) fn report_foreign(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     for member in group.waiting().filter(|member| is_foreign(group, member)) {
         let message = format!(
-            "its archive goes up to ledger {}, which its network had not closed, so it holds another history. Give it \
-             {NEW_PATH_HINT}",
+            "the validator's history archive goes up to ledger {}, which the network had not closed yet, so it \
+             belongs to a different history. Set {NEW_PATH_HINT}",
             member.archives().checkpoint
         );
         let condition = LedgerCondition::new(LedgerReason::ForeignArchive, &message);
@@ -90,8 +90,8 @@ pub(super) fn find_blocker(
 
     let id = member.id();
     let message = format!(
-        "the archive of {id} cannot be read, and may hold later ledgers. Give it {NEW_PATH_HINT}, or correct what the \
-         log of its init containers names and run: kubectl delete pod {} --namespace {}",
+        "the archive of {id} cannot be read and may contain later ledgers. Set {NEW_PATH_HINT}, or fix the error in \
+         the logs of the pod's init containers and run: kubectl delete pod {} --namespace {}",
         labels::pod_name(&id.name),
         id.namespace
     );
@@ -101,8 +101,9 @@ pub(super) fn find_blocker(
 /// Returns the reason and message for an archive whose history no plan can continue.
 pub(super) fn describe_conflict(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
     let message = format!(
-        "the archive of {} goes up to ledger {}, and may hold another history than the volumes or the other archives. \
-         Restore a volume with that ledger, or give the archive {NEW_PATH_HINT} (docs/existing-data.md). Then run: {}",
+        "the archive of {} goes up to ledger {}, and may contain a different history from the volumes or the other \
+         archives. Restore a volume with that ledger, or give the archive {NEW_PATH_HINT} (docs/existing-data.md). \
+         Then run: {}",
         member.id(),
         member.archives().checkpoint,
         group.recover_command()

@@ -220,8 +220,9 @@ fn wait_for_idle_backup(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> O
     let newest_ledger = recent_uploads.into_iter().max()?;
     let max_minutes = MAX_CHECKPOINT_INTERVAL.as_secs() / 60;
     Some(format!(
-        "the backup has just got ledger {newest_ledger}, so the old validators may still run: stop them if they write \
-         to this prefix. The plan comes once the backup stands still, within {max_minutes} minutes"
+        "the backup recently received ledger {newest_ledger}, so the old validators may still be running: stop them \
+         if they write to this backup URL. A recovery plan will appear within {max_minutes} minutes of the last \
+         upload"
     ))
 }
 
@@ -242,9 +243,9 @@ fn describe_conflict(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (Le
 
     let id = &member.validator.id;
     let message = format!(
-        "the backup of {id} is of another network, or does not continue the ledger on a volume. To go on from the \
-         volumes, give all validators {NEW_PATH_HINT}. To go on from the backup, correct spec.network, or wipe the \
-         volumes"
+        "the backup of {id} belongs to another network, or has diverged from the ledger on a volume. To recover from \
+         the volumes, set {NEW_PATH_HINT} on all validators. To recover from the backup, correct spec.network or \
+         wipe the volumes"
     );
     (LedgerReason::ForeignArchive, message)
 }
@@ -258,11 +259,12 @@ fn describe_gap(pod: WaitingPod<'_>) -> Option<String> {
     let id = &pod.member.validator.id;
     let detail = match &pod.report.culprit {
         Some(file) => format!("{file} between them is missing or damaged. Repair that file, suspend"),
-        None => "does not reach back to it, so the two cannot be compared. Suspend".to_owned(),
+        None => "lacks the ledgers in between, so the two cannot be compared. Suspend".to_owned(),
     };
     Some(format!(
-        "the backup has later ledgers than the volume of {id}, and {detail} that validator, or give it a newer volume. \
-         To go on from the backup alone, keep a snapshot of its volume and give it an empty one"
+        "the backup has later ledgers than the volume of {id}, but {detail} that validator, or restore a newer \
+         volume for it. To recover from the backup alone, take a snapshot of that volume and replace it with an \
+         empty one"
     ))
 }
 
@@ -273,19 +275,19 @@ fn describe_read_error(pod: WaitingPod<'_>) -> Option<String> {
             BackupContents::Empty | BackupContents::Holds { .. } | BackupContents::Foreign | BackupContents::OutOfReach,
             _,
         ) => return None,
-        (BackupContents::Misconfigured, Some(key)) => format!(": key {key} of its Secret is invalid"),
+        (BackupContents::Misconfigured, Some(key)) => format!(": key {key} of the credentials Secret is invalid"),
         (BackupContents::Unreadable, Some(file)) => {
-            format!(": {file} is missing or damaged, and `stellar-operator backup verify` names a way on")
+            format!(": {file} is missing or damaged; run `stellar-operator backup verify` for repair options")
         }
         (BackupContents::Misconfigured | BackupContents::Unreadable, None) => String::new(),
     };
 
     let validator = pod.member.validator;
     Some(format!(
-        "the backup of {id} cannot be read, and may hold later ledgers{cause}. \
-         `kubectl logs {pod_name} --namespace {namespace} -c {container}` says why. \
-         Correct the bucket or the credentials, or give it {NEW_PATH_HINT}. Then run: \
-         kubectl delete pods --namespace {namespace} --field-selector status.phase=Pending -l {label}={peer_list}",
+        "the backup of {id} cannot be read and may contain later ledgers{cause}. See `kubectl logs {pod_name} \
+         --namespace {namespace} -c {container}` for the error. Fix the bucket or the credentials, or set \
+         {NEW_PATH_HINT}. Then run: kubectl delete pods --namespace {namespace} --field-selector \
+         status.phase=Pending -l {label}={peer_list}",
         id = validator.id,
         pod_name = labels::pod_name(&validator.id.name),
         namespace = validator.id.namespace,

@@ -22,7 +22,7 @@ use crate::crd::RecoveryRole;
 /// Advances the comparison as far as the group's current state allows.
 pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let Some(volumes) = group.volumes_with_history() else {
-        let message = "the volume claims of its namespace are not read yet";
+        let message = "waiting for the operator to read the namespace's PVCs";
         report(group, LedgerReason::Comparing, message, recovery);
         return;
     };
@@ -93,7 +93,8 @@ fn find_stop_blocker(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>]) ->
         .find(|member| member.may_close_ledgers() || member.awaits_first_poll());
     if let Some(member) = possible_voter {
         let message = format!(
-            "no pod is Ready, but {} may still close ledgers. To stop all validators even so: {}",
+            "no pod is Ready, but {} may still be closing ledgers. To stop all validators anyway and recover the \
+             network, run: {}",
             member.id(),
             group.recover_command()
         );
@@ -102,7 +103,7 @@ fn find_stop_blocker(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>]) ->
 
     if !group.may_stop_automatically() {
         let message = format!(
-            "no validator votes. To compare all volumes and go on: {}",
+            "no validator is voting. To compare all volumes and resume from the newest ledger, run: {}",
             group.recover_command()
         );
         return Some((LedgerReason::Halted, message));
@@ -174,7 +175,7 @@ fn find_plan_blocker(
 fn execute_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut Recovery) {
     let running_consumer = consumers::stop(group, plan, recovery);
     if let Some(consumer) = running_consumer {
-        let message = format!("it waits until the pods of {} are gone", consumer.node);
+        let message = format!("waiting for the pods of {} to terminate", consumer.node);
         report(group, LedgerReason::Recovering, &message, recovery);
     }
 
@@ -233,12 +234,13 @@ fn report(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, recove
 fn describe_missing_report(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
     let Validator { id, list, .. } = member.validator;
     let remedy = if list == group.list {
-        "If none comes, suspend that one and run"
+        "If it never reports, suspend that validator and run"
     } else {
-        "Only its own namespace can stop it"
+        "To stop that validator, which is in another namespace, run"
     };
 
     let command = ledger_condition::recover_command(&list.namespace, &list.name);
-    let message = format!("no quorum votes, and it waits for the report of {id}. {remedy}: {command}");
+    let message =
+        format!("no quorum is voting, and recovery is waiting for {id} to report its last ledger. {remedy}: {command}");
     (LedgerReason::Comparing, message)
 }

@@ -18,6 +18,8 @@ use crate::labels;
 const HALT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Describes the contents of the validator's volume. Most condition messages begin with this.
+///
+/// The text is part of the message that older releases parse: see [`for_plan`].
 pub(super) fn describe_volume(member: &Participant<'_>) -> String {
     match member.ledger() {
         Some(ledger) if ledger.is_genesis() => "its volume is empty".to_owned(),
@@ -67,8 +69,9 @@ pub(super) fn for_plan(
 /// Returns the message for a fork at ledger `number`. `other` names the validators that have a different hash.
 pub(super) fn describe_fork(group: &RecoveryGroup<'_>, other: &str, number: u32) -> String {
     format!(
-        "ledger {number} has a different hash on {other}: the network has forked. Take snapshots, stop all validators \
-         with `{}`, and wipe the volumes of the history that you give up (docs/recovery.md, \"A fork\")",
+        "ledger {number} has a different hash on {other}: the network has forked. Take snapshots, stop all \
+         validators with `{}`, and wipe the volumes with the history that you want to discard (docs/recovery.md, \"A \
+         fork\")",
         group.recover_command()
     )
 }
@@ -108,8 +111,11 @@ fn for_follower<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Opti
         None => "another validator".to_owned(),
     };
     let message = match split::explain(group, member) {
-        Some(problem) => format!("it trusts only {source}; {problem}"),
-        None => format!("it trusts only {source}, and gets its quorum set back with a restart once it votes"),
+        Some(problem) => format!("the validator temporarily trusts only {source}; {problem}"),
+        None => format!(
+            "the validator temporarily trusts only {source} to catch up, and will restart with its own \
+             quorum set once it is voting"
+        ),
     };
     Some(LedgerCondition::new(LedgerReason::Following, &message))
 }
@@ -122,8 +128,8 @@ fn for_new_seed(member: &Participant<'_>) -> Option<LedgerCondition> {
     }
 
     let message = format!(
-        "its pod started with another seed than the one before: its public key is now {key}. A quorum set that names the \
-         old key misses it, which can halt the network"
+        "the pod started with a new seed: its public key is now {key}. Quorum sets that still name the old key no \
+         longer count this validator, which can halt the network"
     );
     Some(LedgerCondition::new(LedgerReason::NewSeed, &message))
 }
@@ -140,8 +146,8 @@ pub(super) fn report_unrelated_sets(group: &RecoveryGroup<'_>, voters: &Voters<'
         let set = member.validator.quorum_set.as_deref();
         if set.is_some_and(|set| !set.keys().iter().any(|key| voters.is_ready(key))) {
             let message = format!(
-                "{}; its quorum set has none of the validators that vote, so it would close other ledgers than they \
-                 do. Add them to spec.validatorConfig.quorumSet",
+                "{}; the validator's quorum set contains none of the voting validators, so starting it would fork \
+                 the network. Add them to spec.validatorConfig.quorumSet",
                 describe_volume(member)
             );
             let condition = LedgerCondition::new(LedgerReason::Comparing, &message);
@@ -202,8 +208,8 @@ fn describe_halt(group: &RecoveryGroup<'_>) -> String {
         .collect();
     if followers.is_empty() {
         return format!(
-            "no quorum of its group votes. If their pods run and reach each other, compare their volumes and go on: \
-             {command}"
+            "the network is halted because no quorum is voting. If the validators' pods are running and can reach \
+             each other, compare their volumes and resume from the newest ledger: {command}"
         );
     }
 
@@ -211,11 +217,12 @@ fn describe_halt(group: &RecoveryGroup<'_>) -> String {
     // a new checkpoint can bridge, so another comparison would end in the same halt. The others must continue alone.
     let edit_sets = match group.generated_set() {
         Some(_) => "",
-        None => ", take them out of the quorum sets",
+        None => ", remove them from the quorum sets",
     };
     format!(
-        "no quorum of its group votes, and these have not caught up: {}. If their logs show no progress, suspend \
-         them{edit_sets}, and run: {command}. Resume them once the others vote: they catch up at the next checkpoint",
+        "no quorum is voting, and these validators have not caught up: {}. If their logs show no progress, suspend \
+         them{edit_sets}, and run: {command}. Resume them once the others are voting; they will catch up at the next \
+         checkpoint",
         followers.join(", ")
     )
 }

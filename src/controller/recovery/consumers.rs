@@ -115,16 +115,18 @@ pub(super) fn keep_holds(input: Input<'_>, recovery: &mut Recovery) {
 /// Records the hold in the consumer's status, with a `Ledger` condition that explains it.
 fn set_hold(consumer: &Consumer, hold: ServerHold, recovery: &mut Recovery) {
     let stopped = format!(
-        "it is stopped, because its network goes on from ledger {}",
+        "this node is stopped because its network is being recovered from ledger {}",
         hold.ledger.number
     );
     let condition = if awaits_reset(consumer, &hold) {
         let command = format!("stellar-operator reset --namespace {}", consumer.node.namespace);
-        let message =
-            format!("{stopped} and its data may hold lost ledgers. To delete that data and start it: {command}");
+        let message = format!(
+            "{stopped}, and its data may contain ledgers that were lost. To delete that data and start the \
+                 node, run: {command}"
+        );
         LedgerCondition::new(LedgerReason::NeedsReset, &message)
     } else {
-        let message = format!("{stopped}; that ends once a validator votes");
+        let message = format!("{stopped}; it will start again once a validator is voting");
         LedgerCondition::new(LedgerReason::Recovering, &message)
     };
     recovery.conditions.insert(consumer.node.clone(), condition);

@@ -21,7 +21,7 @@ use crate::labels;
 const MAX_LEDGER_SKEW: u32 = 16;
 
 /// Explains the restart to the user.
-pub(crate) const RESTART_MESSAGE: &str = "it was away, and its stellar-core hears only old ledgers";
+pub(crate) const RESTART_MESSAGE: &str = "the validator is stuck on old ledgers after being offline";
 
 /// Records in `recovery` the lagging validators that a restart would help.
 pub(super) fn find(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
@@ -85,7 +85,10 @@ pub(super) fn restart_need(input: Input<'_>, validator: &Validator, recovery: &R
     let needs_approval = input.options.restart == RestartMode::Manual && validator.approved.as_ref() != Some(&hash);
     let mut wait = wait_if_paused(input.snapshot, validator).or_else(|| wait_if_manual_strategy(validator));
     if wait.is_none() && needs_approval {
-        let message = format!("it waits for the annotation {}={hash}", labels::APPROVE_RESTART);
+        let message = format!(
+            "waiting for approval: set the annotation {}={hash}",
+            labels::APPROVE_RESTART
+        );
         wait = Some(Wait::ForPerson(message.into()));
     }
 

@@ -91,12 +91,12 @@ fn delay_unsafe_restarts(
         // Readiness proves nothing during a fork. A validator on the other history may be Ready, and a voter that has
         // adopted that history's old close times is not.
         if network_is_forked && member.is_active() {
-            let message = "the network has forked: the condition Ledger says what to do";
+            let message = "the network has forked: see the Ledger condition for the next steps";
             need.wait = Some(Wait::ForPerson(message.into()));
         }
 
         if recovery.keeps_voting.contains(member.id()) {
-            let message = "its new quorum set needs validators that can join only while it votes";
+            let message = "the validator must keep voting until the other validators in its new quorum set have joined";
             need.wait.get_or_insert(Wait::For(message.into()));
         }
 
@@ -124,7 +124,7 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
             if let Some(message) = split::explain(group, member) {
                 recovery.keeps_following.insert(member.id().clone(), message);
             } else if !can_stop_following(member, set, &voters) {
-                let message = "too few validators of its own quorum set vote".to_owned();
+                let message = "too few validators in this validator's quorum set are voting".to_owned();
                 recovery.keeps_following.insert(member.id().clone(), message);
             }
             continue;
@@ -161,7 +161,7 @@ fn follower_need(input: Input<'_>, member: &Participant<'_>, recovery: &Recovery
     if wait.is_none() {
         if !validator.is_voting() {
             wait = Some(Wait::For(
-                "it has not caught up with the validator that it follows".into(),
+                "the validator is still catching up with the validator that it temporarily trusts".into(),
             ));
         } else if let Some(message) = recovery.keeps_following.get(&validator.id) {
             wait = Some(Wait::For(message.clone().into()));
@@ -194,8 +194,9 @@ fn require_data_loss_approval(need: &mut Need, validator: &Validator) {
     if validator.approved.as_ref() != Some(&need.hash) {
         let NodeId { namespace, name } = &validator.id;
         let reason = format!(
-            "a restart deletes its ledger (storage.mode: EmptyDir), and its network cannot spare it. To restart it all the \
-             same: kubectl annotate stellarnode {name} --namespace {namespace} --overwrite {}={}",
+            "a restart would delete the validator's ledger (storage.mode: EmptyDir), and the network would lose its \
+             quorum without this validator. To restart it anyway, run: kubectl annotate stellarnode {name} \
+             --namespace {namespace} --overwrite {}={}",
             labels::APPROVE_RESTART,
             need.hash
         );

@@ -13,7 +13,7 @@ use super::voters::MAX_ROUNDS;
 use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 
 /// The advice for quorum sets that would split the network.
-pub(super) const SAME_SET_HINT: &str = "Give all validators the same spec.validatorConfig.quorumSet";
+pub(super) const SAME_SET_HINT: &str = "Set the same spec.validatorConfig.quorumSet on all validators";
 
 /// Finds validators in `member`'s written quorum set that form a quorum of their own, and that `member` can do without.
 ///
@@ -88,11 +88,12 @@ pub(super) fn explain<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -
     let other_id = other.id();
     if other.has_older_quorum_set() {
         return Some(format!(
-            "{other_id} still runs with an older quorum set, which may not need {id}"
+            "{other_id} still runs with an older quorum set, and might close ledgers independently of {id}"
         ));
     }
 
     Some(format!(
-        "the quorum sets of {id} and {other_id} need no validator in common, so the network could fork. {SAME_SET_HINT}"
+        "the quorum sets of {id} and {other_id} allow two quorums with no validator in common, so the network could \
+         fork. {SAME_SET_HINT}"
     ))
 }

@@ -97,9 +97,9 @@ pub(super) fn find_blocker(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>) -> Op
         .collect();
 
     Some(format!(
-        "no quorum votes, and StatefulSets of this network may hold later ledgers: `stellar-operator peers` shows what they \
-         lack. To go on from ledger {} and lose any later one, stop them: kubectl scale statefulset {} --namespace \
-         {namespace} --replicas 0. Then run: {}",
+        "no quorum is voting, and user-managed StatefulSets of this network may have later ledgers; \
+         `stellar-operator peers` shows their problems. To resume from ledger {} and lose any later ones, stop them: \
+         kubectl scale statefulset {} --namespace {namespace} --replicas 0. Then run: {}",
         plan.newest.number,
         names.into_iter().take(MAX_NAMES).collect::<Vec<_>>().join(" "),
         group.recover_command()

@@ -59,11 +59,15 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     // If the network is down, start all pods together. Otherwise the first would not know the others' addresses.
     if !has_ready_pod && !any_timed_out && group.fits_in_permit() {
         if let Some(id) = find_pending_validator(group) {
-            report_after_delay(group, &format!("it waits for {id}"), recovery);
+            report_after_delay(
+                group,
+                &format!("waiting for the pod of {id}, so that all validators start together"),
+                recovery,
+            );
             return;
         }
         if candidates.len() < group.waiting().count() {
-            report_after_delay(group, "it waits until its volume claim is read", recovery);
+            report_after_delay(group, "waiting for the operator to read the PVC", recovery);
             return;
         }
     }
@@ -86,15 +90,19 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     } else if has_ready_pod && any_timed_out {
         conditions::report_unrelated_sets(group, &voters, recovery);
         let message = format!(
-            "too few of its quorum set are proven to vote, although pods are Ready. To stop all validators and compare \
-             their volumes: {}",
+            "some pods are Ready, but too few validators in the quorum set are known to be closing ledgers. To stop \
+             all validators and compare their volumes, run: {}",
             group.recover_command()
         );
         report(group, LedgerReason::Halted, &message, recovery);
     } else if has_ready_pod {
-        report_after_delay(group, "it waits until enough of its quorum set vote", recovery);
+        report_after_delay(
+            group,
+            "waiting for enough validators in the quorum set to vote",
+            recovery,
+        );
     } else if !any_timed_out && may_vote_soon(group, &voters) {
-        report_after_delay(group, "it waits for the others to vote", recovery);
+        report_after_delay(group, "waiting for the other validators to vote", recovery);
     } else {
         comparison::plan(group, recovery);
     }

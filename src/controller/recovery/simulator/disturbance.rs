@@ -129,7 +129,7 @@ impl fmt::Display for Disturbance {
             Self::Interrupt => f.write_str("interrupt recover"),
             Self::Partition(who) => write!(f, "cut {who} off from the others"),
             Self::StopOperator => f.write_str("stop the operator"),
-            Self::KillOperatorInAPlan => f.write_str("kill the operator after the next order or recall"),
+            Self::KillOperatorInAPlan => f.write_str("kill the operator after the next start permit or stop"),
             Self::SkewClock => write!(f, "set the operator's clock {SKEW} s ahead"),
             Self::BlockReportPort => f.write_str("block port 11628"),
             Self::LoseSightOfCluster => f.write_str("apply all in a new cluster, while the old one runs on"),

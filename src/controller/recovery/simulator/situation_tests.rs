@@ -516,7 +516,7 @@ fn ephemeral_data_is_not_deleted_while_the_network_needs_it() {
         .flat_map(|slots| slots.waiting.into_values());
     assert_eq!(
         waits
-            .filter(|wait| wait.starts_with("a restart deletes its ledger"))
+            .filter(|wait| wait.starts_with("a restart would delete the validator's ledger"))
             .count(),
         3
     );
