@@ -50,29 +50,29 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run the operator: webhook, peer discovery, StellarNode controller.
+    /// Run the operator: the admission webhook, peer discovery and the StellarNode controller.
     Run(Box<OperatorArgs>),
     /// Print the manifests that install the operator for the whole cluster
     ///
     /// kubectl create namespace stellar && stellar-operator manifests --image IMAGE | kubectl apply --server-side -f -
     ///
-    /// To keep the labels of a namespace that exists, apply with --selector '!pod-security.kubernetes.io/enforce'.
-    /// Install it once in a cluster: a second install takes the rights of the first.
+    /// To keep the labels of an existing namespace, apply with --selector '!pod-security.kubernetes.io/enforce'.
+    /// Install the operator only once per cluster: a second installation takes over the permissions of the first.
     Manifests(ManifestsArgs),
     /// Write the kustomizations of a private network, or of an organisation on mainnet or testnet
     ///
-    /// It makes new seeds on this machine, overwrites nothing, and prints the next commands. With --add-validator it
-    /// extends a private network that it wrote.
+    /// Generates new seeds locally, never overwrites a file, and prints the commands to run next. Use --add-validator
+    /// to extend a private network that init created.
     Init(InitArgs),
     /// Write the kustomization of a validator that runs elsewhere, and print the steps that move it
     ///
-    /// It reads only the files, and overwrites nothing. The validator keeps its key, network, quorum set and archives, and
-    /// is written suspended. Several configs of one home domain become a base with overlays.
+    /// Reads only the given files, and never overwrites a file. The validator keeps its key, network, quorum set and
+    /// archives, and is initially suspended. Several configs with the same home domain become a base with overlays.
     Import(ImportArgs),
     /// Wait until a network is usable, and show each stage with its time
     ///
-    /// A stage that takes long says why. Your account needs to list stellarnodes, deployments and pods.
-    /// Exit code: 0 once the network is usable, or else 1.
+    /// If a stage takes long, the command prints what is blocking it. Your account needs to list stellarnodes,
+    /// deployments and pods. Exit code: 0 once the network is usable, otherwise 1.
     Wait(WaitArgs),
     /// Serve a network at one local port, with the paths of stellar/quickstart
     ///
@@ -82,42 +82,44 @@ enum Command {
     Forward(ForwardArgs),
     /// Raise the Soroban limits of a private network to those of testnet
     ///
-    /// It submits the settings through a validator's pod, and has the validators vote for them. Your account needs to
-    /// list and patch stellarnodes, and to exec in pods. It lowers no limit, and can be repeated.
+    /// Submits the settings through a validator's pod, and makes the validators vote for them. Never lowers a limit,
+    /// and is safe to repeat. Your account needs to list and patch stellarnodes, and to exec in pods.
     SorobanLimits(SorobanLimitsArgs),
     /// Show each validator's address, the peers that its pod loaded, and any pending restart with its reason
     ///
-    /// It reads with the rights of your kubeconfig, changes nothing, and needs no operator: it decides as the operator
-    /// does, with the settings that the operator wrote on the lists of peers. Flags replace these settings.
+    /// Reads the cluster with your kubeconfig, changes nothing, and does not need a running operator. The command runs
+    /// the operator's decision logic with the settings that the operator recorded on the peer lists. Flags override
+    /// these settings.
     ///
-    /// LOADED is 3/3 if the pod loaded all three others at its start, `older` if it loaded an older list, and - if that
-    /// is not known.
+    /// LOADED is 3/3 if the pod loaded all three other validators at start-up, `older` if it loaded an older peer list,
+    /// and - if this is unknown.
     ///
     /// Name a copy or link of this program kubectl-stellar_peers to call it as `kubectl stellar-peers`, or
     /// kubectl-stellar to call any subcommand as `kubectl stellar SUBCOMMAND`.
     Peers(Box<PeersArgs>),
-    /// Restart validators, one after the other, each once the others can spare it
+    /// Restart validators one at a time, each when the network can keep its quorum without it
     ///
-    /// It changes the annotation stellar.org/restart of each, and does not wait for the operator.
+    /// Sets the annotation stellar.org/restart on each validator, and returns without waiting for the restarts.
     Restart(RestartArgs),
-    /// Bring a halted private network back from the newest ledger on its volumes or in its backup
+    /// Recover a halted private network from the newest ledger on its volumes or in its backup
     ///
-    /// The operator stops the validators and reads their volumes; the command shows each ledger and the plan, and asks
-    /// before anything starts.
-    /// It changes nothing while the network votes, and can be repeated. At its end it offers a reset, if one is needed.
-    /// Exit code: 0 once the network votes, or else 1.
+    /// The operator stops the validators and reads their volumes. The command shows each ledger and the recovery plan,
+    /// and asks for confirmation before any validator starts. It changes nothing while the network is voting, and is
+    /// safe to repeat. Afterwards it offers to reset Horizon and RPC, if necessary. Exit code: 0 once the network is
+    /// voting, otherwise 1.
     Recover(RecoverArgs),
-    /// Delete the data of each Horizon and RPC that a recovery has left stopped, and start them
+    /// Delete the data of the Horizon and RPC nodes that a recovery has left stopped, and start them again
     ///
-    /// It lists the PVCs and databases, asks, and waits until the nodes serve. Your account needs to list and patch
-    /// stellarnodes, to get deployments, to get and delete PVCs, and to list, get, create and delete pods.
+    /// Lists the PVCs and databases, asks for confirmation, and waits until the nodes are ready. Your account needs to
+    /// list and patch stellarnodes, to get deployments, to get and delete PVCs, and to list, get, create and delete
+    /// pods.
     Reset(ResetArgs),
     /// Check the backup of a private network, or copy one checkpoint of it to a new prefix, without a cluster
     Backup(BackupArgs),
-    /// Ask whether a stellar-core listens at an address, whose, and on which network
+    /// Check that a stellar-core listens at an address, and show its public key and network
     ///
-    /// It connects as a peer does, with a fresh key. Exit code: 0 if each address has a stellar-core of the network, or
-    /// else 1.
+    /// Connects as a peer, with a throwaway key. Exit code: 0 if a stellar-core on the expected network responds at
+    /// every address, otherwise 1.
     Probe(ProbeArgs),
     /// Check manifests against the rules of the webhook, without a cluster
     ///
@@ -126,7 +128,7 @@ enum Command {
     Check(CheckArgs),
     /// Print the stellar-core.cfg that a validator's pod would write now, without secrets
     ///
-    /// It reads from the API server of your kubeconfig, reads no Secret, and changes nothing.
+    /// Reads from the API server in your kubeconfig. Reads no Secret and changes nothing.
     Config(ShowConfig),
     /// Print the CustomResourceDefinition of the StellarNode, or a JSON schema of it for editors
     ///
@@ -137,23 +139,23 @@ enum Command {
     ///
     /// bash: source <(stellar-operator completion bash)
     Completion {
-        /// The shell
+        /// The shell to generate completions for
         shell: Shell,
     },
     /// Write the manual pages of this program into a directory
     ///
-    /// man -l DIRECTORY/stellar-operator.1 shows the first one.
+    /// To view the main page: man -l DIRECTORY/stellar-operator.1
     Man {
-        /// The directory
+        /// The output directory
         directory: PathBuf,
     },
     /// Write a validator's stellar-core.cfg from base config, seed and peers; runs in its pod.
     RenderConfig(RenderConfig),
     /// Prepare a validator's volume and archives, and start stellar-core; runs in stellar-core's image.
     Start(Start),
-    /// Hold a validator until the ledger on its volume was compared with those of its network; runs in its pod.
+    /// Delay a validator's start until its ledger has been compared with the other validators'; runs in its pod.
     AwaitLedger(AwaitLedger),
-    /// Report over HTTP whether the stellar-core in the same pod takes part in consensus, and tell it of peers and upgrades.
+    /// Report over HTTP whether the pod's stellar-core takes part in consensus, and pass peers and upgrades to it.
     Health(Health),
     /// Serve a history archive over HTTP, read-only, to the other members of a validator's group.
     History(History),
@@ -181,7 +183,7 @@ pub enum CliError {
     #[error(transparent)]
     Crd(#[from] CrdError),
     /// `completion`, `man`, `probe`
-    #[error("the result cannot be written")]
+    #[error("failed to write the output")]
     Output(#[from] std::io::Error),
     /// `render-config`
     #[error(transparent)]

@@ -1,13 +1,15 @@
 //! Every label, annotation and object name that this program reads or writes.
 //!
-//! A name that two files use is defined here and nowhere else.
+//! Any name that is used in more than one file is defined here. docs/labels.md is generated from the comments that start
+//! with "Label" or "Annotation".
 
 #![warn(missing_docs)]
 
 #[doc(hidden)]
 pub use crate::aliases::labels::*;
 
-/// Longest DNS label, label value, and label name without its prefix (RFC 1123; "Labels and Selectors").
+/// Maximum length of a DNS label, a label value, and a label name without its prefix (RFC 1123; "Labels and
+/// Selectors").
 pub const LABEL_LIMIT: usize = 63;
 /// API group of the StellarNode resource.
 pub const GROUP: &str = "stellar.org";
@@ -36,33 +38,36 @@ pub const HORIZON: &str = "horizon";
 pub const SOROBAN_RPC: &str = "sorobanrpc";
 /// Value of [`MANAGED_BY`], and the operator's own [`NAME`].
 pub const OPERATOR: &str = "stellar-operator";
-/// Label of the known-peers ConfigMap and of validators' pods: a short hash of the network's passphrase.
+/// Label of the peer list and of validators' pods: a short hash of the network's passphrase.
 pub const NETWORK: &str = "stellar.org/network";
 
-/// Label of validators' pods and of their group's PodDisruptionBudget: the known-peers ConfigMap, see [`peers_value`].
+/// Label of validators' pods and of their group's PodDisruptionBudget: the name of the peer list, see [`peers_value`].
 pub const PEERS: &str = "stellar.org/peers";
 
-/// Label of a user's own StatefulSet, or of its pod template: the list that it joins as a guest.
+/// Label of a user-managed StatefulSet, or of its pod template: the name of the peer list to join.
 pub(crate) const JOIN: &str = "stellar.org/join";
-/// Label that admission adds to a guest and to its pods: that list.
+/// Label that the webhook adds to a user-managed StatefulSet and its pods: the peer list that they have joined.
 pub(crate) const JOINED: &str = "stellar.org/joined";
-/// Annotation of a guest: the container that runs stellar-core.
+/// Annotation of a user-managed StatefulSet: the container that runs stellar-core.
 pub(crate) const CORE_CONTAINER_NAME: &str = "stellar.org/core-container";
-/// Annotation of a guest: stellar-core's `HTTP_PORT`.
+/// Annotation of a user-managed StatefulSet: stellar-core's `HTTP_PORT`.
 pub(crate) const COMMAND_PORT: &str = "stellar.org/command-port";
-/// Annotation of a guest without a volume claim: with `true`, its pod may be replaced.
+/// Annotation of a user-managed StatefulSet without a PVC: `true` allows replacing its pods, although that loses their
+/// ledger.
 pub(crate) const ACCEPT_DATA_LOSS: &str = "stellar.org/accept-data-loss";
-/// Annotation of a guest: the volume with its ledger.
+/// Annotation of a user-managed StatefulSet: the name of the volume that contains the ledger.
 pub(crate) const LEDGER_VOLUME: &str = "stellar.org/ledger-volume";
-/// Annotation of a guest: the requests and limits of its sidecar.
+/// Annotation of a user-managed StatefulSet: the requests and limits of its sidecar.
 pub(crate) const SIDECAR_RESOURCES: &str = "stellar.org/sidecar-resources";
-/// Annotation of a guest: the Secret with which its pod pulls the operator's image.
+/// Annotation of a user-managed StatefulSet: the image pull Secret for the operator's sidecar.
 pub(crate) const SIDECAR_PULL_SECRET: &str = "stellar.org/sidecar-pull-secret";
-/// Annotation of a guest: with `true`, no two of its pods share a seed, so it may have several.
+/// Annotation of a user-managed StatefulSet: `true` declares that each pod has its own seed, which allows several
+/// replicas.
 pub(crate) const DISTINCT_SEEDS: &str = "stellar.org/distinct-seeds";
-/// Annotation of a guest: with `true`, the operator replaces its outdated pods, each in a slot.
+/// Annotation of a user-managed StatefulSet: with `true`, the operator rather than Kubernetes replaces outdated pods,
+/// each in a restart slot.
 pub(crate) const PROTECT: &str = "stellar.org/protect";
-/// The annotations that only a guest has, on the StatefulSet or on its pod template.
+/// The annotations that apply only to a user-managed StatefulSet or its pod template.
 pub(crate) const JOIN_ANNOTATIONS: [&str; 8] = [
     DISTINCT_SEEDS,
     PROTECT,
@@ -73,107 +78,118 @@ pub(crate) const JOIN_ANNOTATIONS: [&str; 8] = [
     SIDECAR_RESOURCES,
     SIDECAR_PULL_SECRET,
 ];
-/// Annotation of a guest's pod template: what admission added, see `Added`.
+/// Annotation of a user-managed pod template: what the webhook added to the template, see `AdmissionRecord`.
 pub(crate) const ADDED: &str = "stellar.org/added";
-/// Annotation of a guest: what its sidecar said last, see `Standing`.
+/// Annotation of a user-managed StatefulSet: the status that its sidecar last reported, see `RecordedStatus`.
 pub(crate) const STANDING: &str = "stellar.org/standing";
-/// Annotation of a protected guest: its earlier update strategy, see `Held`.
+/// Annotation of a protected StatefulSet: the user's update strategy, which was replaced with `OnDelete`, see
+/// `HoldRecord`.
 pub(crate) const HELD: &str = "stellar.org/held";
-/// Annotation of a protected guest: the revision and the identity with which its pod last voted, see `Proven`.
+/// Annotation of a protected StatefulSet: the revision and identity with which its pod last voted, see `ProvenState`.
 pub(crate) const PROVEN: &str = "stellar.org/proven";
-/// Annotation of a guest: the uid of a pod to replace in its slot.
+/// Annotation of a user-managed StatefulSet: the UID of a pod to replace once it gets a restart slot.
 pub(crate) const REPLACE: &str = "stellar.org/replace";
-/// Annotation of a guest: the digest of the last [`RESTART`] that the operator passed on to its pods.
+/// Annotation of a user-managed StatefulSet: the digest of the last [`RESTART`] that the operator passed on to its pods.
 pub(crate) const RESTART_SEEN: &str = "stellar.org/restart-seen";
-/// Annotation of a guest's pod: the labels that the operator added to it.
+/// Annotation of a user-managed pod: the labels that the operator added to the pod.
 pub(crate) const LABELLED: &str = "stellar.org/labelled";
-/// Annotation of a guest's pod: changes with its list, so that the kubelet mounts that at once.
+/// Annotation of a user-managed pod: changes with the peer list, so that the kubelet refreshes the mounted list at
+/// once.
 pub(crate) const LIST_VERSION: &str = "stellar.org/list-version";
 
 /// Annotation of a validator's StatefulSet: the port that other validators dial.
 pub const PEER_PORT: &str = "stellar.org/peer-port";
-/// Annotation of a pod template: time of the last restart for peers (RFC 3339).
+/// Annotation of a pod template: time of the last restart to reload the peer list (RFC 3339).
 pub const RESTARTS: &str = "stellar.org/restarts.io";
 /// Annotation of a pod template: hash of the part of the StellarNode's spec that the template was built from.
 pub const SPEC_HASH: &str = "stellar.org/spec-hash";
 /// Annotation of a validator's pod: its `health` container makes stellar-core dial members that join or move.
 pub const DIALS_PEERS: &str = "stellar.org/dials-peers";
-/// Annotation of a validator's pod: hash of the settings that its quorum set was made from.
+/// Annotation of a validator's pod: hash of the settings that determine its quorum set.
 pub const QUORUM_SET: &str = "stellar.org/quorum-set";
-/// Annotation of a validator's StatefulSet (metadata): the record that must outlive pods and operators, see
-/// `MemberRecord`.
+/// Annotation of a validator's StatefulSet (metadata): the validator's group membership, which must survive restarts of
+/// the pod and the operator, see `MemberRecord`.
 pub const MEMBER: &str = "stellar.org/member";
-/// Annotation of a StatefulSet (metadata): the list that a pod without a report is assumed to have loaded.
+/// Annotation of a StatefulSet (metadata): the peer list that the pod is assumed to have loaded if it reports none.
 pub const LOADED_PEERS: &str = "stellar.org/loaded-peers";
-/// Annotation of a StatefulSet (metadata): view and time of the last restart for peers, see `LastRestart`.
+/// Annotation of a StatefulSet (metadata): when the validator last restarted to reload the peer list, and for which set
+/// of peers, see `LastRestart`.
 pub const LAST_RESTART: &str = "stellar.org/last-restart";
-/// Annotation of a StatefulSet (metadata): time of a slot that was given back unused, see `Step::GiveBack`.
+/// Annotation of a StatefulSet (metadata): the time of a restart slot that was released unused, see `Step::GiveBack`.
 pub const SLOT_GIVEN_BACK: &str = "stellar.org/turn-given-back";
-/// Annotation of a StellarNode: approves the pending change with this hash: a restart with `--restart manual`, a
-/// recovery plan, a generated quorum set that could lose a ledger, or a rollout that has failed at one validator.
+/// Annotation of a StellarNode or a user-managed StatefulSet: approves the pending change with this hash. That can be a
+/// restart with `--restart manual`, a recovery plan, a generated quorum set that could lose a ledger, or a rollout that
+/// has failed at one validator.
 pub const APPROVE_RESTART: &str = "stellar.org/approve-restart";
-/// Annotation of a StellarNode or a namespace: blocks restarts, unless it is `false`.
+/// Annotation of a StellarNode, a user-managed StatefulSet or a namespace: any value except `false` pauses restarts.
 pub const PAUSE_RESTARTS: &str = "stellar.org/pause-restarts";
-/// Annotation of a StellarNode: a new value restarts the validator once, in its slot. Its pod template has the digest
-/// of the value that it was applied for.
+/// Annotation of a StellarNode or a user-managed StatefulSet: each new value restarts the validator once, when it gets
+/// a restart slot. The pod template stores a digest of the last applied value.
 pub const RESTART: &str = "stellar.org/restart";
 /// Annotation of a StatefulSet (metadata): the fields that another program changed, see `Drift`.
 pub const DRIFTED: &str = "stellar.org/drifted";
-/// Annotation of the Lease with the slots of a network: the holders, see `Slot`.
+/// Annotation of a network's restart Lease: the validators that hold a restart slot, see `Slot`.
 pub const SLOTS: &str = "stellar.org/turns";
-/// Annotation of the same Lease: time of each namespace's last slot, see `SlotLease`.
+/// Annotation of a network's restart Lease: when each namespace last had a restart slot, see `SlotLease`.
 pub const SLOTS_SERVED: &str = "stellar.org/turns-served";
-/// Annotation of the same Lease: the lists that are joined across namespaces, see `SlotLease`.
+/// Annotation of a network's restart Lease: the peer lists that are joined across namespaces, see `SlotLease`.
 pub const JOINED_LISTS: &str = "stellar.org/joined-lists";
-/// Annotation of the known-peers ConfigMap: the settings of the operator that writes it, see `PublishedSettings`.
+/// Annotation of the peer list: the settings of the operator that writes it, see `PublishedSettings`.
 pub const SETTINGS: &str = "stellar.org/operator-settings";
-/// Annotation of a validator's volume claim: the network that its ledger belongs to, see `LedgerRecord`.
+/// Annotation of a validator's PVC: the network that its ledger belongs to, see `LedgerRecord`.
 pub(crate) const LEDGER: &str = "stellar.org/ledger";
-/// Annotation of a validator's pod template: the name that the marker on its volume must have, see `Marker`.
+/// Annotation of a validator's pod template: the name expected in the marker file that identifies its volume, see
+/// `Marker`.
 pub(crate) const VOLUME: &str = "stellar.org/volume";
-/// Annotation of a validator's pod: lets it start, see `Order`.
+/// Annotation of a validator's pod: the operator's permission to start stellar-core, see `StartPermit`.
 pub(crate) const START: &str = "stellar.org/start";
-/// Annotation of a validator's pod: the validators that start with it, in the format of [`PEERS_JSON`].
+/// Annotation of a validator's pod: the validators that start together with this pod, in the format of [`PEERS_JSON`].
 pub(crate) const START_PEERS: &str = "stellar.org/start-peers";
-/// Annotation of a validator's pod: changes until the kubelet has passed [`START`] on.
+/// Annotation of a validator's pod: changes repeatedly to prompt the kubelet, until it has delivered [`START`] to the
+/// pod.
 pub(crate) const START_REMINDER: &str = "stellar.org/start-reminder";
-/// Annotation of a validator's pod: lets `new-db` empty a PostgreSQL database. The value is the uid of that pod, so no
-/// template or backup confirms it for another one.
+/// Annotation of a validator's pod: allows `new-db` to empty a PostgreSQL database. The value is the pod's UID, so that
+/// a copy in a template or backup cannot authorise another pod.
 pub(crate) const EMPTY_DATABASE: &str = "stellar.org/empty-database";
-/// Annotation of a StellarNode: asks to compare the volumes of its halted network. The value is the uid of the pod to
-/// stop for that, or any new text while it is suspended.
+/// Annotation of a StellarNode: requests a comparison of the ledgers on a halted network's volumes. The value is the
+/// UID of the pod to stop, or any new text if the validator is suspended.
 pub(crate) const RECOVER: &str = "stellar.org/recover";
-/// Annotation of a StellarNode: says that a Horizon or RPC holds no ledger that the plan with this hash has lost, so that it
-/// may start.
+/// Annotation of a StellarNode: lets a Horizon or RPC node start after a recovery, by declaring that its data contains
+/// no ledger lost by the recovery plan with this hash.
 pub(crate) const RESET: &str = "stellar.org/reset";
-/// Annotation of a validator's pod: the upgrades that its `health` container arms, see `Parameters`.
+/// Annotation of a validator's pod: the network upgrades that its `health` container tells stellar-core to vote for,
+/// see `Parameters`.
 pub(crate) const UPGRADES: &str = "stellar.org/upgrades";
 /// Annotation of a validator's pod template: its `health` container reads [`UPGRADES`].
 pub(crate) const ARMS_UPGRADES: &str = "stellar.org/arms-upgrades";
-/// Annotation of a validator's pod template: the public keys of its home domain, on which its `health` container reports.
+/// Annotation of a validator's pod template: the public keys of the organisation's validators, which the `health`
+/// container monitors.
 pub(crate) const ORGANISATION: &str = "stellar.org/organisation";
 /// Annotation of a validator's pod template: hash of its spec without peers and the quorum set.
 pub(crate) const SPEC_HASH_WITHOUT_QUORUM: &str = "stellar.org/spec-hash-without-quorum";
-/// Annotation of a pod whose restart waits: the absent validator because of which its network cannot spare it.
+/// Annotation of a pod with a blocked restart: the validator whose absence means that this restart would break the
+/// quorum.
 pub(crate) const VETO: &str = "stellar.org/veto";
-/// Annotation of the Lease with the slots: the validators that got a changed template in this rollout, and deleted ones
-/// that a quorum set still names.
+/// Annotation of a network's restart Lease: the validators that received a changed template in the current rollout, and
+/// deleted validators that are still in a quorum set.
 pub(crate) const ROLLOUT: &str = "stellar.org/rollout";
 /// Annotation of a StellarNode or a StatefulSet: lets the restart with this hash go ahead, although its organisation or
 /// its network may need the validator.
 pub(crate) const RESTART_ANYWAY: &str = "stellar.org/restart-anyway";
-/// Annotation of a StellarNode: the public key of its seed, so that its first quorum set needs no pod to report that.
+/// Annotation of a StellarNode: the validator's public key, so that the first quorum set can be generated before a pod
+/// has reported the key.
 pub(crate) const PUBLIC_KEY: &str = "stellar.org/public-key";
-/// The policy of a PodDisruptionBudget that protects pods that are not Ready, too.
+/// The `unhealthyPodEvictionPolicy` with which a PodDisruptionBudget also protects pods that are not Ready.
 pub(crate) const STRICT_EVICTION: &str = "IfHealthyBudget";
-/// Annotation of the pod template of a Horizon or SorobanRpc: hash of what it takes from its validators.
+/// Annotation of a Horizon or SorobanRpc pod template: hash of the settings that are derived from the network's
+/// validators.
 pub(crate) const UPSTREAM: &str = "stellar.org/upstream";
-/// Annotation of the same template: the quorum set of its captive core, see `Trusted`.
+/// Annotation of a Horizon or SorobanRpc pod template: the quorum set of the captive core, see `CaptiveQuorumSet`.
 pub(crate) const TRUSTED: &str = "stellar.org/trusted";
-/// Key of `spec.podAnnotations`: the ID that `init` gave the network. It is in the spec, because the API server sends only
-/// changes of that to the webhook.
+/// Key of `spec.podAnnotations`: the ID that `init` assigned to the network. The ID is in the spec because the API
+/// server calls the webhook only for changes to the spec.
 pub(crate) const NETWORK_ID: &str = "stellar.org/network-id";
-/// The annotations of the operator that a person may set on a StellarNode or a StatefulSet.
+/// The operator's annotations that a user may set on a StellarNode or a StatefulSet.
 pub const USER_ANNOTATIONS: [&str; 4] = [PEER_PORT, APPROVE_RESTART, PAUSE_RESTARTS, RESTART];
 
 /// The annotations of discovery and restarts.
@@ -183,7 +199,7 @@ pub const ANNOTATIONS: [&str; 17] = [
     SLOTS_SERVED, JOINED_LISTS, SETTINGS, RESTART, DRIFTED, DIALS_PEERS, QUORUM_SET,
 ];
 
-/// Whether the operator decides by this annotation.
+/// Returns `true` if the operator's decisions depend on this annotation.
 pub(crate) fn is_annotation(name: &str) -> bool {
     ANNOTATIONS.contains(&name)
         || JOIN_ANNOTATIONS.contains(&name)
@@ -212,20 +228,20 @@ pub(crate) fn is_annotation(name: &str) -> bool {
         .contains(&name)
 }
 
-/// Annotations with which Argo CD ("Sync Options") and Flux ("Kustomization", `prune`) keep an object that is no longer
-/// in the repository, or whose application is deleted.
+/// Annotations that stop Argo CD ("Sync Options") and Flux ("Kustomization", `prune`) from deleting an object when it
+/// leaves the repository or its application is deleted.
 pub const KEPT: [(&str, &str); 2] = [
     ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
     ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
 ];
-/// Annotation of a pod: the container that `kubectl logs` and `kubectl exec` mean where none is named.
+/// Annotation of a pod: the default container for `kubectl logs` and `kubectl exec`.
 pub const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 /// Annotation of a pod: the volumes that may be lost when the cluster autoscaler removes its machine.
 pub const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 
 /// Selector: all objects that the operator manages.
 pub const OURS: &str = "app.kubernetes.io/managed-by=stellar-operator";
-/// Selector: the known-peers lists and the Leases with slots. It excludes the leader's Lease, which changes every few
+/// Selector: the peer lists and the Leases with slots. It excludes the leader's Lease, which changes every few
 /// seconds.
 pub const LISTS_AND_SLOTS: &str = "app.kubernetes.io/managed-by=stellar-operator,stellar.org/network";
 /// Selectors: the pods that the operator reads. No pod matches both.
@@ -236,15 +252,15 @@ pub const BUDGETS: &str = "app.kubernetes.io/managed-by=stellar-operator,stellar
 /// Label that Kubernetes sets on a pod of a StatefulSet: the ControllerRevision with the pod's template.
 pub const REVISION: &str = "controller-revision-hash";
 
-/// Default name of the known-peers ConfigMap.
+/// Default name of the peer list.
 pub const DEFAULT_PEERS_CONFIG_MAP: &str = "stellar-peers";
-/// Key of the known-peers ConfigMap: newline-separated addresses. Also the name of the injected environment variable.
+/// Key of the peer list: newline-separated addresses. Also the name of the injected environment variable.
 pub const KNOWN_PEERS: &str = "KNOWN_PEERS";
-/// Key of the known-peers ConfigMap: the list as a line of TOML.
+/// Key of the peer list: the list as a line of TOML.
 pub const KNOWN_PEERS_CFG: &str = "known-peers.cfg";
-/// Key of the known-peers ConfigMap: one record per member.
+/// Key of the peer list: one record per member.
 pub const PEERS_JSON: &str = "peers.json";
-/// Key of the known-peers ConfigMap: time and counts, for people.
+/// Key of the peer list: a human-readable timestamp and counts.
 pub const DISCOVERY_METADATA: &str = "discovery_metadata";
 /// Key of a validator's seed in its Secret.
 pub const SEED_KEY: &str = "STELLAR_CORE_SEED";
@@ -266,17 +282,17 @@ pub const CORE_CONTAINER: &str = "stellar-core";
 pub const RENDER_CONTAINER: &str = "render-config";
 /// Name of the init container that creates the database.
 pub const NEW_DB_CONTAINER: &str = "new-db";
-/// Name of the init container that holds a pod until the first quorum set of its group is generated.
+/// Name of the init container that waits until the group's first quorum set has been generated.
 pub(crate) const QUORUM_CONTAINER: &str = "await-quorum-set";
-/// Name of the init container that reports what a doubted volume holds.
+/// Name of the init container that reports the ledger on an unverified volume.
 pub(crate) const REPORT_CONTAINER: &str = "report-ledger";
-/// Name of the init container that holds a validator until its volume was compared with the others.
+/// Name of the init container that waits until the validator's volume has been compared with the others.
 pub(crate) const AWAIT_CONTAINER: &str = "await-ledger";
 /// Name of the volume with the annotations [`START`] and [`START_PEERS`].
 pub(crate) const START_VOLUME: &str = "ledger-order";
 /// Name of the volume with the annotation [`UPGRADES`].
 pub(crate) const UPGRADES_VOLUME: &str = "upgrades";
-/// Name of the init container that initialises the history archives in a pod of formats 2 to 5.
+/// Name of the init container that initialises the history archives in older pod templates (formats 2 to 5).
 pub const NEW_HIST_CONTAINER: &str = "new-hist";
 /// Name of the native sidecar that serves the archive on the validator's volume, and of its port.
 pub const HISTORY_CONTAINER: &str = "history";
@@ -288,7 +304,7 @@ pub const DATA_VOLUME: &str = "data";
 pub const BASE_VOLUME: &str = "base";
 /// Name of the volume with the list of known peers.
 pub const PEERS_VOLUME: &str = "peers";
-/// Its name in the pod of a guest, beside the volumes of the user.
+/// Name of the peer list's volume in a user-managed pod, where it must not collide with the user's volumes.
 pub(crate) const JOIN_VOLUME: &str = "stellar-operator-peers";
 /// Name of the volume with `stellar-core.cfg`. It is in memory, because the file holds the seed.
 pub const CONFIG_VOLUME: &str = "config";
@@ -304,7 +320,8 @@ pub const PEER_PORT_NAMES: [&str; 2] = [PEER_PORT_NAME, "core-peer"];
 pub const HTTP_PORT: u16 = 11626;
 /// Port of the `health` sidecar.
 pub const HEALTH_PORT: u16 = 11628;
-/// Its port in the pod of a Horizon or SorobanRpc: the captive core of Stellar RPC answers queries at the other one.
+/// Port of the `health` sidecar in a Horizon or SorobanRpc pod. Stellar RPC's captive core uses [`HEALTH_PORT`] for
+/// queries.
 pub(crate) const CONSUMER_HEALTH_PORT: u16 = 11627;
 /// Port of the `history` sidecar.
 pub const HISTORY_PORT: u16 = 11629;
@@ -322,11 +339,11 @@ pub const ADMIN_PORT_NAME: &str = "admin";
 /// Number of the metrics port, as in SDF's charts.
 pub const ADMIN_PORT: u16 = 6061;
 
-/// Field manager of the builders' fields.
+/// Field manager of the fields that are built from a StellarNode's spec.
 pub const MANAGER: &str = "stellar-operator";
 /// Field manager of `spec.replicas`, and of a Deployment's owner.
 pub const MANAGER_REPLICAS: &str = "stellar-operator-replicas";
-/// Field manager of restarts for peers and of the persistent record.
+/// Field manager of restarts that reload the peer list, and of the [`MEMBER`] record.
 pub const MANAGER_ROLLOUT: &str = "stellar-operator-rollout";
 /// Field manager of discovery's part of a StellarNode's status.
 pub const MANAGER_PEERS_STATUS: &str = "stellar-operator-peers-status";
@@ -340,7 +357,7 @@ pub(crate) const MANAGER_UPGRADES_STATUS: &str = "stellar-operator-upgrades-stat
 pub const MANAGER_LEADER: &str = "stellar-operator-leader";
 /// The leader's Lease, in the operator's namespace.
 pub const LEADER_LEASE: &str = "stellar-operator-leader";
-/// The image of this program, unless another is named.
+/// The operator's default image.
 pub(crate) const OPERATOR_IMAGE: &str = concat!("stellar-operator:", env!("CARGO_PKG_VERSION"));
 /// Reporter of the Events.
 pub const REPORTER: &str = "stellar-operator";
@@ -366,9 +383,8 @@ pub const DEFAULT_WEBHOOK_CONFIGURATION: &str = "stellar-operator";
 /// Default name of the webhook's Service.
 pub const DEFAULT_WEBHOOK_SERVICE: &str = "stellar-operator-webhook";
 
-/// The value of the label [`PEERS`] for a ConfigMap of this name.
+/// Returns the value of the [`PEERS`] label for a peer list. A name that is too long for a label value is hashed.
 pub fn peers_value(config_map: &str) -> String {
-    // A label value must be shorter than a name may be.
     match config_map.len() {
         ..=LABEL_LIMIT => config_map.to_owned(),
         _ => crate::util::digest::short_hex(config_map.as_bytes(), 16),
@@ -398,18 +414,18 @@ pub fn pod_name(stateful_set: &str) -> String {
     format!("{stateful_set}-0")
 }
 
-/// DNS name of that pod behind its headless Service, without `.svc` and the cluster domain (Kubernetes docs,
-/// "StatefulSets, Stable Network ID").
+/// DNS name of a validator's pod, without `.svc` and the cluster domain (Kubernetes docs, "StatefulSets, Stable Network
+/// ID").
 pub fn pod_host(node: &str, namespace: &str) -> String {
     format!("{}.{}.{namespace}", pod_name(node), headless_service_name(node))
 }
 
-/// Name of the volume claim that Kubernetes creates for that pod from the template [`DATA_VOLUME`].
+/// Name of the PVC that Kubernetes creates for a validator's pod from the [`DATA_VOLUME`] claim template.
 pub fn pod_claim_name(node: &str) -> String {
     format!("{DATA_VOLUME}-{}", pod_name(node))
 }
 
-/// The validator that would use a volume claim of this name; the inverse of [`pod_claim_name`].
+/// The validator that would use a PVC of this name; the inverse of [`pod_claim_name`].
 pub(crate) fn node_name_from_pvc(claim: &str) -> Option<&str> {
     claim.strip_prefix(DATA_VOLUME)?.strip_prefix('-')?.strip_suffix("-0")
 }
@@ -419,12 +435,12 @@ pub(crate) fn reset_pod_name(node: &str) -> String {
     format!("{node}-reset")
 }
 
-/// Name of a SorobanRpc's volume claim.
+/// Name of a SorobanRpc's PVC.
 pub fn claim_name(node: &str) -> String {
     format!("{node}-data")
 }
 
-/// Name of the Lease with the slots of a network, by the short hash of the network.
+/// Name of a network's restart Lease, which stores its slots. Released names call a slot a "turn".
 pub fn slots_lease_name(network_hash: &str) -> String {
     format!("stellar-turns-{network_hash}")
 }

@@ -33,7 +33,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Arguments of `backup`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct BackupArgs {
-    /// A file with the variables of the backup's Secret. Default: the environment if it has credentials, or else secrets/backup.env
+    /// An env file with the variables of the backup's Secret. Default: the environment if it has credentials, otherwise
+    /// secrets/backup.env
     #[arg(long, global = true, value_name = "FILE")]
     env_file: Option<PathBuf>,
     #[command(subcommand)]
@@ -42,26 +43,27 @@ pub(crate) struct BackupArgs {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Action {
-    /// Read and check what a restore needs, and name each missing or damaged file
+    /// Check the files that a restore needs, and list any that are missing or damaged
     ///
-    /// It writes nothing. Exit code: 0 if the newest checkpoint can be restored and no checked file is at fault, or else 1.
+    /// Does not modify the backup. Exit code: 0 if the newest checkpoint can be restored and all checked files are
+    /// intact, otherwise 1.
     Verify {
         /// The backup, s3://BUCKET/PREFIX
         url: BackupUrl,
-        /// Check all history
+        /// Check the entire history, not only the files that a restore needs
         #[arg(long)]
         all: bool,
     },
-    /// Check what the restore of one checkpoint needs, and write it to a new prefix
+    /// Verify the files needed to restore one checkpoint, and copy them to a new prefix
     ///
-    /// A restore from that prefix is a drill, a return to an earlier ledger, or the way past a lost file. Repeat the command
-    /// after an interruption.
+    /// Restore from the new prefix to rehearse a recovery, return to an earlier ledger, or work around a lost file. If
+    /// the command is interrupted, run it again.
     Copy {
-        /// The backup, s3://BUCKET/PREFIX. It is only read
+        /// The backup to copy from, s3://BUCKET/PREFIX. It is not modified
         from: BackupUrl,
         /// The new prefix, in the same store
         to: BackupUrl,
-        /// Take the newest checkpoint that ends at or before this ledger
+        /// Copy the newest checkpoint that ends at or before this ledger
         #[arg(long, value_name = "NUMBER")]
         to_ledger: Option<u32>,
     },
@@ -70,20 +72,22 @@ enum Action {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BackupCommandError {
     #[error(
-        "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, in the environment or in {ENV_FILE}, or give --env-file"
+        "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment or in {ENV_FILE}, or \
+         pass --env-file"
     )]
     NoCredentials,
     #[error("{} cannot be read", .0.display())]
     EnvFile(PathBuf, #[source] io::Error),
-    #[error("FROM and TO are the same: give a new prefix")]
+    #[error("FROM and TO are the same: use a new prefix for TO")]
     SamePrefix,
     #[error(
-        "{0} is missing or damaged. Repair it and repeat the command, or copy the ledger that `stellar-operator backup verify` names to another prefix"
+        "{0} is missing or damaged. Repair the file and run the command again, or find a restorable ledger with \
+         `stellar-operator backup verify` and copy that ledger to another prefix"
     )]
     Damaged(String),
     #[error(transparent)]
     Backup(#[from] BackupError),
-    #[error("the result cannot be written")]
+    #[error("failed to write the output")]
     Output(#[from] io::Error),
 }
 
@@ -155,7 +159,7 @@ fn load_env_file(path: &Path, err: &mut dyn Write) -> Result<Settings, BackupCom
     for key in settings.unused_variables() {
         writeln!(
             err,
-            "warning: nothing reads the key {key:?}: use one that docs/backup.md lists"
+            "warning: ignoring the unknown key {key:?}: see docs/backup.md for the supported keys"
         )?;
     }
     Ok(settings)
@@ -243,7 +247,8 @@ fn show_verdict(verdict: &Verdict, url: &BackupUrl, now: SystemTime, out: &mut d
     if number < *end {
         writeln!(
             out,
-            "A restore of ledger {end} waits until its files are repaired. To give up the ledgers after {number}:\n  \
+            "Ledger {end} cannot be restored until its files are repaired. To discard the ledgers after {number} \
+             instead:\n  \
              stellar-operator backup copy {url} s3://{}/NEW-PREFIX --to-ledger {number}",
             url.bucket
         )?;
@@ -273,12 +278,14 @@ fn show_next_steps(extract: &Extract, to: &BackupUrl, out: &mut dyn Write) -> io
 
     writeln!(
         out,
-        "Next, as docs/backup.md shows:\n  \
-         1. For a drill, write a network with this passphrase, new seeds and no right to write the real prefix.\n     \
-         To take the real network back, suspend its validators, take snapshots, and wipe all their volumes.\n  \
-         2. Give all validators {to} as validatorConfig.history.backup.url, and start them.\n  \
+        "Next steps (see docs/backup.md):\n  \
+         1. For a drill, create a network with this passphrase, new seeds and no write access to the real \
+         prefix.\n     \
+         To roll back the real network, suspend its validators, take snapshots, and wipe all their volumes.\n  \
+         2. Set validatorConfig.history.backup.url to {to} on all validators, and start them.\n  \
          3. Run stellar-operator recover in their namespace.\n\
-         For {} min the new prefix looks as if validators wrote to it, and the plan waits. That is no reason to stop any.",
+         For {} min the new prefix will look as if it were still in use, which delays the recovery plan. This is \
+         expected; do not stop any validators because of it.",
         extract.idle_delay.as_secs() / 60
     )
 }

@@ -25,12 +25,12 @@ use crate::util::text::{plain, without_seeds};
 /// Arguments of `config`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ShowConfig {
-    /// Name of the StellarNode, a validator
+    /// Name of the validator's StellarNode
     node: String,
     /// The validator's public key (G…), needed until its pod has reported it
     #[arg(long, value_parser = parse_key)]
     public_key: Option<String>,
-    /// The cluster domain of the other members' archives
+    /// The cluster's DNS domain, used in the URLs of the other validators' archives
     #[arg(long, env = "CLUSTER_DOMAIN", default_value = "cluster.local")]
     cluster_domain: String,
     #[command(flatten)]
@@ -47,12 +47,12 @@ pub enum ShowError {
         node: NodeId,
         source: Box<ApiError>,
     },
-    #[error("there is no StellarNode {0}: kubectl get stellarnodes --all-namespaces lists those that are")]
+    #[error("there is no StellarNode {0}: list the existing nodes with kubectl get stellarnodes --all-namespaces")]
     NoNode(NodeId),
     /// The validator has no valid config.
-    #[error("no config for {node}")]
+    #[error("failed to render the config for {node}")]
     Refused { node: NodeId, source: ConfigError },
-    #[error("the result cannot be written")]
+    #[error("failed to write the output")]
     Write(#[from] std::io::Error),
 }
 
@@ -86,7 +86,7 @@ impl StoredObjects {
         node.fill_made_quorum();
 
         let list = match &node.spec.validator_config {
-            Some(config) => get(&client, &id, "the list of peers of", config.known_peers_config_map()).await?,
+            Some(config) => get(&client, &id, "the peer list of", config.known_peers_config_map()).await?,
             None => None,
         };
         let pod = get(&client, &id, "the pod of", &labels::pod_name(&node.name_any())).await?;
@@ -166,7 +166,7 @@ impl StoredObjects {
         }
 
         for entry in ignored_entries {
-            writeln!(err, "warning: {entry} is left out: not what the operator writes")?;
+            writeln!(err, "warning: ignoring {entry}, which is not in the operator's format")?;
         }
         Ok(Some(peer_list))
     }
@@ -185,7 +185,7 @@ impl StoredObjects {
 }
 
 fn warn_about_peer_list(problem: &str, err: &mut dyn Write) -> std::io::Result<()> {
-    writeln!(err, "warning: the list of peers is left out: {}", plain(problem))
+    writeln!(err, "warning: ignoring the peer list: {}", plain(problem))
 }
 
 /// Reads an object from the validator's namespace. `kind` describes the object in the error message.
@@ -236,6 +236,6 @@ fn header_comment(id: &NodeId, config: &ValidatorConfig, public_key: Option<&str
 fn parse_key(text: &str) -> Result<String, String> {
     match PublicKey::from_string(text) {
         Ok(_) => Ok(text.to_owned()),
-        Err(_) => Err("write a public key: G followed by 55 characters".to_owned()),
+        Err(_) => Err("expected a public key: G followed by 55 characters".to_owned()),
     }
 }

@@ -17,17 +17,17 @@ pub(super) const NAMESPACE: &str = "stellar";
 /// Arguments of `manifests`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ManifestsArgs {
-    /// The operator's image, by a name that the cluster can pull
+    /// The operator's image, which the cluster must be able to pull
     #[arg(long, default_value = DEFAULT_OPERATOR_IMAGE, value_parser = parse_image)]
     image: String,
-    /// The operator's own namespace
+    /// The namespace to install the operator in
     #[arg(short, long, default_value = NAMESPACE, value_parser = parse_namespace)]
     namespace: String,
 }
 
 fn parse_image(text: &str) -> Result<String, &'static str> {
     if !is_image(text) {
-        return Err("write the name of an image, such as example.org/stellar-operator:0.1.0");
+        return Err("expected an image name, such as example.org/stellar-operator:0.1.0");
     }
     Ok(text.to_owned())
 }

@@ -176,7 +176,7 @@ pub(super) fn is_unseen(node: &StellarNode) -> bool {
 
 /// Returns the message for a node that [`is_unseen`].
 pub(super) fn unseen_message(namespace: &str) -> String {
-    format!("no operator has seen it: an operator must watch the namespace {namespace}")
+    format!("no operator has seen this StellarNode: an operator must watch the namespace {namespace}")
 }
 
 /// The network that a command acts on.
@@ -216,10 +216,10 @@ fn find_passphrase<'a>(name: &str, components: impl Iterator<Item = &'a Componen
 /// The flags that select a network.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct NetworkSelector {
-    /// The network, if the namespace has several: what you gave to `init --name`, after any namePrefix
+    /// Select one of several networks by the name passed to `init --name`, preceded by any kustomize namePrefix
     #[arg(long)]
     name: Option<String>,
-    /// The network, by the name of its validators' peer list (knownPeersRef.name)
+    /// Select the network by the name of its validators' peer list (knownPeersRef.name)
     #[arg(long, conflicts_with = "name")]
     pub(super) group: Option<String>,
 }
@@ -227,10 +227,10 @@ pub(super) struct NetworkSelector {
 /// The flags that select a group. Commands that modify validators use these, because they must not guess a default.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct GroupSelector {
-    /// The network, if the namespace has several: what you gave to `init --name`, after any namePrefix
+    /// Select one of several networks by the name passed to `init --name`, preceded by any kustomize namePrefix
     #[arg(long)]
     name: Option<String>,
-    /// The network, by the name of its validators' peer list (knownPeersRef.name)
+    /// Select the network by the name of its validators' peer list (knownPeersRef.name)
     #[arg(long, conflicts_with = "name", default_value = labels::DEFAULT_PEERS_CONFIG_MAP)]
     group: String,
 }
@@ -290,15 +290,15 @@ fn no_validators_error(name: &str, components: &[Component], namespace: String) 
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SelectionError {
-    #[error("namespace {namespace} has no {kind}: apply the network first, or give --namespace")]
+    #[error("namespace {namespace} has no {kind}: apply the network first, or use --namespace")]
     Empty { namespace: String, kind: &'static str },
-    #[error("namespace {namespace} has no network called {name}: give {choices}")]
+    #[error("namespace {namespace} has no network called {name}: use {choices}")]
     Unknown {
         namespace: String,
         name: String,
         choices: String,
     },
-    #[error("namespace {namespace} has several networks: give {choices}")]
+    #[error("namespace {namespace} has several networks: use {choices}")]
     Several { namespace: String, choices: String },
 }
 
@@ -427,17 +427,17 @@ mod tests {
             (
                 None,
                 "b-friendbot c-friendbot",
-                "namespace a has several networks: give --name b, or --name c",
+                "namespace a has several networks: use --name b, or --name c",
             ),
             (
                 Some("c"),
                 two,
-                "namespace a has no network called c: give no --name, or --name b",
+                "namespace a has no network called c: use no --name, or --name b",
             ),
             (
                 Some("b"),
                 "",
-                "namespace a has no pod: apply the network first, or give --namespace",
+                "namespace a has no pod: apply the network first, or use --namespace",
             ),
         ] {
             assert_eq!(chosen(name, objects), expected, "{name:?} among {objects}");
@@ -469,11 +469,11 @@ mod tests {
             (Some("b"), "three"),
             (
                 Some(""),
-                "namespace a has several networks: give --group one, or --group two",
+                "namespace a has several networks: use --group one, or --group two",
             ),
             (
                 Some("c"),
-                "namespace a has no network called c: give --group one, or --group three, or --group two",
+                "namespace a has no network called c: use --group one, or --group three, or --group two",
             ),
         ] {
             let (name, group) = (name.map(str::to_owned), "given".to_owned());

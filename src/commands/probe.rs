@@ -21,17 +21,17 @@ const FAILED: u8 = 1;
 /// Arguments of `probe`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ProbeArgs {
-    /// Host name or IPv4 address of each stellar-core; without a port, 11625
+    /// Host name or IPv4 address of each stellar-core; the default port is 11625
     #[arg(value_name = "HOST:PORT", required = true)]
     addresses: Vec<String>,
-    /// Their network: mainnet, testnet, futurenet or a passphrase; by default one of these three
+    /// The expected network: mainnet, testnet, futurenet or a passphrase. Default: try the three public networks
     #[arg(long)]
     network: Option<String>,
 }
 
 #[derive(Debug, thiserror::Error)]
 enum ProbeError {
-    #[error("it closed the connection: it is not on {networks}, or it has no room for a peer{hint}")]
+    #[error("the node closed the connection: it is not on {networks}, or it accepts no more peers{hint}")]
     Closed { networks: String, hint: &'static str },
     #[error(transparent)]
     Handshake(#[from] HandshakeError),
@@ -83,7 +83,7 @@ impl ProbeArgs {
         let names: Vec<String> = networks.iter().map(Network::display_name).collect();
         let hint = match self.network {
             Some(_) => "",
-            None => "; for a private network, give its passphrase with --network",
+            None => "; for a private network, pass its passphrase with --network",
         };
         Err(ProbeError::Closed {
             networks: names.join(", "),
@@ -145,7 +145,7 @@ mod tests {
         let address = stellar_core("My Network ; 2026").await;
         let (code, output) = probe(&[&address]).await;
         assert_eq!(code, ExitCode::from(FAILED), "{output}");
-        assert!(output.contains("give its passphrase with --network"), "{output}");
+        assert!(output.contains("pass its passphrase with --network"), "{output}");
         let (code, output) = probe(&[&address, "--network", "My Network ; 2026"]).await;
         assert_eq!(code, ExitCode::SUCCESS, "{output}");
     }

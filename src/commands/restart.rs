@@ -20,10 +20,11 @@ use crate::util::clock;
 /// Arguments of `restart`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RestartArgs {
-    /// The validators: StellarNodes, StatefulSets with the label stellar.org/join, or single pods of those
+    /// The validators to restart: StellarNodes, StatefulSets with the label stellar.org/join, or individual pods of
+    /// such StatefulSets
     #[arg(value_name = "NAME", required_unless_present = "all")]
     names: Vec<String>,
-    /// Every validator of the namespace that is not suspended
+    /// Restart every validator in the namespace that is not suspended
     #[arg(long, conflicts_with = "names")]
     all: bool,
     #[command(flatten)]
@@ -35,16 +36,16 @@ pub enum RestartError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
     /// The StellarNode does not exist, or the account may not change it.
-    #[error("no restart of stellarnode/{name} can be requested")]
+    #[error("failed to request a restart of {name}")]
     Api {
         name: String,
         #[source]
         source: ApiError,
     },
     /// The node runs Horizon or RPC, which restart without a slot.
-    #[error("{0} is no validator: use `kubectl rollout restart deployment/{0}`")]
+    #[error("{0} is not a validator: use `kubectl rollout restart deployment/{0}`")]
     NotValidator(String),
-    #[error("the result cannot be written")]
+    #[error("failed to write the output")]
     Write(#[from] io::Error),
 }
 
@@ -77,7 +78,7 @@ impl RestartArgs {
                 .request(target)
                 .await
                 .map_err(|error| api_error(name, error))?;
-            writeln!(out, "{object} restarts once, in its slot")?;
+            writeln!(out, "{object} restarts once the operator assigns it a restart slot")?;
         }
 
         Ok(())

@@ -139,7 +139,7 @@ pub(crate) fn find_in_stateful_set<'a>(set: &'a Json<'a>) -> Result<Container<'a
     if let Some((field, name)) = find_metadata_value(set, "annotations", labels::CORE_CONTAINER_NAME) {
         let Some(container) = containers(set).find(|container| container.name() == name) else {
             let message =
-                format!("the pod has no container {name:?}: write the name of the one that runs stellar-core");
+                format!("the pod has no container {name:?}: use the name of the container that runs stellar-core");
             return Err(FieldError::invalid(field, message));
         };
         return Ok(container);
@@ -148,7 +148,7 @@ pub(crate) fn find_in_stateful_set<'a>(set: &'a Json<'a>) -> Result<Container<'a
     let peer_port = find_metadata_value(set, "annotations", labels::PEER_PORT).and_then(|(_, text)| parse_port(text));
     find(&containers(set), || peer_port.unwrap_or(DEFAULT_PEER_PORT)).ok_or_else(|| {
         let message = format!(
-            "no container is known as stellar-core: name it in the annotation {}",
+            "cannot tell which container runs stellar-core: name it in the annotation {}",
             labels::CORE_CONTAINER_NAME
         );
         FieldError::invalid("spec.template.spec.containers", message)
@@ -230,8 +230,8 @@ impl PortHints {
         let mut warning = None;
         if is_ambiguous {
             warning = Some(format!(
-                "{field}: the name {name:?} suggests that stellar-core listens on {number}, and its default is {}: \
-                 write the right port into the annotation {}",
+                "{field}: the name {name:?} suggests that stellar-core listens on {number}, but its default is {}: \
+                 set the correct port in the annotation {}",
                 self.default, self.annotation
             ));
         }
@@ -245,7 +245,7 @@ impl PortHints {
             None => Err(FieldError::invalid(
                 field,
                 format!(
-                    "{text:?} is not a port: write a whole number from 1 to 65535, for example {}",
+                    "{text:?} is not a port: use a whole number from 1 to 65535, for example {}",
                     self.default
                 ),
             )),

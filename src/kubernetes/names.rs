@@ -41,7 +41,7 @@ pub fn is_key(text: &str) -> bool {
 
 /// Returns the error message for a string that fails [`is_key`].
 pub fn not_a_key(key: &str) -> String {
-    format!("{key:?} cannot be a key of a Secret: write letters, digits, -, _ and . only")
+    format!("{key:?} cannot be a key of a Secret: use only letters, digits, hyphens, underscores and dots")
 }
 
 /// Returns `true` for a valid label value. A non-empty label value is also a valid label name.
@@ -64,15 +64,15 @@ pub fn is_qualified(text: &str) -> bool {
 /// Returns the error message for a name that fails [`is_qualified`].
 pub fn not_qualified(name: &str, kind: &str) -> String {
     format!(
-        "{name:?} cannot be the name of {kind}: write at most {LABEL_LIMIT} letters, digits, -, _ and ., first and last a letter \
-         or digit, behind a domain and / if it has one"
+        "{name:?} cannot be the name of {kind}: use at most {LABEL_LIMIT} letters, digits, hyphens, underscores or \
+         dots, optionally after a domain and /; start and end with a letter or digit"
     )
 }
 
 /// Validates a namespace given on the command line.
 pub(crate) fn parse_namespace(text: &str) -> Result<String, &'static str> {
     if !is_dns_label(text) {
-        return Err("write at most 63 of a-z, 0-9 and -, first and last a letter or digit");
+        return Err("use at most 63 lowercase letters, digits or hyphens; start and end with a letter or digit");
     }
     Ok(text.to_owned())
 }
@@ -87,7 +87,10 @@ pub(crate) fn is_image(text: &str) -> bool {
 
 /// Returns the error message for an object name that fails [`is_subdomain`].
 pub fn not_a_name(name: &str, kind: &str) -> String {
-    format!("{name:?} cannot be the name of a {kind}: write a-z, 0-9, - and . only, first and last a letter or digit")
+    format!(
+        "{name:?} cannot be the name of a {kind}: use lowercase letters, digits, hyphens or dots; start and end with \
+         a letter or digit"
+    )
 }
 
 /// Returns the Levenshtein distance between two strings if it is at most `max`. This is used to detect typos.

@@ -14,13 +14,13 @@ use super::proxy;
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Cluster")]
 pub struct Connection {
-    /// The kubeconfig, in place of KUBECONFIG and ~/.kube/config
+    /// The kubeconfig file to use instead of KUBECONFIG or ~/.kube/config
     #[arg(long)]
     kubeconfig: Option<PathBuf>,
-    /// The context of the kubeconfig, in place of its current one
+    /// The kubeconfig context to use instead of the current context
     #[arg(long)]
     context: Option<String>,
-    /// The namespace, in place of the context's
+    /// The namespace to use instead of the context's namespace
     #[arg(short, long)]
     namespace: Option<String>,
 }
@@ -31,7 +31,7 @@ pub enum ConnectionError {
     Infer(#[source] Box<InferConfigError>),
     #[error("the kubeconfig cannot be used")]
     Kubeconfig(#[source] Box<KubeconfigError>),
-    #[error("no client can be made for the API server")]
+    #[error("failed to create a client for the API server")]
     Client(#[source] Box<kube::Error>),
 }
 

@@ -40,10 +40,10 @@ use crate::util::error_chain::on_one_line;
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Replicas")]
 pub struct LeaderConfig {
-    /// How long a leader may be silent before another replica takes over; in whole seconds
+    /// How long the leader may go without renewing its Lease before another replica takes over, in whole seconds
     #[arg(long, env = "LEASE_DURATION", default_value = "15s", value_parser = lease_duration)]
     pub lease_duration: Duration,
-    /// Name of this replica, unique among the replicas; its pod's name, or a random one if absent
+    /// Unique name of this replica in the leader election, normally its pod's name. Default: a random name
     #[arg(long, env = "POD_NAME")]
     pub pod_name: Option<String>,
 }
@@ -154,11 +154,11 @@ impl Election {
 
         self.metrics.leading(false);
         match self.release().await {
-            Ok(true) => info!("released the lead"),
+            Ok(true) => info!("released the leader Lease"),
             Ok(false) => {}
             Err(error) => warn!(
                 error = &error as &dyn std::error::Error,
-                "the lead could not be released; another replica takes over when the Lease expires"
+                "failed to release the leader Lease; another replica takes over when the Lease expires"
             ),
         }
     }
@@ -187,7 +187,7 @@ impl Election {
                     self.metrics.leading(true);
                     tokio::select! {
                         () = work() => error!("the leader's work ended; restarting it"),
-                        () = self.keep_renewing(held) => warn!("the lead is lost; the work stops until it is regained"),
+                        () = self.keep_renewing(held) => warn!("lost the leader Lease; stopping the controllers until it is acquired again"),
                         () = watch.detect_hangs(self.duration) => {}
                     }
                     self.metrics.leading(false);
@@ -321,9 +321,9 @@ impl Election {
                 Ok(Ok(false)) => return,
                 Ok(Err(error)) => debug!(
                     error = &error as &dyn std::error::Error,
-                    "the Lease is not renewed; retrying"
+                    "failed to renew the leader Lease; retrying"
                 ),
-                Err(_) => debug!("no answer to the renewal of the Lease; retrying"),
+                Err(_) => debug!("renewing the leader Lease timed out; retrying"),
             }
 
             // The failed write may have been applied, so read the Lease again, and retry sooner.

@@ -57,20 +57,21 @@ const CACHES: &str = "caches";
 /// Arguments of `run`.
 #[derive(Clone, Debug, Args)]
 pub struct OperatorArgs {
-    /// Namespace to watch; can be repeated; the operator's own if none is given
+    /// Namespace to watch; can be repeated. Default: the operator's own namespace
     #[arg(long = "namespace", env = "WATCH_NAMESPACE", value_delimiter = ',', value_parser = parse_namespace)]
     namespaces: Vec<String>,
     /// Watch all namespaces
     #[arg(long, env = "WATCH_ALL_NAMESPACES", conflicts_with = "namespaces")]
     all_namespaces: bool,
-    /// The operator's own namespace, where slots and the webhook's certificate are kept; that of the kubeconfig or the
-    /// service account if absent
+    /// The operator's own namespace, which stores its Leases and the webhook's certificate. Default: the namespace of
+    /// the kubeconfig or service account
     #[arg(long, env = "POD_NAMESPACE")]
     pod_namespace: Option<String>,
     /// Image of the init container and the sidecar that run this program in the validators' pods
     #[arg(long, env = "OPERATOR_IMAGE", default_value = controller::DEFAULT_OPERATOR_IMAGE)]
     operator_image: String,
-    /// Who sets the users and groups of new pods of StellarNodes; OpenShift: platform
+    /// Whether the operator or the platform sets the user and group IDs of new StellarNode pods; use platform on
+    /// OpenShift
     #[arg(long, env = "POD_SECURITY", value_enum, default_value_t)]
     pod_security: PodSecurity,
     /// Format of the log; RUST_LOG sets what is logged, for example stellar_k8s=debug
@@ -92,8 +93,8 @@ fn parse_namespace(text: &str) -> Result<String, String> {
         Ok(text.to_owned())
     } else {
         Err(format!(
-            "{text:?} cannot be a namespace: write names like stellar or team-a with a comma and no space between them, or watch \
-             all with --all-namespaces"
+            "{text:?} cannot be a namespace: use names such as stellar or team-a, separated by commas without \
+             spaces, or use --all-namespaces"
         ))
     }
 }
@@ -103,14 +104,14 @@ fn parse_namespace(text: &str) -> Result<String, String> {
 pub enum OperatorError {
     #[error("no API server: set KUBECONFIG, or run in a pod with a service account")]
     Config(#[from] kube::config::InferConfigError),
-    #[error("no client can be made for the API server")]
+    #[error("failed to create a client for the API server")]
     Client(#[source] kube::Error),
-    #[error("signals cannot be received")]
+    #[error("failed to install the signal handlers")]
     Signals(#[from] std::io::Error),
     /// A cache would never be updated again.
-    #[error("a watch ended for good, which is a bug in this program: restart it")]
+    #[error("a Kubernetes watch ended permanently, which is a bug: restart the operator")]
     Watch,
-    #[error("the API server has an earlier state than before, as after a restore of etcd: restart this program")]
+    #[error("the API server has an earlier state than before, as after a restore of etcd: restart the operator")]
     WentBack,
     #[error("the webhook cannot be served")]
     Server(#[from] ServerError),
@@ -263,7 +264,7 @@ async fn wait_for_sync(caches: &Caches, readiness: &Readiness) {
         .is_err()
     {
         let incomplete = caches.incomplete().join(", ");
-        let message = format!("not listed yet: {incomplete}; the log has the API server's answers");
+        let message = format!("not listed yet: {incomplete}; see the operator's log for the API server's errors");
         readiness.unmet(CACHES, message);
     }
 }
@@ -320,15 +321,16 @@ async fn wait_for_crd(client: &Client) {
         if logged_state != Some(state) {
             logged_state = Some(state);
             match result {
-                Ok(Some(_)) => info!(crd = labels::CRD_NAME, "installed, not established yet; waiting"),
+                Ok(Some(_)) => info!(crd = labels::CRD_NAME, "CRD installed, not established yet; waiting"),
                 Ok(None) => error!(
                     crd = labels::CRD_NAME,
-                    "not installed; waiting: kubectl apply --server-side -f manifests/crd/stellarnodes.yaml"
+                    "the CRD is not installed; waiting for it. To install it: kubectl apply --server-side -f \
+                     manifests/crd/stellarnodes.yaml"
                 ),
                 Err(error) => error!(
                     crd = labels::CRD_NAME,
                     error = &error as &dyn std::error::Error,
-                    "cannot be read; retrying"
+                    "the CRD cannot be read; retrying"
                 ),
             }
         }

@@ -13,9 +13,9 @@ const MIN_LIFETIME: SignedDuration = SignedDuration::from_secs(3);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotADuration {
-    #[error("{0:?} is not a time: write a number and a unit, such as 250ms, 30s or 5m")]
+    #[error("{0:?} is not a duration: use a number and a unit, such as 250ms, 30s or 5m")]
     Unreadable(String),
-    #[error("{0:?} is not a lifetime: write for example 90d, 12h or 30s")]
+    #[error("{0:?} is not a lifetime: use a number and a unit, such as 90d, 12h or 30s")]
     NoLifetime(String),
     #[error("must be between 3 s and 36500 days")]
     Lifetime,

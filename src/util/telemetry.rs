@@ -13,10 +13,10 @@ use super::text::PlainLines;
 /// Format of a log line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Pretty,
-    /// One JSON object a line: `timestamp`, `level`, `target`, `message`, its fields, and `span`.
+    /// One JSON object per line, with `timestamp`, `level`, `target`, `message`, the event's fields, and `span`.
     Json,
 }
 
@@ -25,8 +25,8 @@ const MAX_BUFFERED_LINES: usize = 10_000;
 
 /// Keeps the log writer alive. Dropping it flushes the buffered lines.
 #[derive(Debug)]
-#[must_use = "without it nothing is logged"]
-pub struct Log(#[allow(dead_code, reason = "its drop is its use")] WorkerGuard);
+#[must_use = "dropping this guard stops the log"]
+pub struct Log(#[allow(dead_code, reason = "kept only for its Drop implementation")] WorkerGuard);
 
 /// The filter used without `RUST_LOG`. kube's request log is disabled, because it reports every error response without
 /// naming the object, and the caller logs the error anyway.

@@ -223,11 +223,11 @@ async fn a_request_that_was_not_sent_says_why() {
     let network = Arc::<Network>::default();
     network.pods.lock().unwrap().insert(Server::Rpc, None);
     for (connect_timeout, path, why) in [
-        (Duration::ZERO, "/rpc", "not sent to RPC: it has no ready pod"),
+        (Duration::ZERO, "/rpc", "not sent to RPC: the service has no ready pod"),
         (
             CONNECT_TIMEOUT,
             "/",
-            "not sent to Horizon: this network has no pod of it",
+            "not sent to Horizon: this network has no pod for that service",
         ),
     ] {
         let (status, problem) = ask(network.forward(connect_timeout), path, "").await;

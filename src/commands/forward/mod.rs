@@ -40,7 +40,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct ForwardArgs {
     #[command(flatten)]
     network: NetworkSelector,
-    /// The port on this machine's loopback; 0 takes a free one
+    /// The port to listen on at localhost; 0 picks a free port
     #[arg(long, default_value_t = 8000)]
     port: u16,
     #[command(flatten)]
@@ -57,13 +57,13 @@ pub(crate) enum ForwardError {
         "your account needs to list pods, and to get and create pods/portforward; with --group also to list stellarnodes"
     )]
     Forbidden(#[source] ApiError),
-    #[error("the network cannot be read")]
+    #[error("failed to list the network's objects")]
     Api(#[source] ApiError),
-    #[error("another program has port {0}: stop it, or give another --port")]
+    #[error("port {0} is already in use: stop the program that uses it, or choose another --port")]
     PortInUse(u16),
-    #[error("port {0} cannot be opened: give another --port")]
+    #[error("failed to listen on port {0}: choose another --port")]
     Port(u16, #[source] io::Error),
-    #[error("the network cannot be served")]
+    #[error("failed to run the local proxy")]
     Serve(#[from] io::Error),
 }
 
@@ -75,10 +75,10 @@ impl ForwardArgs {
         let pods = Pods::find(client, &namespace, &self.network).await?;
 
         for (path, server) in routes::ADVERTISED {
-            let note = if pods.has(server) { "" } else { "  (it has no pod)" };
+            let note = if pods.has(server) { "" } else { "  (no pod found)" };
             writeln!(out, "{server:<9}  http://localhost:{port}{path}{note}")?;
         }
-        writeln!(out, "Ctrl-C stops it.")?;
+        writeln!(out, "Press Ctrl-C to stop.")?;
 
         tokio::select! {
             served = serve(listeners, proxy::router(Tunnels::new(pods, CONNECT_TIMEOUT))) => served?,

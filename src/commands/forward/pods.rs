@@ -59,7 +59,7 @@ impl Pods {
         } else {
             all_pods.iter().map(|(component, _)| component.clone()).collect()
         };
-        let network = selector.select(&components, namespace, "pod of RPC, Horizon or friendbot")?;
+        let network = selector.select(&components, namespace, "RPC, Horizon or friendbot pod")?;
 
         let selected = network.filter(all_pods);
         let pods = Self {

@@ -28,15 +28,15 @@ const HOP_BY_HOP_HEADERS: [&str; 7] = [
 /// The reason why the proxy has no server response to return.
 #[derive(Debug, thiserror::Error)]
 enum ProxyError {
-    #[error("the header Host must name localhost or an IP address")]
+    #[error("the Host header must be localhost or an IP address")]
     Host,
-    #[error("the path cannot be read")]
+    #[error("the request path is invalid")]
     Path(#[from] InvalidUri),
     #[error("the request is incomplete, or larger than {} MiB", MAX_BODY_BYTES >> 20)]
     Body,
     #[error("the request was not sent to {0}")]
     NotSent(Server, #[source] ConnectError),
-    #[error("the answer of {0} broke off. The request may have arrived, so it was not sent again")]
+    #[error("the response from {0} was interrupted. The request may have arrived, so it was not sent again")]
     Interrupted(Server, #[source] axum::BoxError),
 }
 

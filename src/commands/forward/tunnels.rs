@@ -44,12 +44,13 @@ pub(super) trait Servers: Send + Sync + 'static {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectError {
     #[error(
-        "this network has no pod of it. Horizon is at /, RPC at /rpc, friendbot at /friendbot and the archive at /archive"
+        "this network has no pod for that service. Horizon is at /, RPC at /rpc, friendbot at /friendbot and the \
+         archive at /archive"
     )]
     Absent,
-    #[error("it has no ready pod: `stellar-operator wait` says why")]
+    #[error("the service has no ready pod: run `stellar-operator wait` to see why")]
     NotReady,
-    #[error("its pod does not answer")]
+    #[error("the service's pod is not responding")]
     Unresponsive,
     #[error(transparent)]
     Api(#[from] ApiError),

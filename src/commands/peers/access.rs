@@ -163,8 +163,8 @@ fn error_code<T>(result: Result<T, ApiError>) -> Option<u16> {
 /// Returns the warning for a second operator. Slots are read from only one operator's namespace.
 pub(crate) fn unread_slots_warning(namespace: &str) -> String {
     format!(
-        "the slots of the operator in namespace {namespace} were not read, so restarts are shown as if no validator had one: \
-         --namespace with one of its namespaces reads them"
+        "the restart slots of the operator in namespace {namespace} were not read, so its restarts in progress are \
+         not shown as such: to see them, set --namespace to a namespace that this operator watches"
     )
 }
 
@@ -182,8 +182,8 @@ pub(crate) fn unread_pvcs_warning(namespace: &str, error: &ApiError) -> String {
 pub(crate) fn skipped_kind_warning(kind: OptionalKind, slots_namespace: &str) -> String {
     match kind {
         OptionalKind::Slots => format!(
-            "your account may not list leases in namespace {slots_namespace}, where the operator keeps the slots: their holders \
-             are not shown, and restarts are shown as if no validator had a slot"
+            "your account may not list leases in namespace {slots_namespace}, where the operator records which \
+             validators are restarting: restarts are shown as if none were in progress"
         ),
         OptionalKind::Budgets => {
             "your account may not list poddisruptionbudgets: the next steps are shown as if there were none".to_owned()
@@ -192,8 +192,8 @@ pub(crate) fn skipped_kind_warning(kind: OptionalKind, slots_namespace: &str) ->
             "your account may not list events: a pod that the API server refuses is shown without the reason".to_owned()
         }
         OptionalKind::Namespaces => {
-            "your account may not read the namespaces themselves: a namespace with the annotation \
-             stellar.org/pause-restarts is shown as not paused"
+            "your account may not read Namespace objects: a namespace with the annotation stellar.org/pause-restarts \
+             is shown as not paused"
                 .to_owned()
         }
     }

@@ -29,8 +29,8 @@ pub(super) async fn warn_about_overlaps(client: &Client, rows: &[Row]) {
         for namespace in namespaces {
             for Overlap { budget, pod } in find_overlaps(client, namespace).await.unwrap_or_default() {
                 tracing::warn!(
-                    "PodDisruptionBudget {namespace}/{budget} selects pod {pod}, and so does the operator's. Kubernetes evicts no \
-                     pod with two budgets, so drains fail: remove yours"
+                    "PodDisruptionBudget {namespace}/{budget} selects pod {pod}, which the operator's budget already \
+                     covers. Kubernetes cannot evict a pod with two budgets, so drains will fail: remove your budget"
                 );
             }
         }

@@ -19,7 +19,7 @@ pub(crate) fn render(plans: &[(OperatorState, Plan)]) -> String {
         .flat_map(|(operator, plan)| describe_plan(&operator.observed.snapshot, plan))
         .collect();
     if lines.is_empty() {
-        lines.push("nothing to write, and no restart waits".to_owned());
+        lines.push("nothing to write, and no restart is pending".to_owned());
     }
 
     lines.iter().map(|line| plain(line) + "\n").collect()
@@ -76,7 +76,7 @@ fn describe_user_managed_write(write: &UserManagedWrite) -> Option<String> {
     match write.change {
         Change::Records => Some(format!("record on StatefulSet {object}: the state of its pods")),
         Change::Restart => Some(format!("restart the watcher {object}")),
-        Change::Release => Some(format!("give StatefulSet {object} its update strategy back")),
+        Change::Release => Some(format!("restore the update strategy of StatefulSet {object}")),
         Change::Pod | Change::Watch(_) => None,
     }
 }
@@ -121,10 +121,14 @@ fn describe_slots(snapshot: &Snapshot, network: &str, slots: &SlotPlan) -> Vec<S
     if let Some(write) = &slots.write {
         let current: &[Slot] = snapshot.slots.get(network).map_or(&[], |lease| &lease.slots);
         for slot in write.slots.iter().filter(|slot| !has_holder(current, &slot.uid)) {
-            lines.push(format!("give {} its slot: {}", slot.node, slot.cause.as_str()));
+            lines.push(format!(
+                "assign a restart slot to {}: {}",
+                slot.node,
+                slot.cause.as_str()
+            ));
         }
         for slot in current.iter().filter(|slot| !has_holder(&write.slots, &slot.uid)) {
-            lines.push(format!("end the slot of {}", slot.node));
+            lines.push(format!("release the restart slot of {}", slot.node));
         }
     }
 
@@ -132,12 +136,12 @@ fn describe_slots(snapshot: &Snapshot, network: &str, slots: &SlotPlan) -> Vec<S
 
     for (group, holder) in &slots.stalled {
         lines.push(format!(
-            "stalled: the restart of {holder} is not complete, and no other validator of {}/{} restarts before",
+            "stalled: the restart of {holder} is not complete, which blocks all other restarts in group {}/{}",
             group.namespace, group.name
         ));
     }
     for (node, message) in &slots.waiting {
-        lines.push(format!("{node} waits for its restart: {message}"));
+        lines.push(format!("{node} is waiting to restart: {message}"));
     }
 
     lines
@@ -152,7 +156,7 @@ fn describe_step(step: &Step) -> String {
         Step::ApplyTemplate(slot) => format!("restart {}: its spec changed", slot.node),
         Step::Restart(slot) => format!("restart {}: {}", slot.node, slot.cause.as_str()),
         Step::GiveBack(slot) => format!(
-            "{} gives its slot back: the reason or the permission for it is gone",
+            "cancel the restart of {}, which is no longer needed or allowed",
             slot.node
         ),
         Step::DeletePod { node, name, .. } => format!("delete pod {name} of {node}, which is not Ready"),

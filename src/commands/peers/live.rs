@@ -39,13 +39,13 @@ pub(crate) struct Live {
 
 #[derive(Debug, thiserror::Error)]
 enum LiveError {
-    #[error("your account may not get pods/proxy there, as the ClusterRole edit may")]
+    #[error("your account may not get pods/proxy in that namespace: use an account with the ClusterRole edit")]
     Forbidden,
-    #[error("the API server does not reach its container {}", labels::HEALTH_CONTAINER)]
+    #[error("the API server cannot reach the pod's {} container", labels::HEALTH_CONTAINER)]
     Call(#[source] kube::Error),
-    #[error("its answer broke off")]
+    #[error("failed to read the response")]
     Read(#[from] std::io::Error),
-    #[error("no answer within {} s", REQUEST_TIMEOUT.as_secs())]
+    #[error("no response within {} s", REQUEST_TIMEOUT.as_secs())]
     Timeout,
     #[error("the request cannot be built")]
     Request(#[from] axum::http::Error),
@@ -64,7 +64,11 @@ async fn fill_in_row(client: &Client, row: &mut Row) {
     let result = timeout(REQUEST_TIMEOUT, fetch_metrics(client, &row.namespace, pod)).await;
     match result.unwrap_or(Err(LiveError::Timeout)) {
         Ok(text) => row.live = Some(parse_metrics(&text)),
-        Err(error) => tracing::warn!("{}/{pod} was not asked: {}", row.namespace, on_one_line(&error)),
+        Err(error) => tracing::warn!(
+            "pod {}/{pod} could not be queried: {}",
+            row.namespace,
+            on_one_line(&error)
+        ),
     }
 }
 

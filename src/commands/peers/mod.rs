@@ -62,18 +62,18 @@ pub struct PeersArgs {
     /// Print the table without its heading
     #[arg(long)]
     no_headers: bool,
-    /// Continue and print changes, each with its time (UTC)
+    /// Keep running, and print each change with its time (UTC)
     #[arg(short, long)]
     watch: bool,
-    /// Tell by the exit code how the shown validators are: 0 all well, 1 something waits, such as a restart, 2
-    /// something is wrong and a person has to act, or nothing could be checked
+    /// Report the validators' health in the exit code: 0 if all are healthy, 1 if something is pending, such as a
+    /// restart, 2 if manual action is needed or nothing could be checked
     #[arg(long, conflicts_with_all = ["watch", "dry_run"])]
     check: bool,
-    /// Ask each pod what its stellar-core says now: connected members of its group, state and last ledger. It needs the
-    /// right to get pods/proxy, which the ClusterRole edit has
+    /// Query each pod for stellar-core's current state, connected group members and last ledger. Requires permission to
+    /// get pods/proxy, which the ClusterRole edit grants
     #[arg(long, conflicts_with_all = ["watch", "dry_run"])]
     live: bool,
-    /// Print the next writes of the operator, and the reasons for waiting restarts
+    /// Print the changes that the operator would make next, and why pending restarts are waiting
     #[arg(long, conflicts_with_all = ["watch", "output", "names", "selector"])]
     dry_run: bool,
     #[command(flatten)]
@@ -87,8 +87,8 @@ pub struct PeersArgs {
 enum PeersSubcommand {
     /// Show how many validators can fail, and which validators depend on each other
     ///
-    /// It judges by the quorum sets in the StellarNodes. Validators that it does not see, outside of the cluster or in
-    /// other namespaces, count as voting where a quorum set needs them.
+    /// The analysis uses the quorum sets in the StellarNodes. Validators outside the cluster or the selected namespaces
+    /// are assumed to be voting where a quorum set needs them.
     Quorum(QuorumArgs),
 }
 
@@ -113,8 +113,8 @@ pub enum PeersCommandError {
     Connection(#[from] ConnectionError),
     /// The user may not read a required kind of object.
     #[error(
-        "your account may not list {kinds} {place}: the ClusterRole view, with what the operator's manifests add to it, has these \
-         rights; --namespace looks at one namespace only"
+        "your account may not list {kinds} {place}: use an account with the ClusterRole view, which the operator's \
+         manifests extend, or select a single namespace with --namespace"
     )]
     Forbidden { kinds: String, place: String },
     #[error(
@@ -123,7 +123,7 @@ pub enum PeersCommandError {
     )]
     NotInstalled,
     /// Some objects could not be read in time.
-    #[error("the API server has not listed everything within {} s: check it with kubectl, and repeat the command", SYNC_TIMEOUT.as_secs())]
+    #[error("listing the objects timed out after {} s: check the API server with kubectl, and run the command again", SYNC_TIMEOUT.as_secs())]
     Incomplete,
     #[error("--selector cannot be applied")]
     Selector(#[source] ApiError),
@@ -135,7 +135,7 @@ pub enum PeersCommandError {
     /// YAML output failed: a bug in this program.
     #[error("the validators cannot be written as YAML")]
     Yaml(#[from] serde_saphyr::SerializeError),
-    #[error("the result cannot be written")]
+    #[error("failed to write the output")]
     Write(#[from] io::Error),
 }
 
@@ -184,7 +184,7 @@ impl PeersArgs {
     fn show_graph(&self, plans: &[(OperatorState, Plan)], out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
         if self.watch || self.live || !self.selection.is_all() {
             tracing::warn!(
-                "-o dot draws the loaded lists of all groups: --watch, --live, --selector and names are left out"
+                "-o dot always draws the loaded peers of all groups: ignoring --watch, --live, --selector and names"
             );
         }
         out.write_all(dot::graph(plans).as_bytes())?;
@@ -253,7 +253,7 @@ impl PeersArgs {
                 .map(ToString::to_string)
                 .collect::<Vec<_>>()
                 .join(", ");
-            tracing::warn!("these StellarNodes cannot be parsed, and their condition ConfigInvalid says why: {names}");
+            tracing::warn!("these StellarNodes cannot be parsed (see their ConfigInvalid condition): {names}");
         }
         Ok(())
     }

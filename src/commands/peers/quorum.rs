@@ -30,7 +30,7 @@ type NamesByKey<'a> = BTreeMap<&'a str, String>;
 /// Arguments of `peers quorum`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct QuorumArgs {
-    /// Output format; dot draws who needs whom for Graphviz
+    /// Output format; dot draws the dependencies between validators for Graphviz
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
     #[command(flatten)]
@@ -190,8 +190,7 @@ fn split_warning(network: &Network, validators: &[&Validator], names: &NamesByKe
 
     let (first, second) = find_disjoint_quorums(&quorum_sets)?;
     Some(format!(
-        "{} can split into two that disagree: {} go on without {}, and the other way round; raise the thresholds of their \
-         quorum sets",
+        "{} can fork, because {} and, separately, {} each form a quorum: raise the thresholds of their quorum sets",
         plain(&network.display_name()),
         join_names(&first, names),
         join_names(&second, names)
@@ -246,13 +245,13 @@ fn describe_outage(row: &Row) -> String {
         return "?".to_owned();
     }
     if !row.votes {
-        return "it is away already".to_owned();
+        return "already not voting".to_owned();
     }
 
     let names: Vec<&str> = dependants.iter().take(MAX_NAMES_PER_CELL).map(String::as_str).collect();
     let names = names.join(", ");
     match dependants.len() {
-        0 => "the others go on".to_owned(),
+        0 => "the others keep voting".to_owned(),
         // Validators outside the cluster may still satisfy the dependants' quorum sets.
         _ if row.can_fail.is_none() => format!("may stop: {names}"),
         count if count > MAX_NAMES_PER_CELL => format!("stop: {names} and {} more", count - MAX_NAMES_PER_CELL),
@@ -326,7 +325,10 @@ mod tests {
         let (rows, warnings) = analysed(&four, 3, &four, &[]);
         assert_eq!(warnings, Vec::<String>::new());
         let text = render_table(&rows);
-        assert!(text.contains("yes     3 of 4   1          the others go on"), "{text}");
+        assert!(
+            text.contains("yes     3 of 4   1          the others keep voting"),
+            "{text}"
+        );
         let (rows, _) = analysed(&four, 3, &four, &["d"]);
         let text = render_table(&rows);
         assert!(
@@ -334,7 +336,7 @@ mod tests {
             "{text}"
         );
         assert!(
-            text.contains("no      3 of 4   0          it is away already"),
+            text.contains("no      3 of 4   0          already not voting"),
             "{text}"
         );
         assert!(render_graph(&rows).contains("\"stellar/b\" -> \"stellar/a\" [color=red];"));
@@ -350,8 +352,7 @@ mod tests {
     fn a_network_that_can_split_is_a_warning() {
         let four = ["a", "b", "c", "d"];
         let (_, warnings) = analysed(&four, 2, &four, &[]);
-        let expected =
-            "testnet can split into two that disagree: stellar/a, stellar/b go on without stellar/c, stellar/d";
+        let expected = "testnet can fork, because stellar/a, stellar/b and, separately, stellar/c, stellar/d each form";
         assert!(warnings[0].starts_with(expected), "{warnings:?}");
         let (rows, warnings) = analysed(&four, 2, &["a", "b", "c", "d", "partner"], &[]);
         assert_eq!(warnings, Vec::<String>::new(), "nobody knows whom the partner trusts");

@@ -242,10 +242,10 @@ fn health(validator: &Validator, conditions: &[Condition<'_>]) -> Health {
 /// Returns the status word and the message for a StellarNode's row.
 fn summarise<'a>(validator: &Validator, conditions: &'a [Condition<'a>], is_invalid: bool) -> (&'a str, &'a str) {
     if validator.deleting {
-        return ("Deleting", "it is being deleted");
+        return ("Deleting", "the StellarNode is being deleted");
     }
     if is_invalid {
-        let message = "no objects can be built from its spec: its condition ConfigInvalid says why";
+        let message = "the spec is invalid: see the StellarNode's ConfigInvalid condition";
         return ("ConfigInvalid", message);
     }
     let Some(condition) = most_important(conditions) else {
@@ -255,8 +255,13 @@ fn summarise<'a>(validator: &Validator, conditions: &'a [Condition<'a>], is_inva
     // The state of the pod may explain why it has not reported its peers.
     if condition.reason == <&str>::from(PeersReady::NotReported) {
         match &validator.pod {
-            None => return ("Starting", "it has no pod yet"),
-            Some(pod) if pod.deleting => return ("Stopping", "its pod is stopping, and a new one follows"),
+            None => return ("Starting", "the validator has no pod yet"),
+            Some(pod) if pod.deleting => {
+                return (
+                    "Stopping",
+                    "the pod is stopping, and a new one follows once it has stopped",
+                );
+            }
             Some(_) => {}
         }
     }
@@ -307,7 +312,7 @@ pub(crate) fn changes(previous: &[Row], current: &[Row]) -> Vec<Row> {
         if !current.iter().any(|other| other.is_same_validator(row)) {
             changed.push(Row {
                 status: "Gone".to_owned(),
-                why: "it is no longer there".to_owned(),
+                why: "the validator no longer exists".to_owned(),
                 ready: false,
                 ..row.clone()
             });

@@ -19,7 +19,7 @@ pub(crate) struct Selection {
     /// Show only these validators
     #[arg(value_name = "NAME", conflicts_with_all = ["all_namespaces", "selector"])]
     names: Vec<String>,
-    /// Show only validators whose StellarNode or own StatefulSet has these labels, such as team=a,tier!=test
+    /// Show only validators whose StellarNode or user-managed StatefulSet has these labels, such as team=a,tier!=test
     #[arg(short = 'l', long)]
     selector: Option<String>,
 }

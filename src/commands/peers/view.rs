@@ -30,7 +30,8 @@ pub(crate) struct ViewArgs {
     /// Show the validators of all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// The operator's namespace, which has the slots; by default the one that the operator wrote on the lists of peers
+    /// The operator's namespace, where it records restarts in progress. Default: the namespace recorded on the peer
+    /// lists
     #[arg(long)]
     pub(crate) operator_namespace: Option<String>,
     #[command(flatten)]

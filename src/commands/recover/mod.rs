@@ -48,13 +48,14 @@ const HALT_GRACE_PERIOD: Duration = Duration::from_secs(30);
 pub(crate) struct RecoverArgs {
     #[command(flatten)]
     network: GroupSelector,
-    /// Confirm the plan without asking, and reset nothing
+    /// Confirm the recovery plan without a prompt. This never resets Horizon or RPC
     #[arg(long)]
     yes: bool,
-    /// After a fork or a halt, also stop validators that are Ready or close ledgers, without asking
+    /// After a fork or a halt, also stop validators that are Ready or still closing ledgers, without a prompt
     #[arg(long)]
     stop_voters: bool,
-    /// How long to wait for the network to vote; the operator goes on after that. Default: 15m after the last progress of a restore
+    /// How long to wait for the network to vote; the recovery continues after a timeout. Default: 15m, restarted
+    /// whenever a restore makes progress
     #[arg(long, value_parser = duration)]
     timeout: Option<Duration>,
     #[command(flatten)]
@@ -69,21 +70,23 @@ pub(crate) enum RecoverError {
     Network(#[from] SelectionError),
     #[error("your account needs to list and patch stellarnodes, and to get pods")]
     Forbidden(#[source] ApiError),
-    #[error("a request failed: repeat the command")]
+    #[error("a request to the API server failed: run the command again")]
     Api(#[source] ApiError),
     #[error(
-        "namespace {namespace} has no validator of a private network in group {group}: give --namespace, --name or --group"
+        "namespace {namespace} has no validator of a private network in group {group}: select the network with \
+         --namespace, --name or --group"
     )]
     NoGroup { namespace: String, group: String },
-    #[error("the network has not recovered within --timeout: the lines above say what it waits for")]
+    #[error("the network has not recovered within --timeout: see the output above for what is blocking it")]
     Timeout,
     #[error(
-        "the operator writes no status.recovery: upgrade it and its CustomResourceDefinition, or use its own version of this command"
+        "the operator is too old for this command, as it does not write status.recovery: upgrade the operator and \
+         its CustomResourceDefinition, or run the command from the operator's release"
     )]
     OldOperator,
-    #[error("the network votes, but the reset is not done")]
+    #[error("the network has recovered, but resetting Horizon and RPC failed")]
     Reset(#[from] ResetError),
-    #[error("the terminal cannot be used")]
+    #[error("failed to read from or write to the terminal")]
     Terminal(#[from] io::Error),
 }
 
@@ -151,7 +154,7 @@ impl RecoverArgs {
             group.remove_requests(&rows).await?;
             writeln!(
                 out,
-                "Validators are Ready, so nothing was changed. A halt shows within 45 s."
+                "Validators are Ready, so nothing was changed. A halt can take up to 45 s to be detected."
             )?;
 
             let is_done = Progress::from_rows(&rows) == Progress::Done;
@@ -161,7 +164,7 @@ impl RecoverArgs {
         if may_close_ledgers && !self.confirm_stopping_voters(&rows, out)? {
             writeln!(
                 out,
-                "Nothing was changed. To stop them without a question: --stop-voters"
+                "Nothing was changed. To stop these validators without a prompt, use --stop-voters"
             )?;
             return Ok(ExitCode::FAILURE);
         }
@@ -173,7 +176,7 @@ impl RecoverArgs {
                 "All validators are suspended. Resume them now: they will wait for the plan."
             )?;
         } else {
-            writeln!(out, "The validators stop, and report their volumes.")?;
+            writeln!(out, "Stopping the validators to compare the ledgers on their volumes.")?;
         }
 
         self.follow(group, out).await
@@ -189,7 +192,8 @@ impl RecoverArgs {
             .collect();
         writeln!(
             out,
-            "These may still close ledgers: {}. A comparison stops all validators until you confirm a plan.",
+            "These validators may still be closing ledgers: {}. To compare their ledgers, all validators must stop \
+             until you confirm a recovery plan.",
             names.join(", ")
         )?;
 
@@ -211,7 +215,7 @@ impl RecoverArgs {
             return Ok(false);
         }
 
-        let is_confirmed = self.yes || confirm("Go on?", out)?;
+        let is_confirmed = self.yes || confirm("Continue?", out)?;
         if !is_confirmed {
             writeln!(
                 out,
@@ -250,7 +254,7 @@ impl RecoverArgs {
 
             let code = match progress {
                 Progress::Done => {
-                    writeln!(out, "The network votes.")?;
+                    writeln!(out, "The network is voting.")?;
                     ExitCode::SUCCESS
                 }
                 Progress::Forked => {

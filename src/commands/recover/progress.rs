@@ -102,9 +102,9 @@ impl Row {
     fn describe_state(&self) -> &str {
         match self.restore_message.as_ref().or(self.message.as_ref()) {
             Some(message) => message,
-            None if self.is_suspended => "it is suspended",
-            None if self.is_voting => "it votes",
-            None => "it does not vote yet",
+            None if self.is_suspended => "suspended",
+            None if self.is_voting => "voting",
+            None => "not voting yet",
         }
     }
 
@@ -123,16 +123,14 @@ impl Row {
 
 fn describe_restore(restore: RestoreStatus, damage: Option<Problem>) -> Option<String> {
     if let Some(ledger) = restore.replayed_ledger {
-        return Some(format!(
-            "its stellar-core applies the backup, and is at ledger {ledger}"
-        ));
+        return Some(format!("replaying the backup, now at ledger {ledger}"));
     }
     if let Some(damage) = damage {
         return Some(damage.message);
     }
 
     let megabytes = restore.fetched_bytes? as f64 / 1e6;
-    Some(format!("it has fetched {megabytes:.1} MB of the backup"))
+    Some(format!("fetched {megabytes:.1} MB of the backup"))
 }
 
 /// The recovery state of a group. Suspended validators are ignored.
@@ -296,8 +294,9 @@ pub(super) fn show_fork(rows: &[Row], namespace: &str, out: &mut dyn Write) -> i
     let pod = labels::pod_name("NAME");
     writeln!(
         out,
-        "The validators stay stopped. Take snapshots, wipe each volume that does not show the hash that you keep, and run \
-         this command again:\n  kubectl delete pvc/{pvc} pod/{pod} --namespace {}",
+        "The validators stay stopped. Take snapshots, choose which hash to keep, wipe every volume that does not \
+         show that hash, and run this command again. To wipe a volume:\n  \
+         kubectl delete pvc/{pvc} pod/{pod} --namespace {}",
         plain(namespace)
     )
 }
@@ -414,13 +413,13 @@ mod tests {
         });
         let (fetching, replaying) = (json!({ "fetchedBytes": 2_500_000 }), json!({ "replayedLedger": 70 }));
         for (conditions, restore, counts, expected) in [
-            (json!([]), &fetching, true, "  a: it has fetched 2.5 MB of the backup\n"),
+            (json!([]), &fetching, true, "  a: fetched 2.5 MB of the backup\n"),
             (json!([damage]), &fetching, false, "  a: a file is damaged\n"),
             (
                 json!([damage]),
                 &replaying,
                 true,
-                "  a: its stellar-core applies the backup, and is at ledger 70\n",
+                "  a: replaying the backup, now at ledger 70\n",
             ),
         ] {
             let node = json!({

@@ -40,7 +40,7 @@ pub(crate) struct ResetArgs {
     /// Delete the data without asking
     #[arg(long)]
     yes: bool,
-    /// An image with sh and psql, in place of the PostgreSQL image that init writes
+    /// An image with sh and psql, used to empty Horizon's database. Default: the PostgreSQL image that init uses
     #[arg(long, value_name = "IMAGE")]
     psql_image: Option<String>,
     /// How long to wait for each step
@@ -54,29 +54,37 @@ pub(crate) struct ResetArgs {
 pub(crate) enum ResetError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
-    #[error("a request failed: correct that, and repeat `stellar-operator reset`")]
+    #[error("a request to the API server failed: fix the cause, and run `stellar-operator reset` again")]
     Api(#[from] ApiError),
-    #[error("the nodes have changed since that list, so nothing was deleted: repeat `stellar-operator reset`")]
+    #[error(
+        "the nodes have changed since they were listed, so nothing was deleted: run `stellar-operator reset` again"
+    )]
     Changed,
     #[error(
-        "the Deployment {0} names another database than its spec, so neither was emptied: repeat `stellar-operator reset` once the validators vote"
+        "Deployment {0} and its StellarNode refer to different databases, so neither was emptied: run \
+         `stellar-operator reset` again once the validators are voting"
     )]
     OtherDatabase(String),
     #[error(
-        "{0} stays stopped: another Horizon uses its database, which may hold lost ledgers. Delete that StellarNode and repeat `stellar-operator reset`, or follow the steps by hand in docs/backup.md"
+        "{0} stays stopped: another Horizon uses its database, which may contain ledgers that the recovery lost. \
+         Delete the other StellarNode and run `stellar-operator reset` again, or follow the manual steps in \
+         docs/backup.md"
     )]
     InUse(String),
-    #[error("--timeout is over, and it still waits for {0}")]
+    #[error("--timeout expired while waiting for {0}")]
     Timeout(String),
-    #[error("psql has failed: see `kubectl logs {pod} --namespace {namespace}`. docs/backup.md has the steps by hand")]
+    #[error(
+        "psql has failed to empty the database: see `kubectl logs {pod} --namespace {namespace}`, or follow the \
+         manual steps in docs/backup.md"
+    )]
     Psql { pod: String, namespace: String },
-    #[error("the pod {0} belongs to something else, and reset needs that name. docs/backup.md has the steps by hand")]
+    #[error("cannot create pod {0}, because an unrelated pod has that name: follow the manual steps in docs/backup.md")]
     NameTaken(String),
     #[error("the pod for psql cannot be built")]
     Pod(#[from] serde_json::Error),
     #[error("the program's list of images cannot be read")]
     Images(#[from] toml::de::Error),
-    #[error("the terminal cannot be used")]
+    #[error("failed to read from or write to the terminal")]
     Terminal(#[from] io::Error),
 }
 
@@ -97,7 +105,7 @@ impl ResetArgs {
             Confirmation::Prompt
         };
         match Box::pin(reset.offer(confirmation, out)).await? {
-            Outcome::NotNeeded => writeln!(out, "No Horizon or RPC of this namespace waits for a reset.")?,
+            Outcome::NotNeeded => writeln!(out, "No Horizon or RPC node in this namespace needs a reset.")?,
             Outcome::Declined => return Ok(ExitCode::FAILURE),
             Outcome::Done => {}
         }
@@ -140,18 +148,18 @@ impl Reset {
 
         writeln!(
             out,
-            "These are stopped, because they may hold lost ledgers. A reset deletes:"
+            "These nodes are stopped, because they may contain ledgers that the recovery lost. A reset deletes:"
         )?;
         for Target { name, data, .. } in &targets {
             writeln!(out, "  {name}: {}", plain(&data.to_string()))?;
         }
         writeln!(
             out,
-            "They begin again at the last checkpoint, without earlier transactions and events."
+            "The nodes will start from the last checkpoint, without earlier transactions and events."
         )?;
 
         let is_confirmed = match confirmation {
-            Confirmation::Prompt => confirm("Delete that?", out)?,
+            Confirmation::Prompt => confirm("Delete this data?", out)?,
             Confirmation::AssumeYes => true,
             Confirmation::AssumeNo => false,
         };
@@ -159,7 +167,8 @@ impl Reset {
             let namespace = plain(&self.namespace);
             writeln!(
                 out,
-                "Nothing was deleted. They stay stopped until you run: stellar-operator reset --namespace {namespace}"
+                "Nothing was deleted. The nodes stay stopped until you run: stellar-operator reset --namespace \
+                 {namespace}"
             )?;
             return Ok(Outcome::Declined);
         }
@@ -221,7 +230,7 @@ impl Reset {
     }
 
     async fn wait_for_final_state(&self, name: &str) -> Result<&'static str, ResetError> {
-        let description = format!("{name} to serve: `stellar-operator wait` says why");
+        let description = format!("{name} to become ready: run `stellar-operator wait` to see why");
         self.wait_for(description, async || {
             let nodes = self.nodes().await?;
             let node = nodes.iter().find(|node| node.name_any() == name);
@@ -252,13 +261,16 @@ impl Reset {
         }
 
         deadline(pods.create(&PostParams::default(), &pod)).await?;
-        writeln!(out, "  {node}: the pod {name} empties its database")?;
+        writeln!(out, "  {node}: emptying the database with pod {name}")?;
 
         let final_phase = self
-            .wait_for(format!("the pod {name}: `kubectl describe` says why"), async || {
-                let phase = deadline(pods.get(&name)).await?.status.and_then(|status| status.phase);
-                Ok(phase.filter(|phase| phase == "Succeeded" || phase == "Failed"))
-            })
+            .wait_for(
+                format!("pod {name} to finish: run `kubectl describe` on the pod to see why"),
+                async || {
+                    let phase = deadline(pods.get(&name)).await?.status.and_then(|status| status.phase);
+                    Ok(phase.filter(|phase| phase == "Succeeded" || phase == "Failed"))
+                },
+            )
             .await?;
         if final_phase == "Failed" {
             // Keep the pod, so that the user can read its log.
@@ -333,9 +345,9 @@ where
 /// Describes the state of a node after its reset. Returns `None` while the node is still starting.
 fn describe_final_state(CompleteNode { base, added }: &CompleteNode) -> Option<&'static str> {
     if base.spec.suspended || base.spec.replicas == 0 {
-        Some("it stays stopped, as its spec says")
+        Some("stays stopped, because it is suspended or scaled to zero")
     } else if is_condition_true(base, ConditionType::Ready) && added.status.recovery.is_none() {
-        Some("it serves")
+        Some("serving requests")
     } else {
         None
     }

@@ -80,7 +80,7 @@ fn failure_reason(status: Option<Status>) -> Option<String> {
         Some(status) => Some(
             status
                 .message
-                .unwrap_or_else(|| "its status gives no reason".to_owned()),
+                .unwrap_or_else(|| "the exit status contains no reason".to_owned()),
         ),
         None => Some("the connection ended without its exit status".to_owned()),
     }

@@ -53,10 +53,11 @@ const MAX_SEQUENCE_GUESSES: i64 = 50;
 pub(crate) struct SorobanLimitsArgs {
     #[command(flatten)]
     network: GroupSelector,
-    /// A file with the seed of the account that pays, in place of the root account
+    /// A file with the seed of the account that pays the fees. Default: the network's root account
     #[arg(long)]
     seed_file: Option<PathBuf>,
-    /// A file with the limits to reach, in place of testnet's: JSON as in stellar-core's soroban-settings/
+    /// A JSON file with the desired limits, in the format of stellar-core's soroban-settings/. Default: testnet's
+    /// limits
     #[arg(long)]
     settings_file: Option<PathBuf>,
     /// How long to wait for the new limits
@@ -74,10 +75,11 @@ pub(crate) enum LimitsError {
     Network(#[from] SelectionError),
     #[error("your account needs to list and patch stellarnodes, and to exec in pods")]
     Forbidden(#[source] ApiError),
-    #[error("a request failed: repeat the command")]
+    #[error("a request to the API server failed: run the command again")]
     Api(#[source] ApiError),
     #[error(
-        "no validator of a private network votes in that group: wait for one, or give --namespace, --name or --group"
+        "the selected group has no voting validator on a private network: wait until one is voting, or select \
+         another network with --namespace, --name or --group"
     )]
     NoGroup,
     #[error(
@@ -90,7 +92,7 @@ pub(crate) enum LimitsError {
         pod: String,
         reason: String,
     },
-    #[error("{0} votes for other settings: remove its upgrades.sorobanSettingsKey, and repeat the command")]
+    #[error("{0} already votes for other settings: remove its upgrades.sorobanSettingsKey, and run the command again")]
     OtherKey(String),
     #[error("--settings-file cannot be used")]
     SettingsFile(#[from] FileError),
@@ -98,16 +100,23 @@ pub(crate) enum LimitsError {
     SeedFile(#[source] io::Error),
     #[error("--seed-file cannot be used")]
     Seed(#[from] ConfigError),
-    #[error("`stellar-core get-settings-upgrade-txs` made no transactions: the image needs stellar-core 23 or later")]
+    #[error(
+        "`stellar-core get-settings-upgrade-txs` produced no transactions: the image needs stellar-core 23 or later"
+    )]
     NoProposal,
     #[error(
-        "the sequence number of account {0} is unknown: start a Horizon or Stellar RPC, or give --seed-file of an account that exists"
+        "the sequence number of account {0} is unknown: start a Horizon or Stellar RPC node, or use --seed-file with \
+         an existing account"
     )]
     Sequence(String),
-    #[error("stellar-core refuses a transaction: {0}; if the account is locked or empty, give --seed-file of another")]
+    #[error(
+        "stellar-core rejected a transaction: {0}; if the account is locked or has no funds, use --seed-file with \
+         another account"
+    )]
     Refused(String),
     #[error(
-        "the limits have not changed within --timeout: see the condition Upgraded of the validators, and repeat the command"
+        "the limits have not changed within --timeout: check the validators' Upgraded condition, and run the command \
+         again"
     )]
     Timeout,
     #[error("the terminal or the connection to the pod failed")]
@@ -134,8 +143,8 @@ impl SorobanLimitsArgs {
     /// Returns the desired limits, and a description of their origin for messages.
     fn target(&self) -> Result<(Target, String), FileError> {
         Ok(match &self.settings_file {
-            Some(file) => (Target::read(File::open(file)?)?, "the file's".to_owned()),
-            None => (Target::testnet(), format!("testnet's of {TESTNET_DATE}")),
+            Some(file) => (Target::read(File::open(file)?)?, "the file's values".to_owned()),
+            None => (Target::testnet(), format!("testnet's values of {TESTNET_DATE}")),
         })
     }
 
@@ -169,7 +178,7 @@ impl SorobanLimitsArgs {
         };
         writeln!(
             out,
-            "Account {} proposes the settings, in four ledgers.",
+            "Account {} proposes the settings, which takes four ledgers.",
             seed.public_key()
         )?;
         let key = group.propose(&seed, &upgrade).await?;
@@ -291,7 +300,7 @@ impl Group {
 
     fn unexpected_response(&self, response: &str) -> LimitsError {
         self.container
-            .command_error("curl", &format!("stellar-core answers {response:?}"))
+            .command_error("curl", &format!("unexpected response from stellar-core: {response:?}"))
     }
 
     /// Repeats an HTTP command until `is_done` accepts the response. A busy stellar-core may fail some requests.

@@ -18,17 +18,17 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 pub(crate) enum FileError {
     #[error(transparent)]
     Read(#[from] io::Error),
-    #[error("it has more than {MAX_FILE_BYTES} bytes")]
+    #[error("the file is larger than {MAX_FILE_BYTES} bytes")]
     TooLarge,
-    #[error("line {0} does not fit: give JSON like soroban-settings/testnet_settings_upgrade.json of stellar-core")]
+    #[error("line {0} is invalid: expected JSON like stellar-core's soroban-settings/testnet_settings_upgrade.json")]
     Format(usize),
-    #[error("it has {0} twice: remove one")]
+    #[error("the file contains {0} twice: remove one of the entries")]
     Duplicate(Name),
     #[error("{0} needs a whole number from {1} to {2}")]
     Number(Name, i64, i64),
     #[error("{0} is too low for {1}, and stellar-core would refuse that: raise it")]
     Order(Name, Name),
-    #[error("it has no entry with a limit, such as contract_compute_v0")]
+    #[error("the file has no entry with a limit, such as contract_compute_v0")]
     NoLimit,
 }
 
@@ -160,7 +160,7 @@ mod tests {
     #[test]
     fn a_bad_file_is_refused_with_its_fault() {
         for (old, new, words) in [
-            ("7}", "7", "line 3 does not fit"),
+            ("7}", "7", "line 3 is invalid"),
             (
                 "7",
                 "-7",

@@ -38,8 +38,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct WaitArgs {
     #[command(flatten)]
     network: NetworkSelector,
-    /// How long to wait; 0s looks once. For StatefulSets with the label stellar.org/join, it counts from the last pod that began or
-    /// ended its slot
+    /// How long to wait; 0s checks once. For StatefulSets with the label stellar.org/join, the time counts from when a
+    /// pod last began or finished its restart
     #[arg(long, default_value = "15m", value_parser = duration)]
     timeout: Duration,
     #[command(flatten)]
@@ -54,17 +54,20 @@ pub(crate) enum WaitError {
     Network(#[from] SelectionError),
     #[error("your account needs to list stellarnodes, deployments and pods")]
     Forbidden(#[source] ApiError),
-    #[error("this cluster does not know {}: install the operator", labels::CRD_NAME)]
+    #[error(
+        "the CustomResourceDefinition {} is not installed in this cluster: install the operator",
+        labels::CRD_NAME
+    )]
     NotInstalled,
     #[error(transparent)]
     UserManaged(#[from] PeersCommandError),
-    #[error("a StatefulSet needs you: {0}")]
+    #[error("a user-managed StatefulSet needs manual action: {0}")]
     NeedsUser(String),
-    #[error("the network cannot be read")]
+    #[error("failed to list the network's objects")]
     Api(#[source] ApiError),
     #[error("the network is not usable within --timeout: {0}")]
     Timeout(String),
-    #[error("the stages cannot be printed")]
+    #[error("failed to write the output")]
     Output(#[from] io::Error),
 }
 
@@ -143,8 +146,8 @@ async fn joined_peer_lists(
         Err(error) if error.code() == Some(403) => {
             writeln!(
                 out,
-                "warning: your account may not list statefulsets in namespace {namespace}, so this does not wait for those with \
-                 the label {}: use an account with the role view",
+                "warning: your account may not list statefulsets in namespace {namespace}, so the command will not \
+                 wait for StatefulSets with the label {}: use an account with the role view",
                 labels::JOIN
             )?;
             Ok(BTreeSet::new())

@@ -87,7 +87,7 @@ impl Report {
             && let Some(command) = &blocker.logs_command
             && self.suggested_commands.insert(command.clone())
         {
-            lines.push(format!("its log may say why: {}", plain(command)));
+            lines.push(format!("check the container's log: {}", plain(command)));
         }
 
         lines

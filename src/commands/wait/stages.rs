@@ -18,7 +18,7 @@ use crate::crd::{self, CompleteNode, NodeType};
 use crate::kubernetes::watched::Pod;
 use crate::labels;
 
-const NO_POD: &str = "it has no ready pod yet";
+const NO_POD: &str = "no ready pod yet";
 
 /// The objects in a namespace, which may contain several networks.
 #[derive(Debug, Default)]
@@ -161,13 +161,16 @@ fn check_operator(namespace: &Namespace, network_name: &str, nodes: &[&CompleteN
             .iter()
             .any(|role| role.network_name(name) == network_name)
         {
-            let message = "it cannot be parsed, and its condition ConfigInvalid says why";
+            let message = "the StellarNode cannot be parsed: see its ConfigInvalid condition";
             return Some(Blocker::fault(name, message));
         }
     }
 
     let Some(first) = nodes.first() else {
-        return Some(Blocker::fault(&namespace.name, "the network has no StellarNode there"));
+        return Some(Blocker::fault(
+            &namespace.name,
+            "the network has no StellarNode in this namespace",
+        ));
     };
     if nodes.iter().all(|node| network::is_unseen(&node.base)) {
         let message = network::unseen_message(&namespace.name);
@@ -175,7 +178,7 @@ fn check_operator(namespace: &Namespace, network_name: &str, nodes: &[&CompleteN
     }
 
     let stale_node = nodes.iter().find(|node| has_stale_status(node))?;
-    let message = "no operator has seen its last change: check that one runs";
+    let message = "no operator has seen the last change to this StellarNode: check that the operator is running";
     Some(Blocker::pending(&stale_node.name_any(), message))
 }
 
@@ -215,7 +218,7 @@ fn check_protocol(validators: &[&CompleteNode]) -> Option<Blocker> {
     let node = validators.iter().find(|node| reports_protocol(node))?;
     let message = match find_condition(node, upgrade_votes::CONDITION) {
         Some(condition) => condition.message.as_str(),
-        None => "it has not reported its protocol yet",
+        None => "the validator has not reported its protocol yet",
     };
     Some(Blocker::pending(&node.name_any(), message))
 }

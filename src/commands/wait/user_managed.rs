@@ -93,7 +93,7 @@ fn node_states(plans: &[(OperatorState, Plan)], peer_lists: &BTreeSet<String>) -
                 is_spec_observed && !validator.is_outdated() && node.stateful_set.requested_restart.is_none();
             if state.severity == Severity::Healthy && validator.is_wanted() && !is_current {
                 state.severity = Severity::Waiting;
-                state.message = "its pod is still to be replaced".to_owned();
+                state.message = "waiting for the pod to be replaced".to_owned();
             }
 
             states.push(state);

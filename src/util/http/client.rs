@@ -16,17 +16,17 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) enum RequestError {
     #[error("no connection")]
     Connect(#[from] std::io::Error),
-    #[error("the exchange broke off")]
+    #[error("the HTTP request was interrupted")]
     Http(#[from] hyper::Error),
     #[error("the request cannot be built")]
     Request(#[from] axum::http::Error),
-    #[error("its answer was not read")]
+    #[error("failed to read the response")]
     Body(#[source] Box<dyn std::error::Error + Send + Sync>),
-    #[error("it answered {0}")]
+    #[error("the server answered {0}")]
     Status(StatusCode),
-    #[error("its answer is not UTF-8")]
+    #[error("the response is not UTF-8")]
     Text(#[from] std::string::FromUtf8Error),
-    #[error("it did not answer within {} s", REQUEST_TIMEOUT.as_secs())]
+    #[error("the server did not answer within {} s", REQUEST_TIMEOUT.as_secs())]
     Timeout,
 }
 
