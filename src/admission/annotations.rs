@@ -42,7 +42,7 @@ fn unknown_annotation_warning(name: &str) -> Option<String> {
     }
 
     let advice = if name == labels::JOIN {
-        "write it as a label".to_owned()
+        "set it as a label instead".to_owned()
     } else if let Some(candidate) = closest_annotation(name) {
         format!("did you mean {candidate}?")
     } else if domain == labels::GROUP {

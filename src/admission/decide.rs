@@ -16,8 +16,8 @@ use crate::util::json::Json;
 use crate::webhook::wire::response::Response;
 use crate::webhook::wire::review::{BadReview, Operation, Request, Review};
 
-const NO_NODE_WARNING: &str = "no StellarNode belongs to this StatefulSet, so no list of peers will have it: to connect it \
-                       without one, add the label stellar.org/join=stellar-peers";
+const NO_NODE_WARNING: &str = "no StellarNode belongs to this StatefulSet, so it will not be added to a peer list: to \
+    connect it without a StellarNode, add the label stellar.org/join=stellar-peers";
 
 /// The objects in a create or update request.
 struct Objects<'a> {
@@ -152,7 +152,7 @@ fn allow_unchecked(request: &Request<'_>) -> Response {
         Vec::new()
     } else {
         vec![format!(
-            "stellar-operator has no rules for {} {:?}: its webhook configuration should not send them",
+            "stellar-operator has no rules for {} {:?}: remove this kind from the operator's webhook configuration",
             request.kind.kind, request.kind.group
         )]
     };

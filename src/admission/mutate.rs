@@ -97,14 +97,15 @@ fn stateful_set(object: &Json<'_>, old: Option<&Json<'_>>, set: ValidatorSet<'_>
     if let Some(owner) = set.owner().filter(|_| replaces_pod) {
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
         mutation.warnings.push(format!(
-            "this restarts validator {owner} at once, not in its slot. To restart it in its slot: kubectl annotate stellarnode {owner} \
-             --namespace {namespace} --overwrite {}=NEW-VALUE",
+            "this change restarts validator {owner} at once, without waiting for a restart slot. To restart it safely \
+             instead, run: kubectl annotate stellarnode {owner} --namespace {namespace} --overwrite {}=NEW-VALUE",
             labels::RESTART
         ));
     }
     let Some(core) = core else {
         mutation.warnings.push(format!(
-            "no container of the pod is known as stellar-core, so {} was not added: name the container {:?}, or its port {:?}",
+            "no container of the pod is known as stellar-core, so {} was not added: name the container {:?}, or its \
+             port {:?}",
             labels::KNOWN_PEERS,
             labels::CORE_CONTAINER,
             labels::PEER_PORT_NAME,
@@ -147,7 +148,8 @@ impl Mutation {
         // `add` replaces an existing value.
         self.add(["metadata", "annotations", labels::PEER_PORT], json!(port));
         self.warnings.push(format!(
-            "metadata.annotations[{}]: changed to {port}, as the peer port was: write it so, or leave it out",
+            "metadata.annotations[{}]: changed to {port} to match the container's peer port: update the annotation in \
+             your manifest, or leave it out",
             labels::PEER_PORT
         ));
     }

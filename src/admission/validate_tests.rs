@@ -176,15 +176,15 @@ fn what_cannot_work_is_refused_with_the_fix() {
     let spec = |field: &str, value: Value| with(validator("v1"), &format!("/spec/{field}"), &value);
     for (object, field, word) in [
         (validator("v.1"), "metadata.name", "52"),
-        (validator("1v"), "metadata.name", "first a letter"),
-        (validator("v-"), "metadata.name", "last no -"),
+        (validator("1v"), "metadata.name", "start with a letter"),
+        (validator("v-"), "metadata.name", "end with a letter or digit"),
         (validator(&"a".repeat(53)), "metadata.name", "53 characters"),
         (
             spec("nodeType", json!("Core")),
             "spec.nodeType",
             "Validator, Horizon or SorobanRpc",
         ),
-        (spec("replicas", json!(2)), "spec.replicas", "write 1"),
+        (spec("replicas", json!(2)), "spec.replicas", "set replicas to 1"),
         (spec("replicas", json!(0)), "spec.replicas", "suspended: true"),
         (spec("horizonConfig", json!({})), "spec.horizonConfig", "remove it"),
         (spec("validatorConfig", Value::Null), "spec.validatorConfig", "needs it"),

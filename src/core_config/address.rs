@@ -10,7 +10,8 @@ pub(super) fn problem(address: &str) -> Option<String> {
     let (host, port) = split_host_port(address);
     if port.is_some_and(|port| port.contains(':')) {
         return Some(format!(
-            "{address:?} is an IPv6 address, which stellar-core cannot read: write host:port with a host name or an IPv4 address"
+            "{address:?} is an IPv6 address, which stellar-core cannot read: use host:port with a host name or an IPv4 \
+             address"
         ));
     }
 
@@ -20,20 +21,21 @@ pub(super) fn problem(address: &str) -> Option<String> {
             .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-'));
     if !is_valid_host {
         return Some(format!(
-            "{address:?} is not an address: write host or host:port, the host made of letters, digits, '.' and '-'"
+            "{address:?} is not an address: use host or host:port, where the host consists of letters, digits, '.' and \
+             '-'"
         ));
     }
 
     let looks_like_ipv4 = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     if looks_like_ipv4 && host.parse::<std::net::Ipv4Addr>().is_err() {
         return Some(format!(
-            "{address:?} is not an IPv4 address: write four numbers from 0 to 255, as 10.0.0.7"
+            "{address:?} is not an IPv4 address: use four numbers from 0 to 255, such as 10.0.0.7"
         ));
     }
 
     if port.is_some_and(|port| parse_port(port).is_none()) {
         return Some(format!(
-            "the port in {address:?} is not a port: write a number from 1 to 65535"
+            "the port in {address:?} is not a port: use a number from 1 to 65535"
         ));
     }
 

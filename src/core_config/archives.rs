@@ -352,7 +352,10 @@ pub(super) fn problems(config: &Table) -> Problems {
     let history: BTreeSet<&str> = archive_tables(config).map(|(name, _)| name.as_str()).collect();
     let duplicates = validator_archive_names(config).filter(|name| history.contains(name));
     problems.extend(duplicates.map(|name| {
-        format!("HISTORY.{name} has the name of an entry of VALIDATORS with an archive, which stellar-core refuses: give it another")
+        format!(
+            "HISTORY.{name} has the name of a VALIDATORS entry that also defines an archive, which stellar-core \
+             refuses: rename the archive"
+        )
     }));
 
     problems
@@ -367,8 +370,8 @@ pub(super) fn no_readable_archive_problem(config: &Table) -> Option<&'static str
 }
 
 /// The message for a config without a readable archive.
-pub const NONE_READABLE: &str = "no history archive can be read, and stellar-core does not start without one: write \
-     historyArchiveUrls with enableHistoryArchive: true, or history.publish: Volume";
+pub const NONE_READABLE: &str = "no history archive can be read, and stellar-core does not start without one: set \
+    historyArchiveUrls with enableHistoryArchive: true, or history.publish: Volume";
 
 /// Returns an error message if stellar-core cannot format an archive command (`formatString` in `HistoryArchive.cpp`).
 ///
@@ -376,14 +379,14 @@ pub const NONE_READABLE: &str = "no history archive can be read, and stellar-cor
 pub fn command_problem(place: &str, text: &str, files: u8) -> Option<String> {
     if text.chars().any(char::is_control) {
         return Some(format!(
-            "{place}: it holds a line break or another control character: write one line"
+            "{place}: the command contains a line break or another control character: put it on one line"
         ));
     }
 
     let problem = brace_problem(text, files)?;
     let placeholders: Vec<String> = (0..files).map(|number| format!("{{{number}}}")).collect();
     Some(format!(
-        "{place}: {problem}, which stellar-core refuses: write {} for the files, and {{{{ or }}}} for a brace",
+        "{place}: {problem}, which stellar-core refuses: use {} for the files, and {{{{ or }}}} for a brace",
         placeholders.join(" and ")
     ))
 }
@@ -399,14 +402,14 @@ fn brace_problem(text: &str, placeholder_count: u8) -> Option<String> {
         }
 
         if rest.starts_with('}') {
-            return Some("it has a } without {".to_owned());
+            return Some("the command has a } without {".to_owned());
         }
         let Some((field, after)) = rest[1..].split_once('}') else {
-            return Some("it has a { without }".to_owned());
+            return Some("the command has a { without }".to_owned());
         };
         match field.parse::<u8>() {
             Ok(number) if number < placeholder_count && field.len() == 1 => rest = after,
-            _ => return Some(format!("it has {{{}}}", truncate(field.to_owned(), 20))),
+            _ => return Some(format!("the command has {{{}}}", truncate(field.to_owned(), 20))),
         }
     }
 

@@ -81,12 +81,12 @@ fn a_config_without_an_archive_to_read_is_refused() {
         (history("x", "mkdir=\"mkdir /a/{0}\""), "neither get nor put"),
         (history("x", ""), "neither get nor put"),
         (history("x", "get=\"\""), "neither get nor put"),
-        (with("put=\"cp {0} /a/{2}\""), "HISTORY.x.put: it has {2}"),
+        (with("put=\"cp {0} /a/{2}\""), "HISTORY.x.put: the command has {2}"),
         (with("put=\"cp {0} /a/{\""), "a { without }"),
         (with("put=\"cp {0} /a/}\""), "a } without {"),
-        (with("put=\"cp {0} {name}\""), "it has {name}"),
-        (with("mkdir=\"mkdir /a/{1}\""), "HISTORY.x.mkdir: it has {1}"),
-        (history("x", "get=\"curl {2} {1}\""), "it has {2}"),
+        (with("put=\"cp {0} {name}\""), "the command has {name}"),
+        (with("mkdir=\"mkdir /a/{1}\""), "HISTORY.x.mkdir: the command has {1}"),
+        (history("x", "get=\"curl {2} {1}\""), "the command has {2}"),
     ] {
         let problems = refused(PRIVATE, &more);
         assert!(

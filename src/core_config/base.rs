@@ -186,7 +186,8 @@ fn merge(base: &mut Table, from: Table, problems: &mut Problems) {
                 for (name, archive) in new_archives {
                     if archives.contains_key(&name) {
                         problems.push(format!(
-                            "HISTORY.{name} in coreConfig has the name of an archive that the operator adds: give it another"
+                            "HISTORY.{name} in coreConfig has the name of an archive that the operator adds: rename \
+                             your archive"
                         ));
                     }
                     archives.insert(name, archive);
@@ -208,7 +209,7 @@ fn merge(base: &mut Table, from: Table, problems: &mut Problems) {
 pub(super) fn url_problem(url: &str, alternative: &str) -> Option<String> {
     let Some(rest) = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")) else {
         return Some(format!(
-            "{url:?} is not an http:// or https:// URL: write one{alternative}"
+            "{url:?} is not an http:// or https:// URL: use an HTTP URL{alternative}"
         ));
     };
 
@@ -220,7 +221,7 @@ pub(super) fn url_problem(url: &str, alternative: &str) -> Option<String> {
     }
 
     Some(format!(
-        "{url:?} holds blanks, quotes or signs that a command line gives a meaning to (stellar-core would run them): write \
-             http://host/path with letters, digits and -._~:/@+,=% only"
+        "{url:?} contains spaces, quotes or other characters that are unsafe in the download command that stellar-core \
+         runs: use http://host/path with only letters, digits and -._~:/@+,=%"
     ))
 }

@@ -128,7 +128,7 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
             ),
             // The SDK refuses this key in `NewCaptiveCoreTomlFromData`.
             ("BUCKET_DIR_PATH", _) => problems.push(
-                "BUCKET_DIR_PATH is refused by Horizon and by Stellar RPC, whose storage is their own: remove it"
+                "BUCKET_DIR_PATH is refused by Horizon and by Stellar RPC, which manage their own storage: remove it"
                     .to_owned(),
             ),
             ("NODE_IS_VALIDATOR", Value::Boolean(true)) => {
@@ -145,7 +145,7 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
             )),
             ("NETWORK_PASSPHRASE", Value::String(passphrase)) if Network::parse(passphrase) != *network => {
                 problems.push(format!(
-                    "NETWORK_PASSPHRASE is that of {} and spec.network is {}: remove it",
+                    "NETWORK_PASSPHRASE belongs to {} but spec.network is {}: remove it",
                     Network::parse(passphrase).display_name(),
                     network.display_name()
                 ));
@@ -157,8 +157,7 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
     problems.extend(validator_list_problems(&table));
     if !has_validators(&table) && !network.is_private() {
         problems.push(
-            "captiveCoreConfig has neither [QUORUM_SET] nor [[VALIDATORS]]: name the validators that it trusts"
-                .to_owned(),
+            "captiveCoreConfig has neither [QUORUM_SET] nor [[VALIDATORS]]: name the validators to trust".to_owned(),
         );
     }
 
@@ -212,7 +211,8 @@ pub(crate) fn captive_warnings(text: &str, operator_adds_peers: bool) -> Vec<Str
     let has_peers = operator_adds_peers || has_address || config.contains_key("PREFERRED_PEERS");
     if has_validators(&config) && !has_peers {
         warnings.push(
-            "it names no peer, so the captive core dials nobody: write PREFERRED_PEERS, or ADDRESS in VALIDATORS"
+            "the config names no peer, so the captive core cannot connect to the network: set PREFERRED_PEERS, or \
+             ADDRESS in VALIDATORS"
                 .to_owned(),
         );
     }
@@ -283,13 +283,13 @@ pub fn unlisted_keys(text: &str) -> Vec<String> {
     let mut warnings = Problems::default();
     for key in table.keys().filter(|key| !SDK_KEYS.contains(&key.as_str())) {
         let advice = if key == labels::KNOWN_PEERS {
-            "; write PREFERRED_PEERS"
+            "; use PREFERRED_PEERS"
         } else {
             ""
         };
         warnings.push(format!(
-            "{key} is not in the operator's list of captive core settings: Horizon or Stellar RPC exits at \
-                 start if it does not know the key{advice}"
+            "{key} is not in the operator's list of captive core settings: Horizon or Stellar RPC exits at start if it \
+             does not know the key{advice}"
         ));
     }
     warnings.into_vec()
@@ -311,7 +311,7 @@ pub fn history_archives(network: &Network) -> &'static [&'static str] {
 /// Returns an error message if `url` cannot be passed to Horizon or RPC, which take a comma-separated list of archives.
 pub fn archive_problem(url: &str) -> Option<String> {
     if url.contains(',') {
-        return Some(format!("{url:?} holds a comma: write one URL an entry"));
+        return Some(format!("{url:?} contains a comma: list each URL as a separate entry"));
     }
     base::url_problem(url, "")
 }
@@ -343,7 +343,7 @@ mod tests {
         for (text, word) in [
             (
                 "BUCKET_DIR_PATH='a'\n[QUORUM_SET]\nVALIDATORS=['a']\n",
-                "whose storage is their own",
+                "manage their own storage",
             ),
             ("[QUORUM_SET", "not TOML"),
             ("[[HOME_DOMAINS]]\nHOME_DOMAIN='a'\nQUALITY='LOW'", "neither"),
@@ -374,12 +374,12 @@ mod tests {
             (sound.replace(key, ""), "VALIDATORS \"one\": PUBLIC_KEY is missing", ""),
             (sound.replace(key, "GABC"), "not a public key", ""),
             (sound.replace("QUALITY='LOW'\n", ""), "no quality", ""),
-            (sound.replace("LOW", "BEST"), "write LOW, MEDIUM, HIGH or CRITICAL", ""),
+            (sound.replace("LOW", "BEST"), "use LOW, MEDIUM, HIGH or CRITICAL", ""),
             (sound.replace("ADDRESS='one'", "ADDRESS='one:port'"), "ADDRESS", ""),
             (format!("{sound}HISTROY='a'\n"), "has no key \"HISTROY\"", ""),
             (format!("{sound}{entry}"), "is given twice", ""),
             (in_domain("MEDIUM"), "", ""),
-            (in_domain("BEST"), "write LOW, MEDIUM, HIGH or CRITICAL", ""),
+            (in_domain("BEST"), "use LOW, MEDIUM, HIGH or CRITICAL", ""),
             (in_domain("HIGH"), "need at least 3", ""),
             (in_domain("LOW") + &domain("LOW"), "listed twice", ""),
             (sound.clone() + &domain("LOW"), "here and in HOME_DOMAINS", ""),
@@ -391,7 +391,7 @@ mod tests {
             ),
             (format!("UNSAFE_QUORUM=true\nPREFERRED_PEERS=['a:1']\n{entry}"), "", ""),
             (set(key), "", ""),
-            (set(key) + &domain("BEST"), "write LOW, MEDIUM, HIGH or CRITICAL", ""),
+            (set(key) + &domain("BEST"), "use LOW, MEDIUM, HIGH or CRITICAL", ""),
             (set("GABC"), "", "not a public key"),
             (
                 format!("DATABASE='postgresql://password=a'\n{sound}"),

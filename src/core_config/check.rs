@@ -20,7 +20,7 @@ pub fn check_validator(config: &ValidatorConfig, keys: Keys) -> Vec<Problem> {
     let messages = config.known_peers.iter().filter_map(|peer| address::problem(peer));
     problems.extend(in_field("spec.validatorConfig.knownPeers", messages.collect()));
 
-    let alternative = ", or for another store the commands that reach it, below [HISTORY.name] in coreConfig";
+    let alternative = ", or configure the commands for another kind of store under [HISTORY.name] in coreConfig";
     let messages = config
         .history_archive_urls
         .iter()
@@ -33,7 +33,8 @@ pub fn check_validator(config: &ValidatorConfig, keys: Keys) -> Vec<Problem> {
         // `KNOWN_PEERS` is always reserved, so it has been reported already.
         if key != labels::KNOWN_PEERS && parse_core_config(config).contains_key(key) {
             messages.push(format!(
-                "{key} is where peersAs puts the peers: list yours in spec.validatorConfig.knownPeers"
+                "{key} is set by the operator because of peersAs: list your own peers in \
+                 spec.validatorConfig.knownPeers"
             ));
         }
         problems.extend(in_field("spec.validatorConfig.coreConfig", messages));
@@ -60,7 +61,7 @@ fn quorum_text_problems(text: &str, config: &ValidatorConfig) -> Problems {
         Ok(quorum) => quorum,
         Err(error) => {
             problems.push(format!(
-                "{error}: write the part of stellar-core.cfg that begins with [QUORUM_SET] or [[VALIDATORS]]"
+                "{error}: use the part of stellar-core.cfg that begins with [QUORUM_SET] or [[VALIDATORS]]"
             ));
             return problems;
         }
@@ -79,8 +80,8 @@ fn quorum_text_problems(text: &str, config: &ValidatorConfig) -> Problems {
 pub fn quorum_warnings(config: &ValidatorConfig) -> Vec<String> {
     match failures_tolerated(config) {
         Some(0) => vec![
-            "this quorum set tolerates no failure: every restart of one of its validators can halt this one for a few ledgers; \
-             with 4 equal validators and THRESHOLD_PERCENT=67 it tolerates one"
+            "this quorum set tolerates no failure: restarting any of its members can halt this validator for a few \
+             ledgers; 4 equal validators with THRESHOLD_PERCENT=67 would tolerate one failure"
                 .to_owned(),
         ],
         Some(_) | None => Vec::new(),
@@ -95,9 +96,9 @@ pub fn preferred_warning(config: &ValidatorConfig) -> Option<String> {
     }
 
     Some(
-        "PREFERRED_PEERS_ONLY is true and the discovered peers go into KNOWN_PEERS, so this validator dials none of them: set \
-         spec.validatorConfig.peersAs to Preferred, or remove PREFERRED_PEERS_ONLY"
-            .to_owned()
+        "PREFERRED_PEERS_ONLY is true and the discovered peers go into KNOWN_PEERS, so this validator dials none of \
+         them: set spec.validatorConfig.peersAs to Preferred, or remove PREFERRED_PEERS_ONLY"
+            .to_owned(),
     )
 }
 
@@ -197,9 +198,9 @@ pub(super) fn quorum_problems(mut quorum: Table, core: &Table, home_domain: Opti
 
     if !quorum.contains_key("QUORUM_SET") && !quorum.contains_key("VALIDATORS") {
         problems.push(
-            "quorumSet has neither [QUORUM_SET] nor [[VALIDATORS]]: name the validators that it trusts, as [QUORUM_SET] with \
+            "quorumSet has neither [QUORUM_SET] nor [[VALIDATORS]]: name the validators to trust, as [QUORUM_SET] with \
              THRESHOLD_PERCENT and VALIDATORS, or as [[HOME_DOMAINS]] and [[VALIDATORS]]"
-                .to_owned(),
+            .to_owned(),
         );
         return problems;
     }
@@ -279,14 +280,14 @@ fn cross_key_problems(table: &Table, version: Keys) -> Vec<String> {
 /// Checks that `HISTORY` is a table of archives, each of which has only the strings `get`, `put` and `mkdir`.
 pub(super) fn history_problems(history: &Value) -> Vec<String> {
     let Some(archives) = history.as_table() else {
-        return vec!["HISTORY is not a table: write each archive below [HISTORY.name]".to_owned()];
+        return vec!["HISTORY is not a table: define each archive under [HISTORY.name]".to_owned()];
     };
 
     let mut problems = Problems::default();
     for (name, archive) in archives {
         let Some(commands) = archive.as_table() else {
             problems.push(format!(
-                "HISTORY.{name} is {}: write it below [HISTORY.{name}]",
+                "HISTORY.{name} is {}: define the archive as a table under [HISTORY.{name}]",
                 keys::describe_value(archive)
             ));
             continue;
@@ -298,7 +299,7 @@ pub(super) fn history_problems(history: &Value) -> Vec<String> {
                 ));
             } else if !value.is_str() {
                 problems.push(format!(
-                    "HISTORY.{name}.{key} is {}: write a command as a string",
+                    "HISTORY.{name}.{key} is {}: the command must be a string",
                     keys::describe_value(value)
                 ));
             }

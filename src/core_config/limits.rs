@@ -26,7 +26,10 @@ const MAX_PATH_DEPTH: usize = 12;
 /// Checks a text before it is parsed. Counting with the parser's own lexer ensures that no syntax can hide a table.
 pub(super) fn check_text(text: &str) -> Result<(), String> {
     if text.len() > MAX_CONFIG_BYTES {
-        return Err(format!("it has {} bytes: write at most {MAX_CONFIG_BYTES}", text.len()));
+        return Err(format!(
+            "it has {} bytes: shorten it to at most {MAX_CONFIG_BYTES}",
+            text.len()
+        ));
     }
     // Everything counted below takes at least one byte, so a short text cannot exceed even the lowest limit.
     if text.len() <= MAX_TABLES {
@@ -52,14 +55,14 @@ pub(super) fn check_text(text: &str) -> Result<(), String> {
 
         if tables > MAX_TABLES {
             return Err(format!(
-                "it has more than {MAX_TABLES} tables and parts of dotted keys: write fewer"
+                "it has more than {MAX_TABLES} tables and parts of dotted keys: use fewer"
             ));
         }
         if values > MAX_VALUES {
-            return Err(format!("it has more than {MAX_VALUES} lines and values: write fewer"));
+            return Err(format!("it has more than {MAX_VALUES} lines and values: use fewer"));
         }
         if tokens > MAX_TOKENS {
-            return Err(format!("it has more than {MAX_TOKENS} words and signs: write fewer"));
+            return Err(format!("it has more than {MAX_TOKENS} TOML tokens: shorten it"));
         }
 
         if kind != TokenKind::Whitespace {
@@ -73,7 +76,7 @@ pub(super) fn check_text(text: &str) -> Result<(), String> {
 /// Checks that a parsed config will not grow excessively when it is written.
 pub(super) fn check_table(table: &Table) -> Result<(), String> {
     if table.len() > MAX_KEYS {
-        return Err(format!("it has {} keys: write at most {MAX_KEYS}", table.len()));
+        return Err(format!("it has {} keys: use at most {MAX_KEYS}", table.len()));
     }
     check_paths(table, MAX_PATH_LENGTH, MAX_PATH_DEPTH)
 }
@@ -82,11 +85,13 @@ fn check_paths(table: &Table, length_left: usize, depth_left: usize) -> Result<(
     for (key, value) in table {
         let Some(length_left) = length_left.checked_sub(key.len()) else {
             return Err(format!(
-                "a key and the names of the tables around it have more than {MAX_PATH_LENGTH} characters: write shorter names"
+                "the full path of a key has more than {MAX_PATH_LENGTH} characters: use shorter names"
             ));
         };
         let Some(depth_left) = depth_left.checked_sub(1) else {
-            return Err(format!("a key is more than {MAX_PATH_DEPTH} tables deep: nest fewer"));
+            return Err(format!(
+                "a key is more than {MAX_PATH_DEPTH} tables deep: reduce the nesting"
+            ));
         };
 
         check_nested_paths(value, length_left, depth_left)?;

@@ -31,7 +31,7 @@ fn each_way_to_make_tables_is_refused_before_the_parser_runs() {
         (" \t[[k]]\r\n", 5001, "tables"),
         ("k%={a={b={}}}\n", 1700, "tables"),
         ("k%=[[[[[[1]]]]]]\n", 4000, "values"),
-        ("] ", 100_000, "words and signs"),
+        ("] ", 100_000, "TOML tokens"),
     ] {
         let reason = check_text(&format!("[HISTORY]\n{}", repeated(piece, count))).unwrap_err();
         assert!(reason.contains(words), "{piece}: {reason}");

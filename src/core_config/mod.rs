@@ -112,8 +112,8 @@ pub(crate) fn network_mismatch(list: &PeerList, network: Option<&str>) -> Option
     let own_network = network?;
     let list_network = list.other_network(own_network)?;
     Some(format!(
-        "is the list of {} and this validator is on {}, so only the user's own peers are used: give it another \
-         validatorConfig.knownPeersRef.name",
+        "is the list of {} and this validator is on {}, so only the user's own peers are used: set another \
+         validatorConfig.knownPeersRef.name for this validator",
         Network::parse(list_network).display_name(),
         Network::parse(own_network).display_name(),
     ))
@@ -124,17 +124,17 @@ pub(crate) fn network_mismatch(list: &PeerList, network: Option<&str>) -> Option
 pub enum ConfigError {
     #[error("{what} is not TOML: {reason}")]
     Toml { what: &'static str, reason: String },
-    #[error("{what} is larger than any config that stellar-core is given: {reason}")]
+    #[error("{what} is larger than the operator allows for a stellar-core config: {reason}")]
     TooLarge { what: &'static str, reason: String },
     #[error("spec.validatorConfig is absent: only a validator with that block has a stellar-core config")]
     NoValidator,
     #[error(
-        "spec.validatorConfig.quorumSet is absent and {network} has no default: name the validators that it trusts, as \
+        "spec.validatorConfig.quorumSet is absent and {network} has no default: name the validators to trust, as \
          [QUORUM_SET] with THRESHOLD_PERCENT and VALIDATORS, or as [[HOME_DOMAINS]] and [[VALIDATORS]]"
     )]
     NoQuorumSet { network: String },
     #[error(
-        "captiveCoreConfig is absent and {network} has no default: name the validators that it trusts, as [[HOME_DOMAINS]] \
+        "captiveCoreConfig is absent and {network} has no default: name the validators to trust, as [[HOME_DOMAINS]] \
          and [[VALIDATORS]] with ADDRESS and HISTORY, or as PREFERRED_PEERS and [QUORUM_SET]"
     )]
     NoCaptiveCoreConfig { network: String },

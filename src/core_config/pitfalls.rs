@@ -47,7 +47,8 @@ pub(crate) fn core_config_warnings(text: &str, network: &Network, mounts: &[&str
     for key in PARALLEL_APPLY {
         if network.is_private() && is_enabled(&config, key) {
             warnings.push(format!(
-                "with {key} a power cut can halt a private network until `stellar-operator recover`: remove the key"
+                "with {key}, a power cut can halt a private network until you run `stellar-operator recover`: remove \
+                 the key"
             ));
         }
     }
@@ -132,7 +133,9 @@ pub(crate) fn command_warning(key: &str, command: &str, mounts: &[&str]) -> Opti
 /// names.
 fn placeholder_warning(key: &str, command: &str) -> Option<String> {
     if command.split_ascii_whitespace().next()?.contains("://") {
-        return Some("it is a URL, and stellar-core runs it as a program: write curl -sf URL/{0} -o {1}".to_owned());
+        return Some(
+            "the value is a URL, but stellar-core runs it as a command: use curl -sf URL/{0} -o {1}".to_owned(),
+        );
     }
 
     // A store without directories can have `mkdir="true"`.
@@ -145,7 +148,7 @@ fn placeholder_warning(key: &str, command: &str) -> Option<String> {
         .iter()
         .find(|placeholder| !command.contains(*placeholder))?;
     Some(format!(
-        "it lacks {missing}, so stellar-core cannot tell it the file: write {} where the paths belong",
+        "the command lacks {missing}, so stellar-core cannot pass it the file name: put {} where the paths belong",
         placeholders.join(" and ")
     ))
 }
@@ -161,8 +164,8 @@ fn program_warning(command: &str, mounts: &[&str]) -> Option<String> {
     let has_shell_syntax = command.contains(['"', '\'', '`', '$']) || words.iter().any(|word| is_shell_operator(word));
     if has_shell_syntax && !is_script {
         return Some(
-            "stellar-core splits it at blanks and runs no shell, so quotes, $, |, > and && reach the program as they are: \
-             put such a command into a script of the image"
+            "stellar-core splits the command at spaces and runs no shell, so quotes, $, |, > and && are passed on \
+             literally: put the command into a script in the image"
                 .to_owned(),
         );
     }
@@ -178,7 +181,7 @@ fn program_warning(command: &str, mounts: &[&str]) -> Option<String> {
         return None;
     }
     Some(format!(
-        "only {data} and csi volumes without readOnly are writable and outlast the pod: write a path below one of them",
+        "only {data} and csi volumes without readOnly are writable and outlast the pod: use a path below one of them",
         data = pod_paths::DATA_DIR
     ))
 }

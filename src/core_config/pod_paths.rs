@@ -160,15 +160,16 @@ pub fn seed_dir(file: &str) -> Result<&str, String> {
         .is_some_and(|path| path.split('/').all(|part| !matches!(part, "" | "." | "..")));
     if !is_clean_absolute_path || dir.is_empty() || file.contains(':') {
         return Err(format!(
-            "{file:?} is not the path of a file in a directory of its own: write one without :, . and .., for example \
-             /mnt/secrets/seed"
+            "{file:?} is not the path of a file in a directory of its own: use an absolute path without colons or . \
+             and .. components, for example /mnt/secrets/seed"
         ));
     }
 
     for other in RENDER_CONFIG_MOUNTS {
         if Path::new(dir).starts_with(other) || Path::new(other).starts_with(dir) {
             return Err(format!(
-                "{dir} cannot hold it, for the operator mounts {other}: write another path, for example /mnt/secrets/seed"
+                "the seed's volume cannot be mounted at {dir}, because the operator mounts {other}: use another path, \
+                 for example /mnt/secrets/seed"
             ));
         }
     }

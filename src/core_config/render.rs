@@ -229,17 +229,17 @@ fn database_problem(database: &str) -> Option<String> {
     let backends = ["postgresql://", "sqlite3://"];
     if !backends.iter().any(|backend| database.starts_with(backend)) {
         return Some(
-            "the database's connection string names no database that stellar-core knows: write for example \
-             postgresql://dbname=core host=db user=core password=… into the Secret"
+            "the database's connection string names no database that stellar-core knows: set the Secret to a value \
+             such as postgresql://dbname=core host=db user=core password=…"
                 .to_owned(),
         );
     }
 
     if database.contains(char::is_control) {
         return Some(
-        "the database's connection string holds a line break or another control character: write it on one line into the \
-         Secret"
-            .to_owned()
+            "the database's connection string contains a line break or another control character: put it on one line \
+             in the Secret"
+                .to_owned(),
         );
     }
 

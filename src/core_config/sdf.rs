@@ -47,7 +47,8 @@ pub(crate) fn wrong_network_problem(text: &str, network: &Network) -> Option<Str
             && let Some(marker) = markers.iter().find(|marker| appears_outside_comments(text, marker))
         {
             return Some(format!(
-                "{marker} is SDF's on {name}, and the network is {own_network}: name validators and archives of that network, or correct it"
+                "{marker} belongs to SDF's {name} nodes, but this node is on {own_network}: use validators and \
+                 archives of this node's network, or correct the network"
             ));
         }
     }

@@ -28,13 +28,15 @@ impl Seed {
             return Err(ConfigError::Seed("it is empty"));
         }
         if text.contains('=') {
-            return Err(ConfigError::Seed("it is a line NAME=VALUE; write the seed alone"));
+            return Err(ConfigError::Seed("it has the form NAME=VALUE; store only the seed"));
         }
         if text.contains(['"', '\'', '`', '“', '”', '‘', '’']) {
-            return Err(ConfigError::Seed("it has stray quotes; write the seed alone"));
+            return Err(ConfigError::Seed("it has stray quotes; store only the seed"));
         }
         if text.starts_with('G') {
-            return Err(ConfigError::Seed("it is a public key (G…), the seed starts with S"));
+            return Err(ConfigError::Seed(
+                "it is a public key (G…), whereas a seed starts with S",
+            ));
         }
 
         // stellar-core allows a name after the seed (`parseNodeID`). It is dropped, because rendered configs use
@@ -42,18 +44,19 @@ impl Seed {
         let (text, name) = text.split_once([' ', '\t']).unwrap_or((text, ""));
         if text.contains(char::is_whitespace) || name.trim_start().contains(char::is_whitespace) || has_seed(name) {
             return Err(ConfigError::Seed(
-                "it has more than a seed and a name; write the seed alone",
+                "it has more than a seed and a name; store only the seed",
             ));
         }
 
-        let key = PrivateKey::from_string(text).map_err(|_| ConfigError::Seed("its form or its checksum is wrong"))?;
+        let key =
+            PrivateKey::from_string(text).map_err(|_| ConfigError::Seed("its format or its checksum is wrong"))?;
         let pair = Ed25519KeyPair::from_seed_unchecked(&key.0)
-            .map_err(|_| ConfigError::Seed("no key pair follows from it"))?;
+            .map_err(|_| ConfigError::Seed("no key pair can be derived from it"))?;
         let public: [u8; 32] = pair
             .public_key()
             .as_ref()
             .try_into()
-            .map_err(|_| ConfigError::Seed("no key pair follows from it"))?;
+            .map_err(|_| ConfigError::Seed("no key pair can be derived from it"))?;
 
         Ok(Self {
             text: text.to_owned(),
@@ -68,7 +71,7 @@ impl Seed {
 
     pub(crate) fn random() -> Result<Self, ConfigError> {
         let bytes = ring::rand::generate(&ring::rand::SystemRandom::new());
-        let bytes = bytes.map_err(|_| ConfigError::Seed("the system gives no random bytes"))?;
+        let bytes = bytes.map_err(|_| ConfigError::Seed("the system's random number generator failed"))?;
         Self::from_bytes(bytes.expose())
     }
 

@@ -37,6 +37,8 @@ impl TestingKeys {
     }
 
     /// Lists the keys that differ from `other`, as `KEY=value` with the values of `self`.
+    ///
+    /// This text also feeds the hash of a pod template, so changing its format would restart pods.
     pub(crate) fn describe_differences(self, other: Self) -> String {
         let mut differences = Vec::new();
         for (index, name) in NAMES.iter().enumerate() {

@@ -120,7 +120,8 @@ pub(crate) fn warning(old: &str, new: &str) -> Option<String> {
     let steps = from.steps_to(to);
     if !steps.is_empty() {
         return Some(format!(
-            "a validator cannot go from {old} to {new} in one step: go through {}, with all validators of the network each time",
+            "a validator cannot go from {old} to {new} in one step: go through {}, and upgrade all validators of the \
+             network at each step",
             steps.join(", and then ")
         ));
     }
@@ -138,8 +139,8 @@ pub(crate) fn warning(old: &str, new: &str) -> Option<String> {
 fn unknown_release_warning(old: &str, new: &str) -> Option<String> {
     let newest = SERIES.last()?.name;
     Some(format!(
-        "this operator knows stellar-core up to release {newest}, so it cannot tell whether {new} connects to {old} and opens \
-         its database: read the release notes, and take a snapshot of the volume first"
+        "this operator knows stellar-core up to release {newest}, so it cannot tell whether {new} connects to {old} \
+         and opens its database: read the release notes, and take a snapshot of the volume first"
     ))
 }
 

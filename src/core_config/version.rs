@@ -71,8 +71,8 @@ impl Keys {
         let newest = keys::releases().last()?;
         match self {
             Self::Of { release, .. } if release.earliest() > *newest => Some(format!(
-                "{release} is newer than stellar-core {newest}, the newest release whose config keys this operator knows: what \
-                 has changed since is not checked"
+                "{release} is newer than stellar-core {newest}, the newest release whose config keys this operator \
+                 knows, so keys that have changed since then are not checked"
             )),
             Self::Listed | Self::PerhapsMore | Self::Of { .. } => None,
         }

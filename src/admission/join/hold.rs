@@ -50,7 +50,8 @@ pub(super) fn update(
     let must_keep_hold = stored_hold.is_some() && !can_release(object, old);
     if must_keep_hold && is_operator_managed(object) {
         let message = format!(
-            "the operator still replaces its pods for {}: first run `stellar-operator wait`",
+            "the operator is still replacing this StatefulSet's pods because of {}: run `stellar-operator wait`, then \
+             try again",
             labels::PROTECT
         );
         return Err(FieldError::forbidden("spec.updateStrategy", message));
@@ -177,8 +178,8 @@ pub(super) fn check_partition(object: &Json<'_>, verdict: &mut Verdict) {
     let requested = Value::deserialize(&object["spec"]["updateStrategy"]).unwrap_or_default();
     if partition(&user_strategy(&requested, read_hold(object).as_ref())) > 0 {
         let message = format!(
-            "with {}, an evicted pod below the partition gets the new template: write 0, which updates all pods one at a time, or \
-             remove that annotation",
+            "with the annotation {}, an evicted pod below the partition would still get the new template: set the \
+             partition to 0, which updates all pods one at a time, or remove that annotation",
             labels::PROTECT
         );
         verdict.error(FieldError::forbidden(

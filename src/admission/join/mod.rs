@@ -273,15 +273,16 @@ fn has_command_port_annotation(object: &Json<'_>) -> bool {
 
 fn sidecar_reverted_warning() -> String {
     format!(
-        "spec.template.spec.containers: the webhook undoes changes of its sidecar: set its resources with the annotation {}",
+        "spec.template.spec.containers: the webhook reverts changes to the operator's sidecar: to set the sidecar's \
+         resources, use the annotation {}",
         labels::SIDECAR_RESOURCES
     )
 }
 
 fn unprotected_warning() -> String {
     format!(
-        "{}: this change replaces the pod at once, whether or not the other validators vote. With the annotation {}: \"true\", \
-         the operator replaces one pod at a time",
+        "{}: this change replaces the pod at once, whether or not the other validators vote. With the annotation {}: \
+         \"true\", the operator replaces one pod at a time",
         labels::JOIN,
         labels::PROTECT
     )
@@ -301,14 +302,15 @@ fn check_ledger_survives(object: &Json<'_>, old: &Json<'_>, container: &str) -> 
     let new_pvc_count = raw::items(&object["spec"]["volumeClaimTemplates"]).count();
     let old_pvc_count = raw::items(&old["spec"]["volumeClaimTemplates"]).count();
     if new_pvc_count > old_pvc_count {
-        let message = "its pod has no PVC, and Kubernetes adds no volumeClaimTemplates to a stored StatefulSet: \
-                       copy the ledger out of its pod, delete it, and create it again";
+        let message = "the running pod has no PVC, and Kubernetes cannot add volumeClaimTemplates to an existing \
+            StatefulSet: copy the ledger out of the pod, then delete the StatefulSet and create it again";
         return Err(FieldError::forbidden("spec.template", message));
     }
 
     let message = format!(
-        "this change replaces the pod, and container {container:?} has no PVC that is known to hold its ledger: name that \
-         volume in the annotation {}, or accept the loss with {}: \"true\", on the StatefulSet or its pod template",
+        "this change replaces the pod, and container {container:?} has no PVC that is known to hold its ledger: name \
+         that volume in the annotation {}, or accept the loss with {}: \"true\", on the StatefulSet or its pod \
+         template",
         labels::LEDGER_VOLUME,
         labels::ACCEPT_DATA_LOSS
     );
@@ -339,8 +341,9 @@ fn warn_of_ordered_start(object: &Json<'_>, desired: &AdmissionRecord, verdict: 
     let mut containers = raw::items(&object["spec"]["template"]["spec"]["containers"]);
     if desired.is_ordered && containers.any(|container| container["readinessProbe"].is_object()) {
         verdict.warn(
-            "spec.podManagementPolicy: with OrderedReady, a pod starts only once the lower ones are Ready. If their probe needs a \
-             quorum, a halted network cannot start: create the StatefulSet with Parallel",
+            "spec.podManagementPolicy: with OrderedReady, a pod starts only after the lower-numbered pods are Ready. \
+             If their readiness probe needs a quorum, a halted network cannot start: create the StatefulSet with \
+             Parallel",
         );
     }
 }
@@ -349,9 +352,10 @@ fn warn_of_missing_pvc(object: &Json<'_>, desired: &AdmissionRecord, verdict: &m
     if !desired.has_claim && !settings::is_true(object, labels::ACCEPT_DATA_LOSS) {
         let container = &desired.container;
         verdict.warn(format!(
-            "spec.volumeClaimTemplates: container {container:?} has no PVC that is known to hold its ledger, so each new pod \
-             may lose it: create the StatefulSet with one, in SDF's chart with core.persistence.enabled, or name its volume in \
-             the annotation {}", labels::LEDGER_VOLUME
+            "spec.volumeClaimTemplates: container {container:?} has no PVC that is known to hold its ledger, so a new \
+             pod may lose the ledger: create the StatefulSet with a PVC (core.persistence.enabled in SDF's chart), or \
+             name the ledger's volume in the annotation {}",
+            labels::LEDGER_VOLUME
         ));
     }
 }
@@ -361,8 +365,8 @@ fn check_replicas(object: &Json<'_>) -> Result<(), FieldError> {
     let replicas = object["spec"]["replicas"].as_i64().unwrap_or(1);
     if replicas > 1 && !settings::is_true(object, labels::DISTINCT_SEEDS) {
         let message = format!(
-            "{replicas} pods would run with one seed, which harms consensus: write 1, or give each pod its own seed and add the \
-             annotation {}: \"true\"",
+            "{replicas} pods would run with one seed, which harms consensus: set replicas to 1, or use a separate seed \
+             for each pod and add the annotation {}: \"true\"",
             labels::DISTINCT_SEEDS
         );
         return Err(FieldError::invalid("spec.replicas", message));
@@ -370,13 +374,14 @@ fn check_replicas(object: &Json<'_>) -> Result<(), FieldError> {
 
     if replicas > MAX_PODS.into() {
         let message =
-            format!("{replicas} pods are too many: write at most {MAX_PODS}, and another StatefulSet for the rest");
+            format!("{replicas} pods are too many: use at most {MAX_PODS}, and put the rest in another StatefulSet");
         return Err(FieldError::invalid("spec.replicas", message));
     }
 
     if let Some(start) = object["spec"]["ordinals"]["start"].as_i64().filter(|start| *start != 0) {
         let message = format!(
-            "only pod 0 may be the first, and not pod {start}: remove the label {}, or move its volume to pod 0 and write 0",
+            "only pod 0 may be the first pod, but the ordinals start at {start}: remove the label {}, or move the \
+             volume to pod 0 and set the start to 0",
             labels::JOIN
         );
         return Err(FieldError::invalid("spec.ordinals.start", message));
@@ -405,7 +410,8 @@ fn copy_relevant_fields(object: &Json<'_>) -> Result<Value, FieldError> {
         .sum();
     if value_count > MAX_COPIED_VALUES {
         let message = format!(
-            "with the metadata it has more than {MAX_COPIED_VALUES} values: shorten it, or remove the label {}",
+            "the pod template and metadata have more than {MAX_COPIED_VALUES} values: shorten them, or remove the \
+             label {}",
             labels::JOIN
         );
         return Err(FieldError::invalid("spec.template", message));
@@ -414,7 +420,7 @@ fn copy_relevant_fields(object: &Json<'_>) -> Result<Value, FieldError> {
     if !object["metadata"].is_object() || !object["spec"]["template"]["spec"].is_object() {
         return Err(FieldError::required(
             "spec.template.spec",
-            "write the StatefulSet's metadata, and the pod of stellar-core",
+            "the StatefulSet needs metadata and a pod template that runs stellar-core",
         ));
     }
 

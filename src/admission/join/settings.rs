@@ -57,7 +57,7 @@ fn read_settings(object: &Json<'_>, verdict: &mut Verdict) -> Option<AdmissionRe
     let (field, peer_list) = join_label(object)?;
     if !is_subdomain(peer_list) || !is_label_value(peer_list) {
         let message = format!(
-            "{peer_list:?} cannot name a list of peers: write a ConfigMap's name, such as {}",
+            "{peer_list:?} is not a valid name for a peer list: use a ConfigMap name, such as {}",
             labels::DEFAULT_PEERS_CONFIG_MAP
         );
         verdict.error(FieldError::invalid(field, message));
@@ -131,7 +131,8 @@ fn sidecar_resources(object: &Json<'_>) -> Result<BTreeMap<String, String>, Fiel
             .map(|(name, amount)| format!("{name}={amount}"))
             .join(",");
         let message = format!(
-            "the sidecar cannot run with {text:?}: write, for example, cpu=100m,memory=128Mi. The least is {minimum}"
+            "{text:?} is invalid or too small for the operator's sidecar: use a value such as cpu=100m,memory=128Mi. \
+             The minimum is {minimum}"
         );
         FieldError::invalid(field, message)
     })
@@ -156,17 +157,17 @@ pub(super) fn check_boolean_label(object: &Json<'_>, verdict: &mut Verdict) {
         return;
     };
 
-    let problem = format!("{peer_list:?} names a list of peers, and is no switch");
+    let problem = format!("the value {peer_list:?} names a list of peers to join, and does not turn joining on or off");
     match peer_list {
         "false" | "no" | "n" | "off" | "0" | "none" | "null" | "never" | "disable" | "disabled" => {
             verdict.error(FieldError::invalid(
                 field,
-                format!("{problem}: to stay out, remove the label"),
+                format!("{problem}: to join no peer list, remove the label"),
             ));
         }
         "true" | "yes" | "y" | "on" | "1" | "enable" | "enabled" => {
             verdict.warn(format!(
-                "{field}: {problem}: the usual list is {}",
+                "{field}: {problem}: the default peer list is {}",
                 labels::DEFAULT_PEERS_CONFIG_MAP
             ));
         }
@@ -190,7 +191,7 @@ fn check_metadata(object: &Json<'_>, verdict: &mut Verdict) {
         if !["true", "false"].contains(&value) {
             verdict.error(FieldError::invalid(
                 field,
-                format!("unsupported value {value:?}: write \"true\" or \"false\""),
+                format!("unsupported value {value:?}: use \"true\" or \"false\""),
             ));
         }
     }
@@ -198,7 +199,8 @@ fn check_metadata(object: &Json<'_>, verdict: &mut Verdict) {
     for name in [labels::PAUSE_RESTARTS, labels::APPROVE_RESTART, labels::RESTART_ANYWAY] {
         if template["metadata"]["annotations"].get(name).is_some() {
             verdict.warn(format!(
-                "spec.template.metadata.annotations[{name}]: each change of it replaces the pod: write it on the StatefulSet itself"
+                "spec.template.metadata.annotations[{name}]: changing an annotation of the pod template replaces the \
+                 pod: set this annotation on the StatefulSet itself"
             ));
         }
     }
@@ -217,7 +219,7 @@ fn check_template_agrees(object: &Json<'_>, map: &str, name: &str, verdict: &mut
         && let Some(on_template) = object["spec"]["template"]["metadata"][map][name].as_str()
         && on_set != on_template
     {
-        let message = format!("{on_set:?} is not the {on_template:?} of the pod template: remove one of the two");
+        let message = format!("{on_set:?} differs from {on_template:?} on the pod template: remove one of the two");
         verdict.error(FieldError::invalid(format!("metadata.{map}[{name}]"), message));
     }
 }
@@ -269,5 +271,5 @@ fn declares_sidecar_port(container: &Container<'_>) -> bool {
 }
 
 fn port_in_use(field: &str, number: u16, usage: &str) -> FieldError {
-    FieldError::invalid(field, format!("{number} is already {usage}: write another port"))
+    FieldError::invalid(field, format!("{number} is already {usage}: use another port"))
 }

@@ -110,12 +110,12 @@ fn what_cannot_work_is_refused_at_its_field() {
         (
             LABELS,
             json!({ labels::JOIN: "My_List" }),
-            "labels[stellar.org/join]: \"My_List\" cannot",
+            "labels[stellar.org/join]: \"My_List\" is not a valid name",
         ),
         (
             LABELS,
             json!({ labels::JOIN: "" }),
-            "labels[stellar.org/join]: \"\" cannot",
+            "labels[stellar.org/join]: \"\" is not a valid name",
         ),
         (
             "/metadata/labels",

@@ -18,7 +18,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
             verdict.error(FieldError::invalid(
                 format!("spec.{name}"),
                 format!(
-                    "{value} is neither a number of pods nor a percentage up to 100%: write for example 1 or \"50%\""
+                    "{value} is neither a number of pods nor a percentage up to 100%: use a value such as 1 or \"50%\""
                 ),
             ));
         }
@@ -27,7 +27,8 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     if !min_available.is_null() && !max_unavailable.is_null() {
         verdict.error(FieldError::forbidden(
             "spec.maxUnavailable",
-            "given together with minAvailable, and a PodDisruptionBudget takes one of the two: remove one",
+            "cannot be set together with minAvailable, because a PodDisruptionBudget accepts only one of them: remove \
+             one",
         ));
         return;
     }
@@ -39,7 +40,8 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     };
     if spec["nodeType"] == "Validator" {
         verdict.warn(format!(
-            "spec.{field}: it concerns Horizon and SorobanRpc; a validator is one pod, so it has no effect: remove it"
+            "spec.{field}: this field applies only to Horizon and SorobanRpc, and has no effect on a validator's \
+             single pod: remove it"
         ));
         return;
     }
@@ -53,8 +55,8 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     };
     if blocks_all_evictions {
         verdict.warn(format!(
-            "spec.{field}: with {replicas} replicas no pod may ever be evicted, so that the machines they are on cannot be \
-             drained: allow one, or write more replicas"
+            "spec.{field}: with {replicas} replicas no pod may ever be evicted, so their machines cannot be drained: \
+             allow one eviction, or add replicas"
         ));
     }
 }

@@ -73,8 +73,9 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     if !other_networks.is_empty() {
         other_networks.sort();
         verdict.warn(format!(
-            "spec.validatorConfig.knownPeersRef.name: ConfigMap {peer_list:?} is shared with validators of another network, {}; one \
-             network of the two is left out: write another knownPeersRef.name, for example {peer_list}-{}",
+            "spec.validatorConfig.knownPeersRef.name: ConfigMap {peer_list:?} is shared with validators of another \
+             network, {}; a peer list serves one network, so the other is left out: use another knownPeersRef.name, \
+             for example {peer_list}-{}",
             other_networks.join(", "),
             network.short_hash(),
         ));
@@ -90,7 +91,8 @@ fn check_peer_list_name(namespace: &str, name: &str, peer_list: &str, context: &
         verdict.error(FieldError::invalid(
             "spec.validatorConfig.knownPeersRef.name",
             format!(
-                "{peer_list:?} is the ConfigMap with the config of another StellarNode: write another, for example {}",
+                "{peer_list:?} is the ConfigMap with the config of another StellarNode: use another name, for example \
+                 {}",
                 labels::DEFAULT_PEERS_CONFIG_MAP
             ),
         ));
@@ -123,7 +125,10 @@ pub(crate) fn check_name(node: &Json<'_>, context: &dyn Context, verdict: &mut V
     if budget_name_is_taken {
         verdict.error(FieldError::invalid(
             "metadata.name",
-            format!("{name:?} is the list of known peers of validators, whose PodDisruptionBudget has its name: write another name"),
+            format!(
+                "{name:?} is the list of known peers of validators in this namespace, and also names their \
+                 PodDisruptionBudget: use another name"
+            ),
         ));
     }
     if let Some(other) = service_owner {
@@ -135,7 +140,8 @@ fn service_name_in_use(service: &str, other: &str) -> FieldError {
     FieldError::invalid(
         "metadata.name",
         format!(
-            "its Service would be {service:?}, which StellarNode {other:?} of this namespace has: write another name"
+            "this node needs a Service named {service:?}, but StellarNode {other:?} in this namespace already uses \
+             that name: use another name"
         ),
     )
 }
@@ -149,8 +155,8 @@ fn config_map_name_in_use(name: &str) -> FieldError {
     FieldError::invalid(
         "metadata.name",
         format!(
-            "the config of {name:?} would be in ConfigMap {config_map:?}, which is the list of known peers of validators: write \
-             another name"
+            "the config of {name:?} would be in ConfigMap {config_map:?}, which is the list of known peers of \
+             validators: use another name"
         ),
     )
 }
@@ -189,8 +195,8 @@ fn seed_in_use(seed: &SeedSource, other: &str) -> FieldError {
     FieldError::duplicate(
         format!("spec.validatorConfig.{field}"),
         format!(
-            "{location} is already the seed of validator {other:?} on this network, and two nodes with one seed harm consensus: \
-             write another {alternative}, or suspend one of the two"
+            "{location} is already the seed of validator {other:?} on this network, and two nodes with one seed harm \
+             consensus: use another {alternative}, or suspend one of the two"
         ),
     )
 }
@@ -199,8 +205,8 @@ fn database_in_use(key: &SecretKeyRef, other: &str) -> FieldError {
     FieldError::duplicate(
         "spec.validatorConfig.database.secretKeyRef",
         format!(
-            "key {:?} of Secret {:?} is already the database of validator {other:?}, which a second one would wipe when it starts: \
-             write another",
+            "key {:?} of Secret {:?} is already the database of validator {other:?}, and a second validator would wipe \
+             that database at startup: use another database",
             key.key, key.name
         ),
     )

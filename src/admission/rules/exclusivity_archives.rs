@@ -114,7 +114,7 @@ fn archive_in_use(name: &str, config: &ValidatorConfig, other: &str) -> FieldErr
         .as_ref()
         .is_some_and(|history| history.commands.is_some());
     let (field, put) = if has_commands && name == core_config::COMMANDS_ARCHIVE {
-        ("history.commands.put", "it".to_owned())
+        ("history.commands.put", "this command".to_owned())
     } else {
         ("coreConfig", format!("HISTORY.{name}.put"))
     };
@@ -122,8 +122,8 @@ fn archive_in_use(name: &str, config: &ValidatorConfig, other: &str) -> FieldErr
     FieldError::duplicate(
         format!("spec.validatorConfig.{field}"),
         format!(
-            "{put} writes to the archive of validator {other:?}, and two publishers can lose history: write a path of its \
-             own into get and put, or suspend one of the two"
+            "{put} writes to the archive of validator {other:?}, and two publishers can lose history: use a separate \
+             path in this validator's get and put commands, or suspend one of the two"
         ),
     )
 }

@@ -45,7 +45,9 @@ pub(crate) fn check(spec: &Json<'_>, config: &ValidatorConfig, verdict: &mut Ver
         if core_config::takes_name_of_volume(config) {
             verdict.error(FieldError::invalid(
                 "spec.validatorConfig.coreConfig",
-                format!("HISTORY.{VOLUME_ARCHIVE} has the name of the archive that the operator adds: give it another"),
+                format!(
+                    "HISTORY.{VOLUME_ARCHIVE} has the name of the archive that the operator adds: rename your archive"
+                ),
             ));
         }
         check_peer_port(spec, verdict);
@@ -61,10 +63,10 @@ pub(super) fn check_urls(config: &Json<'_>, verdict: &mut Verdict) {
         .is_some_and(|urls| !urls.is_empty());
     let warning = match (config["enableHistoryArchive"] == true, has_urls) {
         (true, false) => {
-            "history archives are enabled and none is named: write their URLs, or enableHistoryArchive: false"
+            "history archives are enabled but none is named: list their URLs, or set enableHistoryArchive: false"
         }
         (false, true) => {
-            "the URLs are unused without enableHistoryArchive: write enableHistoryArchive: true, or remove them"
+            "the URLs are unused without enableHistoryArchive: set enableHistoryArchive: true, or remove them"
         }
         (true, true) | (false, false) => return,
     };
@@ -77,14 +79,14 @@ fn check_commands(history: &HistoryConfig, mounts: &[&str], verdict: &mut Verdic
         (None, Publish::Commands) => {
             verdict.error(FieldError::required(
                 field,
-                "absent: with publish Commands write get and put, for example get: aws s3 cp s3://bucket/{0} {1}",
+                "absent: publish: Commands needs get and put commands, for example get: aws s3 cp s3://bucket/{0} {1}",
             ));
             return;
         }
         (Some(_), Publish::Volume | Publish::None) => {
             verdict.error(FieldError::forbidden(
                 field,
-                "only publish: Commands has commands: write that, or remove them",
+                "commands are used only with publish: Commands: set that mode, or remove the commands",
             ));
             return;
         }
@@ -101,7 +103,7 @@ fn check_commands(history: &HistoryConfig, mounts: &[&str], verdict: &mut Verdic
             continue;
         };
         if text.trim().is_empty() {
-            let message = "empty: write the command, with {0} and {1} for the files";
+            let message = "the command is empty: set a command, with {0} and {1} as placeholders for the files";
             verdict.error(FieldError::required(format!("{field}.{name}"), message));
         } else if let Some(problem) = core_config::command_problem(name, text, placeholder_count) {
             verdict.error(FieldError::invalid(format!("{field}.{name}"), problem));
@@ -124,8 +126,8 @@ fn warn_of_redirects(config: &ValidatorConfig, verdict: &mut Verdict) {
         let lines = text.into_iter().flat_map(|text| text.lines());
         if let Some(fix) = lines.filter(|line| line.contains("{0}")).find_map(redirect_fix) {
             verdict.warn(format!(
-                "spec.validatorConfig.{field}: a command follows the redirects of its archive, which can lead to \
-                 stellar-core's command port: {fix}"
+                "spec.validatorConfig.{field}: a download command follows redirects, so an archive could redirect it \
+                 to stellar-core's command port: {fix}"
             ));
         }
     }
@@ -143,7 +145,7 @@ fn redirect_fix(line: &str) -> Option<&'static str> {
             return Some("remove curl's -L, or add --proto-redir =https");
         }
     } else if line.contains("wget") && runs_program(line, "wget") && !line.contains("--max-redirect") {
-        return Some("give wget --max-redirect=0");
+        return Some("use wget --max-redirect=0");
     }
 
     None
@@ -172,7 +174,7 @@ fn check_credentials(history: &HistoryConfig, verdict: &mut Verdict) {
     if history.publish != Publish::Commands {
         verdict.error(FieldError::forbidden(
             field,
-            "only the commands of publish: Commands have credentials: write that, or remove it",
+            "these credentials are used only with publish: Commands: set that mode, or remove this field",
         ));
     } else if !is_subdomain(name) {
         verdict.error(FieldError::invalid(field, not_a_name(name, "Secret")));
@@ -188,22 +190,22 @@ fn check_pruning(config: &Json<'_>, history: &HistoryConfig, verdict: &mut Verdi
     }
 
     if history.publish != Publish::Volume {
-        let message = "the operator prunes only the archive of publish: Volume: write that, or remove it";
+        let message = "the operator prunes only the archive of publish: Volume: set that mode, or remove this field";
         verdict.error(FieldError::forbidden(field, message));
     } else if !keep_ledgers
         .as_i64()
         .is_some_and(|keep_ledgers| allowed.contains(&keep_ledgers))
     {
         let message = format!(
-            "{keep_ledgers} is out of range: write {} to {}",
+            "{keep_ledgers} is out of range: use a number from {} to {}",
             allowed.start(),
             allowed.end()
         );
         verdict.error(FieldError::invalid(field, message));
     } else if config["catchupComplete"] == true {
         verdict.warn(format!(
-            "{field}: with catchupComplete an empty volume replays all history, so another archive must keep it: remove one \
-             of the two"
+            "{field}: with catchupComplete, a validator with an empty volume replays all history, so another archive \
+             must keep the pruned ledgers: remove keepLedgers or catchupComplete"
         ));
     }
 }
@@ -215,10 +217,12 @@ fn check_backup(backup: &Json<'_>, history: &HistoryConfig, network: &Network, v
     }
 
     if !network.is_private() {
-        let message = "a validator of a public network catches up from the archives of others: remove it";
+        let message = "a validator on a public network needs no backup, because it catches up from other validators' \
+            archives: remove this field";
         verdict.error(FieldError::forbidden(field, message));
     } else if history.publish != Publish::Volume {
-        let message = "it copies the archive of publish: Volume: write that, or remove it";
+        let message = "a backup copies the archive on the volume, which needs publish: Volume: set that mode, or \
+            remove this field";
         verdict.error(FieldError::forbidden(field, message));
     }
 
@@ -240,7 +244,7 @@ fn check_peer_port(spec: &Json<'_>, verdict: &mut Verdict) {
         verdict.error(FieldError::invalid(
             "spec.validatorConfig.peerPort",
             format!(
-                "{} is the port of the container {:?} in the same pod: write another, for example 11625",
+                "{} is the port of the container {:?} in the same pod: use another port, for example 11625",
                 labels::HISTORY_PORT,
                 labels::HISTORY_CONTAINER
             ),
@@ -256,7 +260,7 @@ fn check_sidecars(spec: &Json<'_>, verdict: &mut Verdict) {
         if [labels::HISTORY_CONTAINER, labels::NEW_HIST_CONTAINER].contains(&name) {
             verdict.error(FieldError::duplicate(
                 format!("{field}.name"),
-                format!("{name:?} is the name of a container of the operator: write another"),
+                format!("{name:?} is reserved for a container of the operator: use another name"),
             ));
         }
 
@@ -267,7 +271,7 @@ fn check_sidecars(spec: &Json<'_>, verdict: &mut Verdict) {
             verdict.error(FieldError::duplicate(
                 format!("{field}.ports[{index}].containerPort"),
                 format!(
-                    "{} is the port of the container {:?}: write another",
+                    "{} is the port of the container {:?}: use another port",
                     labels::HISTORY_PORT,
                     labels::HISTORY_CONTAINER
                 ),
@@ -279,8 +283,8 @@ fn check_sidecars(spec: &Json<'_>, verdict: &mut Verdict) {
 fn warn_of_unsuitable_storage(spec: &Json<'_>, verdict: &mut Verdict) {
     if storage::uses_empty_dir(spec) {
         verdict.warn(
-            "spec.storage.mode: with EmptyDir the archive that this validator publishes is lost with each pod: write \
-             PersistentVolume, or validatorConfig.history.publish: None where another validator's archive is read",
+            "spec.storage.mode: with EmptyDir, the archive that this validator publishes is lost with each pod: use \
+             PersistentVolume, or set validatorConfig.history.publish: None and read another validator's archive",
         );
         return;
     }
@@ -291,8 +295,9 @@ fn warn_of_unsuitable_storage(spec: &Json<'_>, verdict: &mut Verdict) {
         && spec["validatorConfig"]["history"]["keepLedgers"].is_null()
     {
         verdict.warn(format!(
-            "spec.storage.size: {size} also holds the archive that this validator publishes, which only grows (an idle \
-             network uses the inodes of {MIN_UNPRUNED_VOLUME_SIZE} in three months): write more, or validatorConfig.history.keepLedgers"
+            "spec.storage.size: {size} must also hold the archive that this validator publishes, which only grows (an \
+             idle network uses up the inodes of {MIN_UNPRUNED_VOLUME_SIZE} in three months): increase the size, or set \
+             validatorConfig.history.keepLedgers"
         ));
     }
 }
@@ -308,7 +313,12 @@ mod tests {
     fn only_an_archive_on_the_volume_is_pruned_and_never_to_less_than_a_catch_up_needs() {
         for (publish, kept, is_complete, expected) in [
             ("Volume", json!(1000), false, None),
-            ("Volume", json!(999), false, Some("write 1000 to 2147483647")),
+            (
+                "Volume",
+                json!(999),
+                false,
+                Some("use a number from 1000 to 2147483647"),
+            ),
             ("Volume", json!(1_i64 << 32), false, Some("out of range")),
             ("Volume", json!("1d"), false, Some("out of range")),
             ("None", json!(1000), false, Some("only the archive of publish: Volume")),

@@ -79,8 +79,8 @@ fn check_captive_port(spec: &Json<'_>, verdict: &mut Verdict) {
     });
     if let Some(index) = index {
         verdict.warn(format!(
-            "spec.env[{index}].name: {client} asks the captive core at {}, so with another {name} the pod is never Ready: \
-             remove it",
+            "spec.env[{index}].name: {client} expects the captive core on port {}, so with a different {name} the pod \
+             is never Ready: remove this variable",
             labels::HTTP_PORT
         ));
     }
@@ -100,20 +100,20 @@ fn check_mainnet_resources(spec: &Json<'_>, verdict: &mut Verdict) {
         let size = parse_quantity(&spec["storage"]["size"]).or_else(|| Quantity::parse(&StorageConfig::default().size));
         if size < Quantity::parse(disk) {
             verdict.warn(format!(
-                "spec.storage.size: SDF recommends {disk}B on mainnet: write {disk}i or more"
+                "spec.storage.size: SDF recommends {disk}B on mainnet: use {disk}i or more"
             ));
         }
     } else if !requests_resource(spec, "ephemeral-storage") {
         verdict.warn(format!(
-            "spec.storage: without a volume, mainnet's ledger is on the machine's own disk, and the pod is evicted when that \
-             fills: write storage: {{ size: {disk}i }}, for the {disk}B that SDF recommends"
+            "spec.storage: without a volume, mainnet's ledger is stored on the machine's disk, and the pod is evicted \
+             when that disk fills up: set storage: {{ size: {disk}i }}, since SDF recommends {disk}B"
         ));
     }
 
     if !requests_resource(spec, "memory") {
         verdict.warn(
-            "spec.resources: it requests no memory, so the pod is among the first to be evicted: write requests.memory; SDF \
-             recommends 16 GB on mainnet",
+            "spec.resources: the pod requests no memory, so it is among the first to be evicted: set requests.memory; \
+             SDF recommends 16 GB on mainnet",
         );
     }
 }
@@ -132,7 +132,7 @@ fn check_horizon(spec: &Json<'_>, verdict: &mut Verdict) {
         verdict.error(FieldError::required(
             field,
             format!(
-                "absent: write the name of the Secret whose key {} holds the database's URL",
+                "absent: set this field to the name of the Secret whose key {} holds the database's URL",
                 config["databaseSecretKey"].as_str().unwrap_or(labels::DATABASE_URL_KEY)
             ),
         ));
@@ -147,8 +147,8 @@ fn check_horizon(spec: &Json<'_>, verdict: &mut Verdict) {
     if !runs_captive_core(spec) && config["stellarCoreUrl"].is_null() {
         verdict.error(FieldError::required(
             "spec.horizonConfig.stellarCoreUrl",
-            "absent: a Horizon that does not ingest has no stellar-core of its own, and validators take no transactions over \
-             HTTP; write the URL of another one, or enableIngest: true",
+            "absent: a Horizon that does not ingest has no stellar-core of its own, and validators accept no \
+             transactions over HTTP: set the URL of another stellar-core, or set enableIngest: true",
         ));
     }
 
@@ -157,8 +157,8 @@ fn check_horizon(spec: &Json<'_>, verdict: &mut Verdict) {
     if is_mainnet && runs_captive_core(spec) && !variables.any(|variable| variable["name"] == "HISTORY_RETENTION_COUNT")
     {
         verdict.warn(
-            "spec.env: Horizon keeps all history, so its database grows without end: set HISTORY_RETENTION_COUNT to the \
-             number of ledgers to keep (518400 are 30 days), or to 0 for all",
+            "spec.env: Horizon keeps all history by default, so its database grows indefinitely: set \
+             HISTORY_RETENTION_COUNT to the number of ledgers to keep (518400 is 30 days), or to 0 to keep all",
         );
     }
 
@@ -185,8 +185,8 @@ fn check_rpc(spec: &Json<'_>, verdict: &mut Verdict) {
         verdict.error(FieldError::invalid(
             "spec.replicas",
             format!(
-                "{replicas} pods cannot share one volume and one database: write 1, create a StellarNode for each, or leave \
-                 spec.storage out, so that each pod keeps a database of its own and loses it with the pod"
+                "{replicas} pods cannot share one volume and one database: set replicas to 1, create a StellarNode for \
+                 each pod, or remove spec.storage so that each pod has its own temporary database"
             ),
         ));
     }
@@ -206,18 +206,19 @@ fn check_core_url(node: &Json<'_>, block: &str, context: &dyn Context, verdict: 
 
     let namespace = raw::namespace(node);
     let advice = if runs_captive_core(spec) {
-        "leave stellarCoreUrl out, and the captive core in the same pod is used"
+        "remove stellarCoreUrl to use the captive core in the same pod"
     } else {
-        "write the URL of a stellar-core that can be reached, or enableIngest: true"
+        "use the URL of a reachable stellar-core, or set enableIngest: true"
     };
     if let Some(validator) = validator_for_url(text, namespace, context) {
         verdict.warn(format!(
-            "{field}: {text} is the HTTP port of validator {validator}, which is on localhost in its own pod and nowhere else: \
-             {advice}"
+            "{field}: {text} is the HTTP port of validator {validator}, which is on localhost in its own pod and \
+             cannot be reached from outside: {advice}"
         ));
     } else if let Some(consumer) = consumer_for_url(text, namespace, context) {
         verdict.warn(format!(
-            "{field}: the Service {consumer} has only the API at port {}, and no port {} for its captive core: {advice}",
+            "{field}: the Service {consumer} has only the API at port {}, and no port {} for its captive core: \
+             {advice}",
             labels::API_PORT,
             labels::HTTP_PORT
         ));
@@ -317,8 +318,8 @@ fn check_group(node: &Json<'_>, block: &str, context: &dyn Context, verdict: &mu
 
     if has_validators && !has_same_network {
         verdict.warn(format!(
-            "spec.network: no validator of this namespace is on {}, so this node will not start: write the passphrase of \
-             theirs, or {block}.captiveCoreConfig and historyArchiveUrls",
+            "spec.network: no validator of this namespace is on {}, so this node will not start: use the validators' \
+             passphrase, or set {block}.captiveCoreConfig and historyArchiveUrls",
             network.display_name()
         ));
     }

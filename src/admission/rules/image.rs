@@ -16,7 +16,7 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     if !version.is_empty() && !is_image(&format!("stellar/image:{version}")) {
         verdict.error(FieldError::invalid(
             "spec.version",
-            format!("{version:?} is not the tag of an image: write for example 27.1.0, or 27.1.0@sha256:DIGEST"),
+            format!("{version:?} is not a valid image tag: use a tag such as 27.1.0 or 27.1.0@sha256:DIGEST"),
         ));
     }
 
@@ -25,8 +25,8 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
         verdict.error(FieldError::invalid(
             "spec.image",
             format!(
-                "{image:?} and the version make no valid image name: write the repository in lower case, without https://, \
-                 and its tag or digest in spec.version"
+                "{image:?} and the version do not form a valid image name: use a lowercase repository without \
+                 https://, and put the tag or digest in spec.version"
             ),
         ));
     }
@@ -36,7 +36,7 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
         if !image.is_empty() && !is_image(image) {
             verdict.error(FieldError::invalid(
                 format!("spec.sidecars[{index}].image"),
-                format!("{image:?} is not the name of an image: write for example example.org/name:tag"),
+                format!("{image:?} is not a valid image name: use a name such as example.org/name:tag"),
             ));
         }
     }
@@ -59,11 +59,11 @@ pub(super) fn check_change(spec: &Json<'_>, old_spec: &Json<'_>, verdict: &mut V
         (Some("Validator"), false) => upgrades::warning(old, new),
         (Some("Validator"), true) => Some(format!(
             "{new} is older than {old}, and an older stellar-core does not start with a database that a newer one has \
-             upgraded: go on only if {old} has never run, or with a new volume"
+             upgraded: continue only if {old} has never run, or with a new volume"
         )),
         (Some("Horizon"), true) => Some(format!(
-            "{new} is older than {old}, and an older Horizon does not start with a database that a newer one has migrated: \
-             first undo those migrations with `db migrate down` of {old}, or restore the database"
+            "{new} is older than {old}, and an older Horizon does not start with a database that a newer one has \
+             migrated: first undo those migrations with `db migrate down` of {old}, or restore the database"
         )),
         _ => None,
     };

@@ -24,11 +24,11 @@ pub(crate) fn check(config: &Json<'_>, verdict: &mut Verdict) {
     match config["kmsConfig"]["seedPath"].as_str().filter(|path| !path.is_empty()) {
         None => verdict.error(FieldError::required(
             field,
-            format!("absent: with keySource KMS write the path of the file that holds the seed, {example}"),
+            format!("absent: keySource KMS needs the path of the file that holds the seed, {example}"),
         )),
         Some(path) if !path.starts_with('/') => verdict.error(FieldError::invalid(
             field,
-            format!("{path:?} is not an absolute path: write one that starts with /, {example}"),
+            format!("{path:?} is not an absolute path: use a path that starts with /, {example}"),
         )),
         Some(path) if !csi.is_null() => {
             if let Err(problem) = pod_paths::seed_dir(path) {
@@ -48,12 +48,15 @@ fn check_driver(csi: &Json<'_>, verdict: &mut Verdict) {
     if driver.is_empty() {
         verdict.error(FieldError::required(
             format!("{CSI_FIELD}.driver"),
-            "absent: write the name of the CSI driver, for example secrets-store.csi.k8s.io",
+            "absent: set the name of the CSI driver, for example secrets-store.csi.k8s.io",
         ));
     } else if !is_subdomain(&driver.to_ascii_lowercase()) || driver.len() > MAX_DRIVER_NAME_LENGTH {
         verdict.error(FieldError::invalid(
             format!("{CSI_FIELD}.driver"),
-            format!("{driver:?} cannot be the name of a CSI driver: write at most {MAX_DRIVER_NAME_LENGTH} of letters, digits, - and ."),
+            format!(
+                "{driver:?} is not a valid CSI driver name: use at most {MAX_DRIVER_NAME_LENGTH} letters, digits, \
+                 hyphens or dots"
+            ),
         ));
     }
 

@@ -27,7 +27,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     if let Some(fields) = spec["network"].as_object() {
         let passphrase = passphrase_from_map(fields, spec).unwrap_or("My Network ; 2026");
         let message =
-            format!("a map of fields is not the name of a network, nor a passphrase: write network: {passphrase:?}");
+            format!("must be a network name or a passphrase, not a map of fields: set network: {passphrase:?}");
         verdict.error(FieldError::invalid("spec.network", message));
         return;
     }
@@ -47,21 +47,23 @@ fn warn_of_unintended_passphrase(text: &str, spec: &Json<'_>, verdict: &mut Verd
         && let Some(passphrase) = spec["customNetworkPassphrase"].as_str()
     {
         verdict.warn(format!(
-            "spec.network: {text:?} would be the passphrase, and customNetworkPassphrase is not read: write network: \
-             {passphrase:?}"
+            "spec.network: {text:?} itself would be the passphrase, because customNetworkPassphrase is ignored: set \
+             network: {passphrase:?}"
         ));
     } else if let Some(stray) = describe_stray_characters(text) {
         verdict.warn(format!(
-            "spec.network: {stray} part of the passphrase {text:?}, and every client would need the same: write the text alone"
+            "spec.network: {stray} part of the passphrase {text:?}, which every client must match exactly: remove the \
+             stray characters"
         ));
     } else if let Some(name) = similar_public_network(text) {
         verdict.warn(format!(
-            "spec.network: {text:?} becomes the passphrase of a private network: write {name} if you mean that"
+            "spec.network: {text:?} becomes the passphrase of a private network: use {name} if you mean the public \
+             network"
         ));
     } else if !text.contains(' ') {
         verdict.warn(format!(
-            "spec.network: {text:?} becomes the passphrase of a private network, and others may have chosen it, too: write one \
-             that is yours alone, for example \"{text} of Example Org ; 2026\""
+            "spec.network: {text:?} becomes the passphrase of a private network, and others may have chosen the same \
+             word: use a passphrase that is yours alone, for example \"{text} of Example Org ; 2026\""
         ));
     }
 }
@@ -118,7 +120,7 @@ fn describe_stray_characters(text: &str) -> Option<&'static str> {
     } else if text.starts_with(is_quote) && text.ends_with(is_quote) {
         Some("the quotes become")
     } else if text.trim() != text || text.contains(is_invisible) {
-        Some("a blank that is hard to see becomes")
+        Some("invisible whitespace becomes")
     } else if text.contains(char::REPLACEMENT_CHARACTER) {
         Some("a character that was not saved as UTF-8 becomes")
     } else {
@@ -164,20 +166,20 @@ mod tests {
     #[test]
     fn a_name_that_looks_like_a_mistake_is_warned_of() {
         for (text, advice) in [
-            ("tesnet", Some("write testnet if")),
-            ("test-net", Some("write testnet if")),
-            ("mainet", Some("write mainnet if")),
-            ("Public Network", Some("write mainnet if")),
-            ("Public Global Stellar Network", Some("write mainnet if")),
-            ("Test SDF Network", Some("write testnet if")),
-            ("future net", Some("write futurenet if")),
+            ("tesnet", Some("use testnet if")),
+            ("test-net", Some("use testnet if")),
+            ("mainet", Some("use mainnet if")),
+            ("Public Network", Some("use mainnet if")),
+            ("Public Global Stellar Network", Some("use mainnet if")),
+            ("Test SDF Network", Some("use testnet if")),
+            ("future net", Some("use futurenet if")),
             ("custom", Some("yours alone")),
             ("standalone", Some("yours alone")),
             ("Ours ; 2026\n", Some("the line end becomes part")),
             ("\"Ours ; 2026\"", Some("the quotes become part")),
             ("“Ours ; 2026”", Some("the quotes become part")),
-            ("Ours ; 2026 ", Some("a blank")),
-            ("Ours\u{a0}; 2026", Some("a blank")),
+            ("Ours ; 2026 ", Some("invisible whitespace")),
+            ("Ours\u{a0}; 2026", Some("invisible whitespace")),
             ("M\u{fffd}hle ; 2026", Some("UTF-8")),
             ("Ann's ; 2026", None),
             ("testnet", None),
@@ -194,7 +196,7 @@ mod tests {
             );
         }
         let found = warnings(&json!({ "network": "Custom", "customNetworkPassphrase": "Ours ; 2026" }));
-        assert!(found[0].ends_with("write network: \"Ours ; 2026\""), "{found:?}");
+        assert!(found[0].ends_with("set network: \"Ours ; 2026\""), "{found:?}");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::util::text::truncate;
 
 /// kubectl's copy of the manifest, which changes whenever any field does.
 const LAST_APPLIED: &str = "metadata.annotations.kubectl.kubernetes.io/last-applied-configuration";
-const PROBLEM: &str = "it holds a secret seed, which every viewer of the StellarNode can read";
+const PROBLEM: &str = "this field holds a secret seed, which every viewer of the StellarNode can read";
 
 /// A string that contains a seed, and the field where it was found. It omits `Debug` so that it cannot be logged.
 struct Occurrence<'a> {
@@ -54,10 +54,11 @@ pub(crate) fn check(node: &Json<'_>, old: Option<&Json<'_>>, verdict: &mut Verdi
     }
 
     for field in existing_fields {
-        verdict.warn(format!("{field}: {PROBLEM}: remove it, and replace the key"));
+        verdict.warn(format!("{field}: {PROBLEM}: remove it, and switch to a new seed"));
     }
     for field in new_fields {
-        let fix = "remove it, also from a comment, and keep it in a Secret, as with validatorConfig.seedSecretRef";
+        let fix = "remove it, even if it is in a comment, and store the seed in a Secret named by \
+            validatorConfig.seedSecretRef";
         verdict.error(FieldError::forbidden(field, format!("{PROBLEM}: {fix}")));
     }
 }

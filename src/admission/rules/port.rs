@@ -10,12 +10,12 @@ pub(crate) fn check(field: &str, number: Option<i64>, text: &str, verdict: &mut 
     match number {
         Some(number) if number == i64::from(labels::HTTP_PORT) => verdict.error(FieldError::invalid(
             field,
-            format!("{text} is stellar-core's HTTP port: write another peer port, for example 11625"),
+            format!("{text} is stellar-core's HTTP port: use another peer port, for example 11625"),
         )),
         Some(number @ 1..=65535) => warn_if_privileged(field, number, text, verdict),
         _ => verdict.error(FieldError::invalid(
             field,
-            format!("{text} is not a port: write a whole number from 1 to 65535, for example 11625"),
+            format!("{text} is not a port: use a whole number from 1 to 65535, for example 11625"),
         )),
     }
 }
@@ -23,7 +23,8 @@ pub(crate) fn check(field: &str, number: Option<i64>, text: &str, verdict: &mut 
 pub(crate) fn warn_if_privileged(field: &str, number: i64, text: &str, verdict: &mut Verdict) {
     if number < 1024 {
         verdict.warn(format!(
-            "{field}: {text} is below 1024; whether a non-root process can bind it depends on the node: 11625 is safe"
+            "{field}: {text} is below 1024, and some machines do not let a non-root process bind such a port: 11625 is \
+             safe"
         ));
     }
 }

@@ -13,8 +13,8 @@ use crate::kubernetes::field_error::FieldError;
 use crate::labels::NETWORK_ID;
 use crate::util::json::Json;
 
-const ADVICE: &str = "A second network needs other names (stellar-operator init --name) or another namespace. Do not run \
-                      `kubectl delete -k` on its directory: that would delete the first network";
+const ADVICE: &str = "A second network needs different names (stellar-operator init --name) or another namespace. Do \
+    not run `kubectl delete -k` on the second network's directory: that would delete the first network";
 
 fn network_id<'a>(spec: &'a Json<'a>) -> Option<&'a str> {
     spec["podAnnotations"][NETWORK_ID].as_str()
@@ -41,13 +41,13 @@ pub(super) fn check_change(spec: &Json<'_>, old_spec: &Json<'_>, verdict: &mut V
             "Create another StellarNode"
         };
         let message = format!(
-            "{} cannot become {}: keep it. {advice}",
+            "{} cannot become {}: keep the current network. {advice}",
             old.display_name(),
             new.display_name()
         );
         verdict.error(FieldError::forbidden("spec.network", message));
     } else if network_id(spec).is_some() && network_id(spec) != network_id(old_spec) {
-        refuse_id("a node of another network has this name", verdict);
+        refuse_id("a StellarNode of another network already has this name", verdict);
     }
 }
 
@@ -67,7 +67,7 @@ pub(super) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Ve
     });
 
     if has_others && !has_same_id {
-        refuse_id("the validators of another network have this list of peers", verdict);
+        refuse_id("the validators of another network already use this peer list", verdict);
     }
 }
 

@@ -98,7 +98,7 @@ pub(crate) fn check_change(node: &Json<'_>, old: &Json<'_>, context: &dyn Contex
         verdict.error(FieldError::forbidden(
             "spec.nodeType",
             format!(
-                "{} cannot become {}: keep it, and create another StellarNode",
+                "{} cannot become {}: keep the current type, and create another StellarNode",
                 old_spec["nodeType"], spec["nodeType"]
             ),
         ));
@@ -120,8 +120,8 @@ fn check_name(node: &Json<'_>, verdict: &mut Verdict) {
         verdict.error(FieldError::invalid(
             "metadata.name",
             format!(
-                "{name:?} ({} characters) cannot name a Service and pods: write at most {MAX_NODE_NAME_LENGTH} of a-z, 0-9 and -, \
-                 first a letter, last no -",
+                "{name:?} ({} characters) cannot name a Service and pods: use at most {MAX_NODE_NAME_LENGTH} lowercase \
+                 letters, digits or hyphens; start with a letter and end with a letter or digit",
                 name.len()
             ),
         ));
@@ -133,11 +133,11 @@ fn check_config_blocks(spec: &Json<'_>, verdict: &mut Verdict) {
     let node_type = raw::text(&spec["nodeType"]);
     let Some(block) = CONFIG_BLOCKS.iter().find(|block| block.node_type == node_type) else {
         let field = "spec.nodeType";
-        let advice = "write Validator, Horizon or SorobanRpc";
+        let advice = "use Validator, Horizon or SorobanRpc";
         verdict.error(if node_type.is_empty() {
             FieldError::required(field, format!("absent: {advice}"))
         } else {
-            FieldError::invalid(field, format!("{node_type:?} is not a type of node: {advice}"))
+            FieldError::invalid(field, format!("{node_type:?} is not a valid node type: {advice}"))
         });
         return;
     };
@@ -146,11 +146,12 @@ fn check_config_blocks(spec: &Json<'_>, verdict: &mut Verdict) {
     for ConfigBlock { field, example, .. } in CONFIG_BLOCKS {
         let is_present = !spec[field].is_null();
         if field == expected && !is_present {
-            let message = format!("absent: a node of type {node_type} needs it: write at least {field}: {example}");
+            let message = format!("absent, but a node of type {node_type} needs it: set at least {field}: {example}");
             verdict.error(FieldError::required(format!("spec.{field}"), message));
         } else if field != expected && is_present {
             let message = format!(
-                "a node of type {node_type} has no such block: remove it, or write the settings in spec.{expected}"
+                "this field does not apply to a node of type {node_type}: remove it, or move the settings to \
+                 spec.{expected}"
             );
             verdict.error(FieldError::forbidden(format!("spec.{field}"), message));
         }
@@ -164,9 +165,9 @@ fn check_validator_replicas(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 
     let message = if replicas == 0 {
-        "0 is not how a validator is stopped: write 1, and suspended: true".to_owned()
+        "a validator cannot be scaled to 0: to stop it, keep replicas at 1 and set suspended: true".to_owned()
     } else {
-        format!("{replicas} pods would run with one seed, which harms consensus: write 1")
+        format!("{replicas} pods would run with one seed, which harms consensus: set replicas to 1")
     };
     verdict.error(FieldError::invalid("spec.replicas", message));
 }
@@ -181,13 +182,14 @@ fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
             if !is_resource_name(name) {
                 verdict.error(FieldError::invalid(
                     format!("{field}.{part}.{name}"),
-                    "no container has that: write cpu, memory, ephemeral-storage, hugepages-SIZE, or domain/name of a device",
+                    "unknown resource: use cpu, memory, ephemeral-storage, hugepages-SIZE, or the domain/name of a \
+                     device",
                 ));
             }
             if parse_quantity(amount).is_none() {
                 verdict.error(FieldError::invalid(
                     format!("{field}.{part}.{name}"),
-                    format!("{amount} is not a quantity: write for example 500m or 2 (cpu), 4Gi (memory)"),
+                    format!("{amount} is not a quantity: use a value such as 500m or 2 (cpu), 4Gi (memory)"),
                 ));
             } else if ["memory", "ephemeral-storage"].contains(&&**name) {
                 check_unit(amount, || format!("{field}.{part}.{name}"), verdict);
@@ -202,7 +204,7 @@ fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
         {
             verdict.error(FieldError::invalid(
                 format!("{field}.requests.{name}"),
-                format!("{request} is more than the limit {limit}: ask for no more than the limit"),
+                format!("{request} is more than the limit {limit}: request no more than the limit"),
             ));
         }
     }
@@ -212,7 +214,8 @@ fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
 pub(super) fn check_unit(amount: &Json<'_>, field: impl Fn() -> String, verdict: &mut Verdict) {
     if parse_quantity(amount).is_some_and(Quantity::is_tiny) {
         verdict.warn(format!(
-            "{}: {amount} is less than 1Mi, since a number alone counts bytes and m means a thousandth: write Mi or Gi",
+            "{}: {amount} is less than 1Mi, because a plain number means bytes and the suffix m means thousandths: use \
+             Mi or Gi",
             field()
         ));
     }
@@ -258,7 +261,7 @@ fn check_peer_port(peer_port: &Json<'_>, verdict: &mut Verdict) {
         verdict.error(FieldError::invalid(
             field,
             format!(
-                "{peer_port} is the port of the container {:?} in the same pod: write another, for example 11625",
+                "{peer_port} is the port of the container {:?} in the same pod: use another port, for example 11625",
                 labels::HEALTH_CONTAINER
             ),
         ));
@@ -274,7 +277,7 @@ fn check_seed_secret(config: &Json<'_>, verdict: &mut Verdict) {
             verdict.error(FieldError::required(
                 field,
                 format!(
-                    "absent: write the name of the Secret whose key {} holds the seed",
+                    "absent: set this field to the name of the Secret whose key {} holds the seed",
                     config["seedSecretKey"].as_str().unwrap_or(labels::SEED_KEY)
                 ),
             ));
@@ -298,7 +301,10 @@ fn check_known_peers_ref(node: &Json<'_>, verdict: &mut Verdict) {
     if let Some(key) = reference["key"].as_str().filter(|key| *key != labels::KNOWN_PEERS) {
         verdict.error(FieldError::invalid(
             "spec.validatorConfig.knownPeersRef.key",
-            format!("{key:?} is not written by the operator: write {}", labels::KNOWN_PEERS),
+            format!(
+                "the operator does not publish the peer list under the key {key:?}: use {}",
+                labels::KNOWN_PEERS
+            ),
         ));
     }
 
@@ -314,7 +320,7 @@ fn check_known_peers_ref(node: &Json<'_>, verdict: &mut Verdict) {
         verdict.error(FieldError::invalid(
             field,
             format!(
-                "{name:?} is the ConfigMap with this node's own config: write another, for example {}",
+                "{name:?} is the ConfigMap with this node's own config: use another name, for example {}",
                 labels::DEFAULT_PEERS_CONFIG_MAP
             ),
         ));
@@ -333,11 +339,14 @@ fn check_peer_group(node: &Json<'_>, verdict: &mut Verdict) {
         if !is_dns_label(name) {
             verdict.error(FieldError::invalid(
                 field,
-                format!("{name:?} cannot be the name of a namespace: write a-z, 0-9 and - only, first and last no -"),
+                format!(
+                    "{name:?} is not a valid namespace name: use lowercase letters, digits or hyphens; start and end \
+                     with a letter or digit"
+                ),
             ));
         } else if node["metadata"]["namespace"] == *name {
             verdict.warn(format!(
-                "{field}: {name:?} is this namespace: name the others of the group"
+                "{field}: {name:?} is this validator's own namespace: list only the group's other namespaces"
             ));
         }
     }
@@ -355,8 +364,8 @@ fn check_core_settings(node: &Json<'_>, context: &dyn Context, verdict: &mut Ver
         .any(|field| !spec["validatorConfig"][field].is_null());
     if !has_quorum && !network.is_testnet() {
         verdict.warn(format!(
-            "spec.validatorConfig.quorumSet: absent, and {} has no default, so this validator will not start: name the validators \
-             that it trusts",
+            "spec.validatorConfig.quorumSet: absent, and {} has no default, so this validator will not start: name the \
+             validators to trust",
             network.display_name()
         ));
     }
@@ -432,8 +441,8 @@ fn warn_of_core_config(
 /// of them, so the problems of other entries in the home domain are warnings.
 fn check_without_own_entry(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Context, verdict: &mut Verdict) {
     const FIELD: &str = "spec.validatorConfig.quorumSet";
-    const EXPLANATION: &str =
-        "the pod of a validator that this text lists removes its own entry, and stellar-core refuses the rest";
+    const EXPLANATION: &str = "a validator that is listed in this quorum set starts without its own entry, and \
+        stellar-core would refuse the remaining set";
 
     if config.quorum_set.is_none() {
         return;

@@ -47,20 +47,22 @@ pub(crate) fn check_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdic
         };
         verdict.error(FieldError::forbidden(
             "spec.storage.mode",
-            format!("where a validator keeps its data never changes: write {advice}, or create another StellarNode"),
+            format!(
+                "a validator's storage mode never changes after creation: keep {advice}, or create another StellarNode"
+            ),
         ));
     }
 
     let both_have_config = spec["validatorConfig"].is_object() && old_spec["validatorConfig"].is_object();
     if both_have_config && has_external_database(spec) != has_external_database(old_spec) {
         let advice = if has_external_database(old_spec) {
-            "keep it"
+            "keep this field"
         } else {
-            "leave it out"
+            "leave this field out"
         };
         verdict.error(FieldError::forbidden(
             "spec.validatorConfig.database",
-            format!("a validator's database is not moved: {advice}, or create another StellarNode"),
+            format!("the operator cannot move a validator's database: {advice}, or create another StellarNode"),
         ));
     }
 }
@@ -77,8 +79,8 @@ pub(crate) fn uses_empty_dir(spec: &Json<'_>) -> bool {
 fn check_empty_dir(spec: &Json<'_>, verdict: &mut Verdict) {
     if spec["nodeType"] == "Validator" {
         verdict.warn(
-            "spec.storage.mode: with EmptyDir a validator loses its ledger with every pod, catches up after each restart, \
-             and does not vote meanwhile: write PersistentVolume if that matters",
+            "spec.storage.mode: with EmptyDir a validator loses its ledger with every pod, catches up after each \
+             restart, and does not vote meanwhile: use PersistentVolume if that matters",
         );
     }
 
@@ -91,7 +93,7 @@ fn check_empty_dir(spec: &Json<'_>, verdict: &mut Verdict) {
     }
     if !ignored_fields.is_empty() {
         verdict.warn(format!(
-            "spec.storage: with mode EmptyDir there is no volume claim, so {} has no effect: remove it",
+            "spec.storage: with mode EmptyDir there is no PVC, so {} has no effect: remove it",
             ignored_fields.join(", ")
         ));
     }
@@ -120,7 +122,7 @@ fn check_size(storage: &Json<'_>, verdict: &mut Verdict) {
     if parse_quantity(size).is_none_or(Quantity::is_zero) {
         verdict.error(FieldError::invalid(
             "spec.storage.size",
-            format!("{size} is not a size of a volume: write for example 100Gi"),
+            format!("{size} is not a valid volume size: use a positive quantity, for example 100Gi"),
         ));
     }
     check_unit(size, || "spec.storage.size".to_owned(), verdict);
@@ -152,7 +154,7 @@ fn check_size_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
         && new_quantity < old_quantity
         && !has_condition_reason(old, "VolumeNotEnlarged")
     {
-        let message = format!("a volume cannot shrink to {new_size}: write {old_size} or more");
+        let message = format!("a volume cannot shrink to {new_size}: use {old_size} or more");
         verdict.error(FieldError::forbidden("spec.storage.size", message));
     }
 }
@@ -166,15 +168,17 @@ fn check_class_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
 
     let has_no_data = old["status"]["peers"]["publicKey"].is_null() && has_condition_reason(old, "Unschedulable");
     if has_no_data {
-        verdict
-            .warn("spec.storage.storageClass: a claim keeps its class; the condition Degraded says how to replace it");
+        verdict.warn(
+            "spec.storage.storageClass: the existing PVC keeps its StorageClass; see this StellarNode's Degraded \
+             condition for how to replace the PVC",
+        );
         return;
     }
 
     let advice = match old_class.as_str() {
-        Some(old_class) => format!("write {old_class:?}"),
+        Some(old_class) => format!("keep {old_class:?}"),
         None => "leave it out, as before".to_owned(),
     };
-    let message = format!("the class of a volume never changes: {advice}");
+    let message = format!("the StorageClass of a volume never changes: {advice}");
     verdict.error(FieldError::forbidden("spec.storage.storageClass", message));
 }

@@ -53,7 +53,9 @@ pub(super) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Ve
 
 fn refuse(expected: TestingKeys, actual: TestingKeys, verdict: &mut Verdict) {
     let differences = expected.describe_differences(actual);
-    let message = format!("other validators of its network have {differences}, and all must agree: write the same");
+    let message = format!(
+        "other validators of this network have {differences}, and all validators must agree: use the same setting"
+    );
     verdict.error(FieldError::invalid(FIELD, message));
 }
 
@@ -75,8 +77,10 @@ pub(in crate::admission) fn check_change(
     let old_keys = TestingKeys::from_config(core_config(old));
     if new_keys != old_keys && keys_of_others(node, context, State::Started).is_empty() {
         let differences = old_keys.describe_differences(new_keys);
-        let message =
-            format!("its network has begun with {differences}, which never changes: keep that, or make a new network");
+        let message = format!(
+            "this network started with {differences}, which cannot change afterwards: keep that setting, or create a \
+             new network"
+        );
         verdict.error(FieldError::forbidden(FIELD, message));
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn check(spec: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
             verdict.error(FieldError::invalid(format!("{FIELD}.{field}"), message));
         }
         if upgrades.has_expired(&network, context.review_time()) {
-            verdict.warn(format!("{FIELD}.time: it has passed, and {EXPIRED_MESSAGE}"));
+            verdict.warn(format!("{FIELD}.time: this time has passed, and {EXPIRED_MESSAGE}"));
         }
         warn_of_unsupported_vote(spec["version"].as_str().unwrap_or_default(), &upgrades, verdict);
     }
@@ -51,8 +51,8 @@ fn warn_of_unsupported_vote(version: &str, upgrades: &Upgrades, verdict: &mut Ve
         && desired > supported
     {
         verdict.warn(format!(
-            "{FIELD}.protocolVersion: stellar-core {version} supports protocol {supported} and cannot vote for protocol \
-             {desired}: raise spec.version before the vote"
+            "{FIELD}.protocolVersion: stellar-core {version} supports protocol {supported} and cannot vote for \
+             protocol {desired}: raise spec.version before the vote"
         ));
     }
 }
@@ -73,8 +73,8 @@ pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mu
         && supported < ledger
     {
         verdict.warn(format!(
-            "spec.version: {version} supports protocol {supported}, and the ledger of its network has protocol {ledger} \
-             or later, so this node cannot follow it: write a release of {ledger} or later"
+            "spec.version: {version} supports protocol {supported}, and the ledger of its network has protocol \
+             {ledger} or later, so this node cannot follow the network: use release {ledger} or later"
         ));
     }
 }

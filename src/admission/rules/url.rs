@@ -10,7 +10,7 @@ pub(crate) fn problem(text: &str) -> Option<String> {
     }
 
     Some(format!(
-        "{text:?} is not the URL of an HTTP server: write for example http://core.stellar.svc:11626"
+        "{text:?} is not the URL of an HTTP server: use a URL such as http://core.stellar.svc:11626"
     ))
 }
 
@@ -60,7 +60,10 @@ mod tests {
             "//core",
             "",
         ] {
-            assert!(problem(text).is_some_and(|said| said.contains("write")), "{text}");
+            assert!(
+                problem(text).is_some_and(|said| said.contains("use a URL such as")),
+                "{text}"
+            );
         }
     }
 }

@@ -46,7 +46,7 @@ fn check_container_port(set: ValidatorSet<'_>, core: Container<'_>, verdict: &mu
         verdict.error(FieldError::invalid(
             field,
             format!(
-                "{} is not the {port} of the annotation {}: write the same port in both",
+                "{} is not the {port} of the annotation {}: use the same port in both",
                 declared.number,
                 labels::PEER_PORT
             ),
@@ -69,7 +69,7 @@ fn check_port_conflicts(set: ValidatorSet<'_>, core: Container<'_>, verdict: &mu
         verdict.error(FieldError::invalid(
             field,
             format!(
-                "{peer_port} is already the port of container {:?}: write a peer port that no other container has",
+                "{peer_port} is already the port of container {:?}: use a peer port that no other container has",
                 other.name()
             ),
         ));
@@ -79,7 +79,8 @@ fn check_port_conflicts(set: ValidatorSet<'_>, core: Container<'_>, verdict: &mu
 /// Refuses several replicas if they certainly share a seed, and otherwise warns about them.
 fn check_replicas(object: &Json<'_>, set: ValidatorSet<'_>, verdict: &mut Verdict) {
     if let Some(replicas) = object["spec"]["replicas"].as_i64().filter(|count| *count > 1) {
-        let message = format!("{replicas} pods of one validator run with one seed, which harms consensus: write 1");
+        let message =
+            format!("{replicas} pods of one validator run with one seed, which harms consensus: set replicas to 1");
         if set.has_one_seed() {
             verdict.error(FieldError::invalid("spec.replicas", message));
         } else {

@@ -67,7 +67,7 @@ pub(in super::super) fn problems(table: &Table, keys: Keys) -> Vec<String> {
     check_load_generation(&settings, &mut problems);
 
     if table.get("NETWORK_PASSPHRASE").and_then(Value::as_str) == Some("") {
-        problems.push("NETWORK_PASSPHRASE is empty: write the network's passphrase in spec.network".to_owned());
+        problems.push("NETWORK_PASSPHRASE is empty: set the network's passphrase in spec.network".to_owned());
     }
     if settings.is_enabled("INVARIANT_EXTRA_CHECKS") {
         problems.push("INVARIANT_EXTRA_CHECKS cannot be on in a validator: remove it".to_owned());
@@ -105,8 +105,10 @@ fn check_parallel_apply(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<
     if is_sqlite && keys.is_before(Release::new(25, 1, 0)) && settings.is_enabled("EXPERIMENTAL_PARALLEL_LEDGER_APPLY")
     {
         problems.push(
-        "EXPERIMENTAL_PARALLEL_LEDGER_APPLY does not work with SQLite before 25.1: remove it, or name a database of \
-             PostgreSQL in spec.validatorConfig.database".to_owned());
+            "EXPERIMENTAL_PARALLEL_LEDGER_APPLY does not work with SQLite before 25.1: remove it, or configure a \
+             PostgreSQL database in spec.validatorConfig.database"
+                .to_owned(),
+        );
     }
 }
 
@@ -145,7 +147,7 @@ fn check_flow_control(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<St
 fn check_networked_validator(settings: &Settings<'_>, problems: &mut Vec<String>) {
     if !settings.text("METADATA_OUTPUT_STREAM").is_empty() {
         problems.push(
-            "METADATA_OUTPUT_STREAM is set, and stellar-core streams from no validator: remove it, and take the stream \
+            "METADATA_OUTPUT_STREAM is set, but a validator cannot stream metadata: remove it, and read the stream \
              from the captive core of Horizon or Stellar RPC"
                 .to_owned(),
         );
@@ -162,8 +164,8 @@ fn check_networked_validator(settings: &Settings<'_>, problems: &mut Vec<String>
     let port = settings.int("HTTP_QUERY_PORT", 0);
     if port != 0 {
         problems.push(format!(
-            "HTTP_QUERY_PORT is {port}, and a validator answers no queries: remove it, and ask the captive core of \
-             Horizon or Stellar RPC"
+            "HTTP_QUERY_PORT is {port}, but a validator answers no queries: remove it, and query the captive core of \
+             Horizon or Stellar RPC instead"
         ));
     }
 }
@@ -174,8 +176,9 @@ fn check_query_port(settings: &Settings<'_>, problems: &mut Vec<String>) {
     let taken = [labels::HTTP_PORT, labels::HEALTH_PORT].map(i64::from);
     if taken.contains(&port) {
         problems.push(
-        "HTTP_QUERY_PORT is taken, 11626 by stellar-core's HTTP port and 11628 by the health sidecar: write another"
-            .to_owned()
+            "HTTP_QUERY_PORT is taken (11626 is stellar-core's HTTP port, and 11628 is the health sidecar's): use \
+             another port"
+                .to_owned(),
         );
     }
 }
@@ -220,11 +223,12 @@ fn check_distribution(settings: &Settings<'_>, values_key: &str, weights_key: &s
 
     if values.len() != weights.len() {
         problems.push(format!(
-            "{values_key} has {} elements and {weights_key} has {}: give both, of the same length, or neither",
+            "{values_key} has {} elements and {weights_key} has {}: set both to lists of the same length, or remove \
+             both",
             values.len(),
             weights.len()
         ));
     } else if weights.iter().any(|weight| weight.as_integer() == Some(0)) {
-        problems.push(format!("{weights_key} holds 0: write whole numbers above 0"));
+        problems.push(format!("{weights_key} holds 0: use whole numbers above 0"));
     }
 }

@@ -156,7 +156,7 @@ fn known_invariants(keys: Keys) -> impl Iterator<Item = &'static str> {
 pub(super) fn problems(entries: &[&str], keys: Keys) -> Vec<String> {
     if entries.len() > MAX_ENTRIES {
         return vec![format!(
-            "it has {} entries, each of which must enable an invariant of its own: write at most {MAX_ENTRIES}",
+            "the list has {} entries, and each must enable a different invariant: use at most {MAX_ENTRIES}",
             entries.len()
         )];
     }
@@ -170,7 +170,8 @@ pub(super) fn problems(entries: &[&str], keys: Keys) -> Vec<String> {
         }
         if matches!(pattern, Pattern::Invalid) {
             problems.push(format!(
-                "{text:?} is not a regular expression that stellar-core reads: write the name of an invariant, such as {}",
+                "{text:?} is not a regular expression that stellar-core reads: use the name of an invariant, such as \
+                 {}",
                 "ConservationOfLumens"
             ));
             continue;
@@ -183,7 +184,7 @@ pub(super) fn problems(entries: &[&str], keys: Keys) -> Vec<String> {
         if matched.is_empty() && keys.is_fully_known() {
             let names: Vec<&str> = known_invariants(keys).collect();
             problems.push(format!(
-                "{text:?} matches none of the invariants of {keys}: write {}",
+                "{text:?} matches none of the invariants of {keys}: use one of {}",
                 names.join(", ")
             ));
         }

@@ -90,7 +90,7 @@ fn keys_that_came_later_or_went_before() {
         (
             "EXPERIMENTAL_BUCKETLIST_DB_INDEX_CUTOFF=1",
             "26.1.0",
-            "write BUCKETLIST_DB_INDEX_CUTOFF",
+            "use BUCKETLIST_DB_INDEX_CUTOFF",
         ),
         (
             "EXPERIMENTAL_BACKGROUND_EVICTION_SCAN=true",
@@ -100,7 +100,7 @@ fn keys_that_came_later_or_went_before() {
         (
             "EXPERIMENTAL_BACKGROUND_OVERLAY_PROCESSING=true",
             "26.1.0",
-            "write BACKGROUND_OVERLAY_PROCESSING",
+            "use BACKGROUND_OVERLAY_PROCESSING",
         ),
         ("LOADGEN_OP_COUNT_FOR_TESTING=[]", "26.1.0", "removed in 24.1.0"),
         ("KNOWN_CURSORS=[]", "26.1.0", "removed in 22.2.0"),
@@ -116,7 +116,7 @@ fn keys_that_came_later_or_went_before() {
         (
             "PARALLEL_LEDGER_APPLY=false",
             "24.1.0",
-            "write EXPERIMENTAL_PARALLEL_LEDGER_APPLY",
+            "use EXPERIMENTAL_PARALLEL_LEDGER_APPLY",
         ),
         (
             "PARALLEL_LEDGER_APPLY=false",
@@ -201,14 +201,18 @@ fn values_that_are_refused_behind_the_reading() {
             "26.1.0",
             "array of strings",
         ),
-        (&filtered("x"), "26.1.0", "no account"),
+        (&filtered("x"), "26.1.0", "not an account ID"),
         (&filtered(&account), "26.1.0", ""),
         (&filtered(&account), "25.1.1", "added in 25.1.3"),
         ("FLOOD_OP_RATE_PER_LEDGER=1e400", "26.1.0", "not TOML"),
         ("FLOOD_OP_RATE_PER_LEDGER=1e300", "26.1.0", "at most 9.2e18"),
-        ("FLOOD_OP_RATE_PER_LEDGER=inf", "26.1.0", "does not reach"),
+        ("FLOOD_OP_RATE_PER_LEDGER=inf", "26.1.0", "out of range for a 64-bit"),
         ("FLOOD_SOROBAN_RATE_PER_LEDGER=1e-400", "26.1.0", "a number above 0"),
-        ("FLOOD_ARB_TX_DAMPING_FACTOR=1e-310", "26.1.0", "does not reach"),
+        (
+            "FLOOD_ARB_TX_DAMPING_FACTOR=1e-310",
+            "26.1.0",
+            "out of range for a 64-bit",
+        ),
         // The image may contain the file, so admission only warns.
         ("PATH_TO_PROTOCOL_23_CORRUPTION_FILE='/data/p23.csv'", "26.1.0", ""),
     ]);
@@ -218,7 +222,11 @@ fn values_that_are_refused_behind_the_reading() {
 fn keys_that_do_not_go_together() {
     let load = "ARTIFICIALLY_GENERATE_LOAD_FOR_TESTING=true\n";
     judged(&[
-        ("METADATA_OUTPUT_STREAM='fd:3'", "26.1.0", "streams from no validator"),
+        (
+            "METADATA_OUTPUT_STREAM='fd:3'",
+            "26.1.0",
+            "a validator cannot stream metadata",
+        ),
         ("METADATA_OUTPUT_STREAM=''", "26.1.0", ""),
         ("METADATA_OUTPUT_STREAM='fd:3'\nRUN_STANDALONE=true", "26.1.0", ""),
         ("HTTP_QUERY_PORT=11630", "26.1.0", "HTTP_QUERY_PORT is 11630"),
@@ -237,8 +245,8 @@ fn keys_that_do_not_go_together() {
             "26.1.0",
             "",
         ),
-        ("OP_APPLY_SLEEP_TIME_DURATION_FOR_TESTING=[1]", "26.1.0", "give both"),
-        ("OP_APPLY_SLEEP_TIME_WEIGHT_FOR_TESTING=[1]", "26.1.0", "give both"),
+        ("OP_APPLY_SLEEP_TIME_DURATION_FOR_TESTING=[1]", "26.1.0", "set both"),
+        ("OP_APPLY_SLEEP_TIME_WEIGHT_FOR_TESTING=[1]", "26.1.0", "set both"),
         (
             "OP_APPLY_SLEEP_TIME_DURATION_FOR_TESTING=[1]\nOP_APPLY_SLEEP_TIME_WEIGHT_FOR_TESTING=[0]",
             "26.1.0",
@@ -252,12 +260,12 @@ fn keys_that_do_not_go_together() {
         (
             &format!("{load}LOADGEN_BYTE_COUNT_FOR_TESTING=[1]"),
             "26.1.0",
-            "give both",
+            "set both",
         ),
         (
             &format!("{load}LOADGEN_WASM_BYTES_DISTRIBUTION_FOR_TESTING=[1]"),
             "26.1.0",
-            "give both",
+            "set both",
         ),
         (
             &format!(

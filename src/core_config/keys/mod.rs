@@ -32,7 +32,7 @@ const RESERVED_KEYS: &[(&str, &str)] = &[
     ("BUCKET_DIR_PATH", "the operator puts the buckets on the validator's volume"),
     ("CATCHUP_COMPLETE", "set spec.validatorConfig.catchupComplete"),
     ("DATABASE", "the operator puts the database on the validator's volume"),
-    ("HOME_DOMAINS", "write it in spec.validatorConfig.quorumSet"),
+    ("HOME_DOMAINS", "move it to spec.validatorConfig.quorumSet"),
     ("HTTP_PORT", "the operator keeps it at 11626 on localhost"),
     ("KNOWN_PEERS", "list your own peers in spec.validatorConfig.knownPeers"),
     ("LOG_FILE_PATH", "the log goes to the container's output"),
@@ -42,8 +42,8 @@ const RESERVED_KEYS: &[(&str, &str)] = &[
     ("NODE_SEED", "name a Secret in spec.validatorConfig.seedSecretRef"),
     ("PEER_PORT", "set spec.validatorConfig.peerPort"),
     ("PUBLIC_HTTP_PORT", "the HTTP port stays on localhost: its commands ask for no password"),
-    ("QUORUM_SET", "write it in spec.validatorConfig.quorumSet"),
-    ("VALIDATORS", "write it in spec.validatorConfig.quorumSet"),
+    ("QUORUM_SET", "move it to spec.validatorConfig.quorumSet"),
+    ("VALIDATORS", "move it to spec.validatorConfig.quorumSet"),
 ];
 
 /// A longer key is neither plausible nor quoted in messages. The longest known key has 56 characters.
@@ -121,7 +121,7 @@ fn replacement_advice(key: &str, keys: Keys) -> String {
     if let KeySupport::Known(rows) = key_support(&other, keys)
         && rows.last().is_some_and(|row| !row.is_ignored())
     {
-        format!("write {other}")
+        format!("use {other}")
     } else {
         "remove it".to_owned()
     }
@@ -129,7 +129,7 @@ fn replacement_advice(key: &str, keys: Keys) -> String {
 
 /// Returns a warning about a key that is not refused, but may be unknown, ignored or dependent on a file.
 pub(super) fn warning(key: &str, value: &Value, keys: Keys) -> Option<String> {
-    let advice = "check it, since stellar-core does not start with an unknown key";
+    let advice = "check that your version supports it, because stellar-core does not start with an unknown key";
     match key_support(key, keys) {
         KeySupport::Unknown if !keys.is_fully_known() && may_be_new(key) => {
             let newest = releases().last().map(ToString::to_string).unwrap_or_default();
@@ -164,8 +164,8 @@ fn known_key_warning(key: &str, value: &Value, newest_row: &Row, keys: Keys) -> 
 
     let path = values::required_file(key, value)?;
     Some(format!(
-        "{key} names the file {path:?}: a pod has only the files of its image, of the volume below /data and of \
-                 spec.volumeMounts, and without that file stellar-core does not start"
+        "{key} names the file {path:?}, and stellar-core does not start without that file: make sure that it is in the \
+         image, on the volume below /data, or in spec.volumeMounts"
     ))
 }
 
@@ -260,7 +260,7 @@ mod tests {
                 "EXPERIMENTAL_PARALLEL_LEDGER_APPLY",
                 &on,
                 "26.1.0",
-                "write PARALLEL_LEDGER_APPLY",
+                "use PARALLEL_LEDGER_APPLY",
             ),
             ("EXPERIMENTAL_PARALLEL_LEDGER_APPLY", &on, "24.1.0", ""),
             (

@@ -67,7 +67,8 @@ fn problems_for_row(row: &Row, value: &Value, keys: Keys) -> Vec<String> {
     let key = row.name;
     if matches!(value, Value::Float(number) if !is_readable(*number)) {
         return vec![format!(
-            "{key} is {value}, which a floating-point number of 64 bits does not reach: write a number that it does"
+            "{key} is {value}, which is out of range for a 64-bit floating-point number: use a number within that \
+             range"
         )];
     }
 
@@ -97,11 +98,11 @@ fn problems_for_row(row: &Row, value: &Value, keys: Keys) -> Vec<String> {
             None => format!("a number above {min} and at most {MAX_RATE:e}"),
         },
         (Kind::Text, _) => "a string in double quotes".to_owned(),
-        (Kind::Texts | Kind::Operations, _) => "an array of strings, as [\"…\", \"…\"]".to_owned(),
+        (Kind::Texts | Kind::Operations, _) => "an array of strings, such as [\"…\", \"…\"]".to_owned(),
         (Kind::Ints, _) => format!("an array of whole numbers from {min} to {max}"),
     };
 
-    vec![format!("{key} is {}: write {expected}", describe_value(value))]
+    vec![format!("{key} is {}: use {expected}", describe_value(value))]
 }
 
 /// Returns `true` if stellar-core's TOML parser can read the number. Its `std::stod` throws on overflow and on
@@ -145,7 +146,7 @@ fn integer_problems(key: &str, number: i64) -> Vec<String> {
         "MAX_DEX_TX_OPERATIONS_IN_TX_SET" if (1..=101).contains(&number) => "0, or at least 102",
         _ => return Vec::new(),
     };
-    vec![format!("{key} is {number}: write {expected}")]
+    vec![format!("{key} is {number}: use {expected}")]
 }
 
 /// Checks the strings in a list of addresses, invariants, accounts or operation types.
@@ -183,7 +184,7 @@ fn operation_problem(name: &str, keys: Keys) -> Option<String> {
         .find(|known| edit_distance(known, &upper, 2).is_some());
     let advice = match suggestion {
         Some(suggestion) if !is_too_new => format!("did you mean {suggestion}?"),
-        _ => "write one of its OperationType, such as PAYMENT".to_owned(),
+        _ => "use an OperationType of that version, such as PAYMENT".to_owned(),
     };
     Some(format!(
         "{keys} knows no operation {name:?} and would not start: {advice}"
@@ -194,7 +195,7 @@ fn operation_problem(name: &str, keys: Keys) -> Option<String> {
 fn account_problem(text: &str) -> Option<String> {
     let error = PublicKey::from_string(text).err()?;
     Some(format!(
-        "one of them is no account: write its public key (G followed by 55 characters): {error}"
+        "an entry is not an account ID: use the account's public key (G followed by 55 characters): {error}"
     ))
 }
 

@@ -219,7 +219,7 @@ impl Names {
     fn add(&mut self, key: &str, name: &str) -> Result<(), String> {
         if self.key_of(name).is_some() {
             return Err(format!(
-                "the name {name:?} is given twice: give each validator a name of its own, once"
+                "the name {name:?} is given twice: define one unique name for each validator"
             ));
         }
         if let Some(other) = self.by_key.get(key) {
@@ -382,8 +382,8 @@ impl<'a> Parser<'a> {
             let key = self.names.key_of(name).map(str::to_owned);
             if key.is_none() {
                 self.problems.push(format!(
-                    "{location}: no validator has the name {name:?}: define it before, as \"G… {name}\" in NODE_NAMES, or write \
-                     the public key"
+                    "{location}: no validator has the name {name:?}: define it first, as \"G… {name}\" in NODE_NAMES, \
+                     or use the public key"
                 ));
             }
             return key;
@@ -403,7 +403,7 @@ impl<'a> Parser<'a> {
 
     fn report_wrong_type(&mut self, location: &str, key: &str, value: &Value) {
         self.problems.push(format!(
-            "{location}: {key} is {}: write a string in double quotes",
+            "{location}: {key} is {}: use a string in double quotes",
             describe_value(value)
         ));
     }
@@ -428,7 +428,7 @@ impl<'a> Parser<'a> {
             }
             Some(other) => {
                 self.problems.push(format!(
-                    "{key} is {}: write each entry as a table below [[{key}]]",
+                    "{key} is {}: define each entry as a table under [[{key}]]",
                     describe_value(other)
                 ));
                 Vec::new()

@@ -43,7 +43,7 @@ fn quorum_sets_are_judged_as_stellar_core_judges_them() {
         (flat(4, "THRESHOLD_PERCENT='67'"), "from 1 to 100", "loadQset: not an integer"),
         (flat(4, "PEER_PORT=1"), "move it above", "loadQset: a key after a table is taken for an inner set"),
         (flat(4, "WHO=1"), "no key \"WHO\"", "loadQset: should be a group"),
-        ("QUORUM_SET=1".to_owned(), "write a table", "loadQset: !group"),
+        ("QUORUM_SET=1".to_owned(), "define a table", "loadQset: !group"),
         ("[QUORUM_SET]".to_owned(), "is empty: add", "loadQset: invalid quorum set definition"),
         ("[QUORUM_SET]\nVALIDATORS='K1'".to_owned(), "an array of public keys", "readArray: must be an array"),
         ("[QUORUM_SET]\nVALIDATORS=[1]".to_owned(), "as strings", "readArray: invalid element"),

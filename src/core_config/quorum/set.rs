@@ -17,7 +17,7 @@ impl Parser<'_> {
     pub(super) fn parse_explicit_set(&mut self, location: &str, value: &Value, depth: usize) -> Option<QuorumSet> {
         let Some(table) = value.as_table() else {
             self.problems.push(format!(
-                "{location} is {}: write a table below [{location}]",
+                "{location} is {}: define a table under [{location}]",
                 describe_value(value)
             ));
             return None;
@@ -38,14 +38,14 @@ impl Parser<'_> {
                     percent = usize::try_from(*number).unwrap_or(100);
                 }
                 ("THRESHOLD_PERCENT", other) => self.problems.push(format!(
-                    "{location}: THRESHOLD_PERCENT is {}: write a whole number from 1 to 100",
+                    "{location}: THRESHOLD_PERCENT is {}: use a whole number from 1 to 100",
                     describe_value(other)
                 )),
                 ("VALIDATORS", Value::Array(items)) => {
                     is_complete &= self.add_validators(location, items, &mut set);
                 }
                 ("VALIDATORS", other) => self.problems.push(format!(
-                    "{location}: VALIDATORS is {}: write an array of public keys, as [\"G…\", \"G…\"]",
+                    "{location}: VALIDATORS is {}: use an array of public keys, such as [\"G…\", \"G…\"]",
                     describe_value(other)
                 )),
                 (_, Value::Table(_)) => match self.parse_explicit_set(&format!("{location}.{key}"), value, depth + 1) {
@@ -81,7 +81,7 @@ impl Parser<'_> {
         for item in items {
             let Some(text) = item.as_str() else {
                 self.problems.push(format!(
-                    "{location}: VALIDATORS holds {}: write public keys as strings",
+                    "{location}: VALIDATORS holds {}: list the public keys as strings",
                     describe_value(item)
                 ));
                 continue;
@@ -121,16 +121,16 @@ impl Parser<'_> {
                 add_validators
             };
             self.problems.push(format!(
-                "the quorum set stops when {blocking} of its validators fail, and FAILURE_SAFETY requires a tolerance of {failure_safety}: \
-                 {lower}, or set FAILURE_SAFETY to {tolerated}"
+                "the quorum set stops when {blocking} of its validators fail, and FAILURE_SAFETY requires a tolerance \
+                 of {failure_safety}: {lower}, or set FAILURE_SAFETY to {tolerated}"
             ));
         }
 
         if !self.allows_unsafe_quorum() {
             if failure_safety == 0 {
                 self.problems.push(format!(
-                    "a quorum set of {entries} entries that tolerates no failure (FAILURE_SAFETY 0) is refused by stellar-core: \
-                     name at least 4, or set UNSAFE_QUORUM=true if that is what you want"
+                    "a quorum set of {entries} entries that tolerates no failure (FAILURE_SAFETY 0) is refused by \
+                     stellar-core: name at least 4, or set UNSAFE_QUORUM=true if that is what you want"
                 ));
             }
             if set.threshold < safe_threshold {
@@ -140,8 +140,8 @@ impl Parser<'_> {
                     add_validators
                 };
                 self.problems.push(format!(
-                    "the quorum set needs {} of its {entries} entries, {safe_threshold} is the safe minimum: \
-                     {raise}, or set UNSAFE_QUORUM=true",
+                    "the quorum set needs {} of its {entries} entries, {safe_threshold} is the safe minimum: {raise}, \
+                     or set UNSAFE_QUORUM=true",
                     set.threshold
                 ));
             }

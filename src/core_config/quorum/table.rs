@@ -216,13 +216,16 @@ impl QuorumSet {
             ));
         }
         if self.threshold < 1 || self.threshold > entries {
-            return Some(format!("a threshold is {} of {entries}", self.threshold));
+            return Some(format!(
+                "a threshold is {} of {entries} entries, but must be between 1 and the number of entries",
+                self.threshold
+            ));
         }
         // The threshold of the outer set has a stricter rule with its own message (`validateConfig`).
         if require_majority && depth > 0 && 2 * self.threshold < entries + 1 {
             return Some(format!(
-                "an inner quorum set needs only {} of its {entries} entries: raise its THRESHOLD_PERCENT to 51 or more, or \
-                 set UNSAFE_QUORUM=true",
+                "an inner quorum set needs only {} of its {entries} entries: raise its THRESHOLD_PERCENT to 51 or \
+                 more, or set UNSAFE_QUORUM=true",
                 self.threshold
             ));
         }
@@ -261,14 +264,14 @@ impl QuorumSet {
 
             if let Some(other) = domain.iter().find(|entry| entry.quality != quality) {
                 return Err(format!(
-                    "VALIDATORS {:?} and {:?} are of one home domain and must have the same QUALITY",
+                    "VALIDATORS {:?} and {:?} share a home domain and must have the same QUALITY",
                     first.name, other.name
                 ));
             }
             if quality.is_high() && count < 3 {
                 return Err(format!(
-                    "home domain {:?} has {count} validators: QUALITY HIGH and CRITICAL need at least 3, write MEDIUM or add \
-                     validators",
+                    "home domain {:?} has {count} validators, but QUALITY HIGH and CRITICAL need at least 3: use \
+                     MEDIUM, or add validators",
                     first.home_domain
                 ));
             }

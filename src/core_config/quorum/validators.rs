@@ -37,7 +37,7 @@ impl Parser<'_> {
                     }
                 }
                 _ => self.problems.push(format!(
-                    "HOME_DOMAINS: an entry{} lacks HOME_DOMAIN or QUALITY: give both",
+                    "HOME_DOMAINS: an entry{} lacks HOME_DOMAIN or QUALITY: set both",
                     domain.map_or_else(String::new, |domain| format!(" for {domain:?}"))
                 )),
             }
@@ -50,7 +50,7 @@ impl Parser<'_> {
         let quality = Quality::parse(text);
         if quality.is_none() {
             self.problems.push(format!(
-                "{location}: QUALITY is {text:?}: write LOW, MEDIUM, HIGH or CRITICAL"
+                "{location}: QUALITY is {text:?}: use LOW, MEDIUM, HIGH or CRITICAL"
             ));
         }
         quality
@@ -91,8 +91,9 @@ impl Parser<'_> {
         let has_history = get_non_empty_str(table, "HISTORY").is_some();
         if quality.is_some_and(Quality::is_high) && !has_history {
             self.problems.push(format!(
-                    "{location}: QUALITY HIGH and CRITICAL need HISTORY, the command that fetches from the validator's archive"
-                ));
+                "{location}: QUALITY HIGH and CRITICAL need HISTORY, the command that fetches from the validator's \
+                 archive"
+            ));
         }
         if let Some(problem) = get_non_empty_str(table, "ADDRESS").and_then(address::problem) {
             self.problems.push(format!("{location}: ADDRESS: {problem}"));
@@ -148,7 +149,8 @@ impl Parser<'_> {
             (None, Some(quality)) => Some(quality),
             (None, None) => {
                 self.problems.push(format!(
-                    "{location}: it has no quality: add [[HOME_DOMAINS]] with HOME_DOMAIN={home_domain:?} and QUALITY"
+                    "{location}: this validator has no quality: add [[HOME_DOMAINS]] with HOME_DOMAIN={home_domain:?} \
+                     and QUALITY"
                 ));
                 None
             }
@@ -161,12 +163,12 @@ impl Parser<'_> {
             if self.document.contains_key("VALIDATORS") {
                 self.problems.push_for_field(
                     "spec.validatorConfig.homeDomain",
-                "VALIDATORS is given and the validator has no home domain: set spec.validatorConfig.homeDomain to one of \
-                 HOME_DOMAINS"
+                    "VALIDATORS is given and the validator has no home domain: set spec.validatorConfig.homeDomain to \
+                     one of HOME_DOMAINS",
                 );
             } else {
                 self.problems
-                    .push("there is neither QUORUM_SET nor VALIDATORS: name the validators that it trusts");
+                    .push("there is neither QUORUM_SET nor VALIDATORS: name the validators that this node trusts");
             }
             return;
         };
@@ -180,8 +182,8 @@ impl Parser<'_> {
                 has_history: false,
             }),
             None => self.problems.push(format!(
-                "the validator's home domain is {home_domain:?} and HOME_DOMAINS has no such entry: add [[HOME_DOMAINS]] with \
-                 HOME_DOMAIN={home_domain:?} and QUALITY"
+                "the validator's home domain is {home_domain:?} and HOME_DOMAINS has no such entry: add \
+                 [[HOME_DOMAINS]] with HOME_DOMAIN={home_domain:?} and QUALITY"
             )),
         }
     }

@@ -34,30 +34,30 @@ const SELECTOR_LABELS: [&str; 4] = [labels::NAME, labels::INSTANCE, labels::COMP
 /// In the advice, `{block}` stands for `horizonConfig` or `sorobanConfig`.
 #[rustfmt::skip]
 const CONSUMER_ENV: [(&str, &str); 5] = [
-    ("NETWORK_PASSPHRASE", "write spec.network"),
-    ("HISTORY_ARCHIVE_URLS", "write spec.{block}.historyArchiveUrls"),
-    ("CAPTIVE_CORE_CONFIG_PATH", "write spec.{block}.captiveCoreConfig"),
-    ("CAPTIVE_CORE_STORAGE_PATH", "write spec.storage"),
-    ("STELLAR_CORE_BINARY_PATH", "write spec.image and spec.version"),
+    ("NETWORK_PASSPHRASE", "use spec.network"),
+    ("HISTORY_ARCHIVE_URLS", "use spec.{block}.historyArchiveUrls"),
+    ("CAPTIVE_CORE_CONFIG_PATH", "use spec.{block}.captiveCoreConfig"),
+    ("CAPTIVE_CORE_STORAGE_PATH", "use spec.storage"),
+    ("STELLAR_CORE_BINARY_PATH", "use spec.image and spec.version"),
 ];
 #[rustfmt::skip]
 const HORIZON_ENV: [(&str, &str); 6] = [
-    ("DATABASE_URL", "write spec.{block}.databaseSecretRef"),
-    ("STELLAR_CORE_URL", "write spec.{block}.stellarCoreUrl"),
-    ("INGEST", "write spec.{block}.enableIngest"),
-    ("APPLY_MIGRATIONS", "write spec.{block}.autoMigration"),
-    ("PORT", "the Service uses it"),
-    ("ADMIN_PORT", "it is internal"),
+    ("DATABASE_URL", "use spec.{block}.databaseSecretRef"),
+    ("STELLAR_CORE_URL", "use spec.{block}.stellarCoreUrl"),
+    ("INGEST", "use spec.{block}.enableIngest"),
+    ("APPLY_MIGRATIONS", "use spec.{block}.autoMigration"),
+    ("PORT", "the node's Service relies on this port"),
+    ("ADMIN_PORT", "this port is internal"),
 ];
 #[rustfmt::skip]
 const RPC_ENV: [(&str, &str); 7] = [
-    ("ENDPOINT", "the Service uses it"),
-    ("ADMIN_ENDPOINT", "it is internal"),
-    ("DB_PATH", "write spec.storage"),
-    ("MAX_EVENTS_LIMIT", "write spec.{block}.maxEventsPerRequest"),
-    ("DEFAULT_EVENTS_LIMIT", "write spec.{block}.maxEventsPerRequest"),
-    ("FRIENDBOT_URL", "write spec.{block}.friendbotUrl"),
-    ("STELLAR_CORE_URL", "write spec.{block}.stellarCoreUrl"),
+    ("ENDPOINT", "the node's Service relies on this port"),
+    ("ADMIN_ENDPOINT", "this port is internal"),
+    ("DB_PATH", "use spec.storage"),
+    ("MAX_EVENTS_LIMIT", "use spec.{block}.maxEventsPerRequest"),
+    ("DEFAULT_EVENTS_LIMIT", "use spec.{block}.maxEventsPerRequest"),
+    ("FRIENDBOT_URL", "use spec.{block}.friendbotUrl"),
+    ("STELLAR_CORE_URL", "use spec.{block}.stellarCoreUrl"),
 ];
 
 /// Checks all pod settings except the sidecars.
@@ -81,7 +81,7 @@ fn check_pod_labels(object: &Json<'_>, verdict: &mut Verdict) {
     {
         verdict.error(FieldError::forbidden(
             format!("spec.podLabels[{name}]"),
-            "the operator finds its pods by this label: write another",
+            "this label is reserved, because the operator selects its pods by it: use another label",
         ));
     }
 
@@ -110,8 +110,8 @@ pub(crate) fn check_labels(object: &Json<'_>, field: &str, verdict: &mut Verdict
             verdict.error(FieldError::invalid(
                 format!("{field}[{name}]"),
                 format!(
-                    "{value:?} cannot be the value of a label: write at most {LABEL_LIMIT} letters, digits, -, _ and ., first \
-                     and last a letter or digit"
+                    "{value:?} is not a valid label value: use at most {LABEL_LIMIT} letters, digits, hyphens, \
+                     underscores or dots; start and end with a letter or digit"
                 ),
             ));
         }
@@ -169,7 +169,7 @@ fn check_environment(spec: &Json<'_>, verdict: &mut Verdict) {
         if name.is_empty() || name.contains('=') {
             verdict.error(FieldError::invalid(
                 field,
-                format!("{name:?} cannot name a variable: write for example LOG_LEVEL"),
+                format!("{name:?} is not a valid variable name: use a name such as LOG_LEVEL"),
             ));
         } else if let Some((_, advice)) = reserved.iter().find(|(reserved_name, _)| *reserved_name == name) {
             let advice = advice.replace("{block}", block);
@@ -180,12 +180,12 @@ fn check_environment(spec: &Json<'_>, verdict: &mut Verdict) {
         } else if name == "NETWORK" && is_consumer {
             verdict.error(FieldError::forbidden(
                 field,
-                "NETWORK conflicts with the NETWORK_PASSPHRASE that the operator sets, and the program exits: remove it \
-                 here; write spec.network",
+                "NETWORK conflicts with the NETWORK_PASSPHRASE that the operator sets, so the container would exit: \
+                 remove it here; use spec.network",
             ));
         } else if spec["nodeType"] == "Validator" && name == labels::KNOWN_PEERS {
             verdict.warn(format!(
-                "{field}: stellar-core reads no {name} from its environment: list your own peers in \
+                "{field}: stellar-core does not read {name} from its environment: list your own peers in \
                  spec.validatorConfig.knownPeers"
             ));
         }
@@ -193,7 +193,7 @@ fn check_environment(spec: &Json<'_>, verdict: &mut Verdict) {
         if !variable["value"].is_null() && !variable["valueFrom"].is_null() {
             verdict.error(FieldError::invalid(
                 format!("spec.env[{index}].valueFrom"),
-                "value is given too: keep one of the two",
+                "value and valueFrom are both set: keep one of the two",
             ));
         }
     }
@@ -222,8 +222,13 @@ fn check_probe(spec: &Json<'_>, name: &str, verdict: &mut Verdict) {
         verdict.error(FieldError::invalid(
             field,
             format!(
-                "{} given: write exactly one of exec, httpGet, tcpSocket and grpc; nothing of the operator's own probe is kept",
-                if handlers.is_empty() { "no way to probe is" } else { "several ways to probe are" }
+                "{} set: use exactly one of exec, httpGet, tcpSocket and grpc; this probe replaces the operator's \
+                 default probe entirely",
+                if handlers.is_empty() {
+                    "no probe handler is"
+                } else {
+                    "several probe handlers are"
+                }
             ),
         ));
         return;
@@ -232,7 +237,7 @@ fn check_probe(spec: &Json<'_>, name: &str, verdict: &mut Verdict) {
     if name != "readiness" && object.get("successThreshold").is_some_and(|threshold| *threshold != 1) {
         verdict.error(FieldError::invalid(
             format!("{field}.successThreshold"),
-            "it is 1 for a probe of liveness or of the start: leave it out",
+            "must be 1 for a liveness or startup probe: leave it out",
         ));
     }
 
@@ -245,20 +250,20 @@ fn check_probe(spec: &Json<'_>, name: &str, verdict: &mut Verdict) {
 fn warn_of_validator_probe(probe: &Json<'_>, name: &str, handler: &str, field: &str, verdict: &mut Verdict) {
     if probe[handler]["port"] == i64::from(labels::HTTP_PORT) {
         verdict.warn(format!(
-            "{field}.{handler}.port: stellar-core's HTTP port is on localhost in its pod, so this probe always fails: write \
-             tcpSocket with port {}",
+            "{field}.{handler}.port: stellar-core's HTTP port is on localhost in its pod, so this probe always fails: \
+             use tcpSocket with port {}",
             labels::PEER_PORT_NAME
         ));
     } else if name == "readiness" {
         verdict.warn(format!(
-            "{field}: the lists of peers, and the order of restarts, depend on which validators are Ready: the pod is Ready \
+            "{field}: the peer lists and the order of restarts depend on which validators are Ready: this pod is Ready \
              only while this probe passes and container {:?} sees the validator vote",
             labels::HEALTH_CONTAINER
         ));
     } else if name == "liveness" && handler != "tcpSocket" {
         verdict.warn(format!(
-            "{field}: if it depends on consensus, a halted network restarts all its validators at once, and none of them can \
-             vote: write tcpSocket with port {}, or leave it out",
+            "{field}: if this probe depends on consensus, a halted network restarts all its validators at once, and \
+             none of them can vote: use tcpSocket with port {}, or remove the probe",
             labels::PEER_PORT_NAME
         ));
     }
@@ -291,8 +296,8 @@ pub(crate) fn check_shape<T: DeserializeOwned + Serialize>(
         Ok(round_tripped) => {
             if let Some(unknown) = first_dropped_field(object, &round_tripped, field) {
                 verdict.warn(format!(
-                    "{unknown}: not known to this version of the operator: where the API server does not know it either, it \
-                     refuses the pods; check its spelling"
+                    "{unknown}: this field is not known to this version of the operator, and the pods are refused if \
+                     the API server does not know it either: check its spelling"
                 ));
             }
         }

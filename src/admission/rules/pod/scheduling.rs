@@ -33,7 +33,7 @@ fn check_spread(constraints: &Json<'_>, verdict: &mut Verdict) {
     if let Some(duplicate) = first_duplicate(constraints, spread_identity) {
         verdict.error(FieldError::duplicate(
             "spec.topologySpreadConstraints",
-            format!("there are two for {duplicate}: keep one"),
+            format!("there are two constraints for {duplicate}: keep one"),
         ));
     }
 
@@ -51,8 +51,8 @@ fn check_spread(constraints: &Json<'_>, verdict: &mut Verdict) {
 
         if constraint["labelSelector"].is_null() {
             verdict.warn(format!(
-                "spec.topologySpreadConstraints[{index}].labelSelector: absent, so it counts no pods and spreads nothing: write \
-                 for example matchLabels with {}: {}",
+                "spec.topologySpreadConstraints[{index}].labelSelector: absent, so the constraint matches no pods and \
+                 has no effect: add a selector, for example matchLabels with {}: {}",
                 labels::NAME,
                 labels::STELLAR_NODE
             ));
@@ -77,7 +77,7 @@ fn check_toleration(toleration: &Json<'_>, field: &str, verdict: &mut Verdict) {
         let message = format!("unsupported value {operator:?}: use Equal or Exists");
         verdict.error(FieldError::invalid(format!("{field}.operator"), message));
     } else if key.is_empty() && operator != "Exists" {
-        let message = "a toleration without a key needs operator: Exists: use that, or write a key";
+        let message = "a toleration without a key needs operator: Exists: use that operator, or set a key";
         verdict.error(FieldError::invalid(format!("{field}.operator"), message));
     }
 
@@ -92,7 +92,7 @@ fn check_toleration(toleration: &Json<'_>, field: &str, verdict: &mut Verdict) {
         let message = "operator Exists takes no value: omit it, or use operator: Equal";
         verdict.error(FieldError::invalid(format!("{field}.value"), message));
     } else if !is_label_value(value) {
-        let message = format!("{value:?} cannot be the value of a taint");
+        let message = format!("{value:?} is not a valid taint value");
         verdict.error(FieldError::invalid(format!("{field}.value"), message));
     }
 

@@ -32,7 +32,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
         if sidecar["image"].as_str().is_none_or(str::is_empty) {
             verdict.error(FieldError::required(
                 format!("{field}.image"),
-                "absent: write the image of the container, with its tag",
+                "absent: set the container's image, including its tag",
             ));
         }
         if let Some(name) = first_duplicate(&sidecar["env"], |variable| variable["name"].as_str()) {
@@ -44,8 +44,8 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
 
         if !is_restricted(sidecar) {
             verdict.warn(format!(
-                "{field}.securityContext: a namespace that enforces the Pod Security Standard restricted refuses the whole pod: \
-                 write allowPrivilegeEscalation: false and capabilities: {{drop: [ALL]}}"
+                "{field}.securityContext: a namespace that enforces the restricted Pod Security Standard would refuse \
+                 the whole pod: set allowPrivilegeEscalation: false and capabilities: {{drop: [ALL]}}"
             ));
         }
         if spec["nodeType"] == "Validator" {
@@ -142,7 +142,7 @@ fn check_mounts(spec: &Json<'_>, sidecar: &Json<'_>, field: &str, verdict: &mut 
 fn check_name(sidecar: &Json<'_>, field: &str, names: &mut HashMap<String, String>, verdict: &mut Verdict) {
     let field = format!("{field}.name");
     let Some(name) = sidecar["name"].as_str().filter(|name| !name.is_empty()) else {
-        verdict.error(FieldError::required(field, "absent: write a name for the container"));
+        verdict.error(FieldError::required(field, "absent: set a name for the container"));
         return;
     };
 
@@ -150,16 +150,17 @@ fn check_name(sidecar: &Json<'_>, field: &str, names: &mut HashMap<String, Strin
         verdict.error(FieldError::invalid(
             field,
             format!(
-                "{name:?} cannot be the name of a container: write at most {LABEL_LIMIT} of a-z, 0-9 and -, first and last no -"
+                "{name:?} is not a valid container name: use at most {LABEL_LIMIT} lowercase letters, digits or \
+                 hyphens; start and end with a letter or digit"
             ),
         ));
     } else if let Some(owner) = names.get(name) {
         verdict.error(FieldError::duplicate(
             field,
-            format!("{name:?} is the name of a container of {owner}: write another"),
+            format!("{name:?} is already the name of a container of {owner}: use another name"),
         ));
     } else {
-        names.insert(name.to_owned(), "this list".to_owned());
+        names.insert(name.to_owned(), "spec.sidecars".to_owned());
     }
 }
 
@@ -177,7 +178,7 @@ fn check_ports(sidecar: &Json<'_>, field: &str, ports: &mut HashMap<i64, String>
         if let Some(owner) = ports.get(&number) {
             verdict.error(FieldError::duplicate(
                 format!("{field}.ports[{index}].containerPort"),
-                format!("{number} is {owner}, and the containers of a pod share their ports: write another"),
+                format!("{number} is {owner}, and the containers of a pod share their ports: use another port"),
             ));
         } else {
             let name = sidecar["name"].as_str().unwrap_or_default();
@@ -197,14 +198,16 @@ fn is_restricted(sidecar: &Json<'_>) -> bool {
 fn warn_of_validator_risks(sidecar: &Json<'_>, field: &str, verdict: &mut Verdict) {
     if sidecar["readinessProbe"].is_object() {
         verdict.warn(format!(
-            "{field}.readinessProbe: while it fails, the pod is not Ready, and its validator counts as one that does not vote"
+            "{field}.readinessProbe: while this probe fails, the pod is not Ready, and the operator assumes that the \
+             validator does not vote"
         ));
     }
 
     let names = raw::items(&sidecar["volumeMounts"]).filter_map(|mount| mount["name"].as_str());
     for name in names.filter(|name| SEED_VOLUMES.contains(name)) {
         verdict.warn(format!(
-            "{field}.volumeMounts: volume {name:?} holds the validator's seed: mount another"
+            "{field}.volumeMounts: volume {name:?} holds the validator's seed, which this sidecar could then read: \
+             mount another volume"
         ));
     }
 }

@@ -101,7 +101,7 @@ fn check_list<'a>(spec: &'a Json<'a>, list: &str, key: &str, verdict: &mut Verdi
 
     let field = format!("spec.{list}");
     let Some(items) = value.as_array().filter(|items| items.len() <= MAX_VOLUMES) else {
-        let message = format!("write a list of at most {MAX_VOLUMES} entries");
+        let message = format!("must be a list of at most {MAX_VOLUMES} entries");
         verdict.error(FieldError::invalid(field, message));
         return Vec::new();
     };
@@ -122,11 +122,12 @@ fn check_name(name: &str, field: &str, verdict: &mut Verdict) {
     let field = format!("{field}.name");
     if !is_dns_label(name) {
         let message = format!(
-            "{name:?} cannot be the name of a volume: write at most {LABEL_LIMIT} of a-z, 0-9 and -, first and last no -"
+            "{name:?} is not a valid volume name: use at most {LABEL_LIMIT} lowercase letters, digits or hyphens; \
+             start and end with a letter or digit"
         );
         verdict.error(FieldError::invalid(field, message));
     } else if RESERVED_NAMES.contains(&name) {
-        let message = format!("{name:?} is the name of a volume of the operator: write another");
+        let message = format!("{name:?} is reserved for a volume of the operator: use another name");
         verdict.error(FieldError::duplicate(field, message));
     }
 }
@@ -137,14 +138,17 @@ fn check_source(parent: &Json<'_>, allowed: &[&str], field: &str, verdict: &mut 
         .names()
         .filter(|kind| *kind != "name" && !parent[*kind].is_null());
     let (Some(kind), None) = (kinds.next(), kinds.next()) else {
-        let message = format!("it needs exactly one source: write one of {}", allowed.join(", "));
+        let message = format!("a volume needs exactly one source: use one of {}", allowed.join(", "));
         return verdict.error(FieldError::invalid(field, message));
     };
 
     let source = &parent[kind];
     let field = format!("{field}.{kind}");
     if !allowed.contains(&kind) {
-        let message = format!("a StellarNode may not mount this: write one of {}", allowed.join(", "));
+        let message = format!(
+            "a StellarNode may not mount this kind of volume: use one of {}",
+            allowed.join(", ")
+        );
         return verdict.error(FieldError::forbidden(field, message));
     }
 
@@ -178,11 +182,13 @@ fn check_reference(source: &Json<'_>, key: &str, kind: &str, field: &str, verdic
 fn check_token(token: &Json<'_>, field: &str, verdict: &mut Verdict) {
     check_relative_path(&token["path"], &format!("{field}.path"), verdict);
     if token["audience"] != AWS_AUDIENCE {
-        let message = format!("the API server may accept a token for another audience: write {AWS_AUDIENCE}");
+        let message = format!(
+            "a token for any other audience could grant access to the API server: set the audience to {AWS_AUDIENCE}"
+        );
         verdict.error(FieldError::forbidden(format!("{field}.audience"), message));
     }
     if token["expirationSeconds"].as_i64().is_some_and(|seconds| seconds < 600) {
-        let message = "Kubernetes issues no token for less than ten minutes: write 600 or more";
+        let message = "Kubernetes does not issue tokens for less than ten minutes: use 600 or more";
         verdict.error(FieldError::invalid(format!("{field}.expirationSeconds"), message));
     }
 }
@@ -195,7 +201,7 @@ fn check_mount(spec: &Json<'_>, mount: &Json<'_>, field: &str, verdict: &mut Ver
     }
 
     if let Some(problem) = mount["mountPath"].as_str().and_then(mount_path_problem) {
-        let message = format!("{problem}: write for example /etc/aws");
+        let message = format!("{problem}: use a path such as /etc/aws");
         verdict.error(FieldError::invalid(format!("{field}.mountPath"), message));
     }
 
@@ -207,7 +213,9 @@ fn check_mount(spec: &Json<'_>, mount: &Json<'_>, field: &str, verdict: &mut Ver
 fn mount_path_problem(path: &str) -> Option<String> {
     let relative = path.strip_prefix('/').map(|relative| relative.trim_end_matches('/'));
     if !relative.is_some_and(is_clean_relative_path) || path.contains(':') {
-        return Some(format!("{path:?} is no absolute path below / without :, . and .."));
+        return Some(format!(
+            "{path:?} must be an absolute path below /, without colons or . and .. components"
+        ));
     }
 
     let operator_mount = overlapping_operator_mount(path)?;
@@ -223,7 +231,7 @@ pub(crate) fn overlapping_operator_mount(path: &str) -> Option<&'static str> {
 
 fn check_relative_path(path: &Json<'_>, field: &str, verdict: &mut Verdict) {
     if !path.as_str().is_some_and(is_clean_relative_path) {
-        let message = format!("{path} is no path inside the volume: write a relative one without . and ..");
+        let message = format!("{path} is not a path inside the volume: use a relative path without . or .. components");
         verdict.error(FieldError::invalid(field, message));
     }
 }

@@ -26,19 +26,20 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     if !config["quorumSet"].is_null() {
         verdict.error(FieldError::invalid(
             FIELD,
-            "quorumSet is given as well: keep one of the two",
+            "quorum and quorumSet are both set: keep one of the two",
         ));
     }
     if !config["peerGroup"].is_null() {
-        let message =
-            "the set would lack the validators of the other namespaces of peerGroup: write quorumSet, with all of them";
+        let message = "a generated quorum set would lack the validators in the other namespaces of peerGroup: use \
+            quorumSet instead, and list all validators";
         verdict.error(FieldError::invalid(FIELD, message));
     }
 
     let network = raw::network(spec);
     if !network.is_private() {
         let message = format!(
-            "it is for private networks: on {} write quorumSet, with the validators that you trust",
+            "a generated quorum set is only for private networks: on {}, use quorumSet and list the validators that \
+             you trust",
             network.display_name()
         );
         verdict.error(FieldError::invalid(FIELD, message));
@@ -52,8 +53,8 @@ fn warn_of_no_home_domains(spec: &Json<'_>, verdict: &mut Verdict) {
         && !set.lines().any(mentions_home_domain)
     {
         verdict.warn(
-            "spec.validatorConfig.quorumSet: it names no home domains, so it does not say which validators belong to one \
-             organisation: on mainnet write [[HOME_DOMAINS]] and [[VALIDATORS]]",
+            "spec.validatorConfig.quorumSet: the quorum set names no home domains, so it does not show which \
+             validators belong to the same organisation: on mainnet, use [[HOME_DOMAINS]] and [[VALIDATORS]]",
         );
     }
 }
@@ -78,8 +79,8 @@ pub(super) fn check_size(node: &Json<'_>, context: &dyn Context, verdict: &mut V
 
     if active_count > MAX_GENERATED_VALIDATORS {
         let message = format!(
-            "its group has more than {MAX_GENERATED_VALIDATORS} validators, and the operator generates no larger set: run fewer, or \
-             write quorumSet"
+            "this validator's group has more than {MAX_GENERATED_VALIDATORS} validators, which is the limit for a \
+             generated quorum set: run fewer validators, or use quorumSet"
         );
         verdict.error(FieldError::invalid(FIELD, message));
     }

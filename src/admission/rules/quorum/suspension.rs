@@ -157,7 +157,7 @@ fn impact_on(
     let qualifier = if is_exact { "" } else { "at most " };
     let consequence = describe_consequence(failures_to_halt, is_generated, departing.removal);
     let message = format!(
-        "the quorum set of {name} needs {} of its {}, and {qualifier}{remaining} remain: {consequence}",
+        "the quorum set of {name} needs {} of its {} members, and {qualifier}{remaining} remain: {consequence}",
         set.threshold,
         set.entry_count(),
     );
@@ -170,19 +170,21 @@ fn impact_on(
 fn describe_consequence(failures_to_halt: usize, is_generated: bool, removal: Removal) -> String {
     let effect = match (failures_to_halt, removal) {
         (0, Removal::Suspension) if is_generated => "the network halts during each of their restarts",
-        (0, _) => "the network halts until one of those that were taken away is back",
-        _ => "none of these can be spared, and the network halts whenever one restarts",
+        (0, _) => "the network halts until one of the removed validators is back",
+        _ => "all of them are needed, so the network halts whenever one restarts",
     };
 
     let advice = if is_generated {
         match (failures_to_halt, removal) {
-            (0, Removal::Suspension) => "this validator runs until they vote with a set without it",
+            (0, Removal::Suspension) => {
+                "this validator keeps running until the others vote with a quorum set that excludes it"
+            }
             (0, Removal::Deletion) => "create it again, and suspend it before you delete it",
             _ => "the operator then takes this validator out of the quorum sets",
         }
     } else {
-        "to go on without this validator, first replace it in the quorum sets of the others, or remove it if five or \
-         more remain in them"
+        "to continue without this validator, first replace it in the other validators' quorum sets, or remove it from \
+         those sets if five or more members remain"
     };
 
     format!("{effect}; {advice}")

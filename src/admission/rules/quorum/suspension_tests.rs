@@ -38,7 +38,8 @@ fn warned(all: Vec<Value>) -> Vec<String> {
 #[test]
 fn a_suspension_that_leaves_no_validator_to_spare_is_warned_of() {
     let warnings = warned(network(4, 4));
-    let expected = "spec.suspended: the quorum set of v1 needs 3 of its 4, and 3 remain: none of these can be spared";
+    let expected =
+        "spec.suspended: the quorum set of v1 needs 3 of its 4 members, and 3 remain: all of them are needed";
     assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
 }
 
@@ -49,7 +50,7 @@ fn a_deletion_is_warned_of_in_the_same_cases() {
         deletion_warning(&Json::from(&last), &Known(all))
     };
     let expected =
-        "v4 is being deleted: the quorum set of v1 needs 3 of its 4, and 3 remain: none of these can be spared";
+        "v4 is being deleted: the quorum set of v1 needs 3 of its 4 members, and 3 remain: all of them are needed";
     let warned = warning(network(4, 4)).unwrap();
     assert!(warned.starts_with(expected), "{warned}");
     assert_eq!(warning(network(7, 7)), None);
@@ -63,7 +64,8 @@ fn a_suspension_that_halts_the_network_is_warned_of() {
     let mut all = network(4, 4);
     all[0] = with(all[0].clone(), "/spec/suspended", &json!(true));
     let warnings = warned(all);
-    let expected = "spec.suspended: the quorum set of v2 needs 3 of its 4, and 2 remain: the network halts until one";
+    let expected =
+        "spec.suspended: the quorum set of v2 needs 3 of its 4 members, and 2 remain: the network halts until one";
     assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
 }
 
@@ -112,7 +114,7 @@ fn a_generated_set_outlives_a_suspension_that_it_cannot_spare_and_not_a_deletion
     );
     let suspended = warned(all).concat();
     assert!(
-        suspended.ends_with("this validator runs until they vote with a set without it"),
+        suspended.ends_with("this validator keeps running until the others vote with a quorum set that excludes it"),
         "{suspended}"
     );
 }
