@@ -70,7 +70,7 @@ pub(crate) async fn reconcile(node: Arc<CachedNode>, context: Arc<Context>) -> R
             tracing::error!(
                 node = name,
                 namespace,
-                "the reconcile of a StellarNode panicked; tried again"
+                "the reconcile of a StellarNode panicked; will retry"
             );
             Action::requeue(PANIC_RETRY_DELAY)
         }
@@ -210,7 +210,7 @@ async fn reconcile_unreadable(invalid: &InvalidObject, context: &Context) -> Res
         node = id.name,
         namespace = id.namespace,
         error = invalid.error,
-        "StellarNode cannot be parsed; its objects stay as they are"
+        "StellarNode cannot be parsed; its objects are left unchanged until the spec is corrected"
     );
 
     let Some(stored) = context.reader.untyped_node(&id.namespace, &id.name).await? else {
@@ -265,11 +265,16 @@ pub(crate) fn on_error(node: Arc<CachedNode>, error: &ApplyError, context: Arc<C
             node = name,
             namespace,
             error,
-            "StellarNode changed meanwhile; reconciled again"
+            "conflict while reconciling the StellarNode; will retry"
         );
         Action::requeue(RETRY)
     } else {
-        tracing::warn!(node = name, namespace, error, "StellarNode not reconciled; tried again");
+        tracing::warn!(
+            node = name,
+            namespace,
+            error,
+            "failed to reconcile the StellarNode; will retry"
+        );
         Action::requeue(context.memos.record_failure(&node))
     }
 }

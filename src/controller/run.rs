@@ -62,7 +62,10 @@ pub(crate) async fn run_with_spacing(client: Client, config: ControllerConfig, s
     let parts = scope.parts();
     let nodes = async {
         if options.no_node_controller {
-            tracing::info!("StellarNodes are left to another operator");
+            tracing::info!(
+                "the StellarNode controller is disabled (--no-node-controller); StellarNodes are left to another \
+                 operator"
+            );
             future::pending::<()>().await;
         } else {
             let mut controllers: FuturesUnordered<_> = parts
@@ -87,8 +90,8 @@ fn spawn_scoped(work: impl Future<Output = ()> + Send + 'static) -> JoinSet<()> 
 /// Waits until one of the two loops ends, and then cancels the other.
 async fn run_until_either_ends(nodes: impl Future<Output = ()>, mut discovery: JoinSet<()>) {
     tokio::select! {
-        () = nodes => tracing::error!("the StellarNode controller ended"),
-        ended = discovery.join_next() => tracing::error!(?ended, "discovery ended"),
+        () = nodes => tracing::error!("the StellarNode controller ended unexpectedly"),
+        ended = discovery.join_next() => tracing::error!(?ended, "peer discovery ended unexpectedly"),
     }
 }
 
@@ -150,7 +153,7 @@ async fn reconcile_nodes(
         .run(reconciler::reconcile, reconciler::on_error, context)
         .for_each(|result| {
             if let Err(error) = result {
-                tracing::debug!(%error, "a reconcile did not end well");
+                tracing::debug!(%error, "a reconcile failed");
             }
             future::ready(())
         })

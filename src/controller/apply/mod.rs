@@ -21,16 +21,16 @@ pub enum ApplyError {
     /// The API server rejected the request or did not respond.
     #[error(transparent)]
     Api(#[from] ApiError),
-    #[error("the objects of the StellarNode cannot be built")]
+    #[error("failed to build the Kubernetes objects for the StellarNode")]
     Build(#[from] BuildError),
     /// The JSON that the operator built does not match the Kubernetes type. This indicates a bug.
-    #[error("the object does not have the shape of its kind")]
+    #[error("the operator built an object that does not match its Kubernetes type; this is a bug in the operator")]
     Shape(#[from] serde_json::Error),
     /// An object with the same name belongs to somebody else.
     #[error(transparent)]
     InTheWay(#[from] Obstacle),
     /// The spec or the object changed after the decision was made.
-    #[error("the decision is out of date")]
+    #[error("the cluster's state changed after this write was planned")]
     Outdated,
 }
 

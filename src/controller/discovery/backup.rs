@@ -12,7 +12,7 @@ use crate::labels;
 use crate::ledger::backup::{Progress, STALE_AFTER, UploadError};
 use crate::peers::NodeId;
 
-const NEW_PATH_HINT: &str = "give all validators a new path in validatorConfig.history.backup.url";
+const NEW_PATH_HINT: &str = "set a new path in validatorConfig.history.backup.url on all validators";
 
 /// Returns `status.backup`, or `None` if the pod does not report any backed-up ledger.
 pub(super) fn backup_status(validator: &Validator, observed: &Observed) -> Option<BackupStatus> {
@@ -58,13 +58,14 @@ pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem>
 
     let remedy = match progress.obstacle {
         Some(UploadError::Foreign) => {
-            let message = format!("the backup holds another history, so nothing is copied: {NEW_PATH_HINT}");
+            let message =
+                format!("the backup contains a different ledger history, so nothing is uploaded: {NEW_PATH_HINT}");
             return Some(Problem::new(ProblemReason::ForeignBackup, &message));
         }
         Some(UploadError::Misconfigured) => {
             let message = format!(
-                "key {culprit} of the backup's Secret is invalid, so nothing is copied: correct it as the log of container \
-                 history says, and run `stellar-operator restart --all`"
+                "key {culprit} of the backup's Secret is invalid, so nothing is uploaded: check the log of container \
+                 history, correct the key, and run `stellar-operator restart --all`"
             );
             return Some(Problem::new(ProblemReason::BackupMisconfigured, &message));
         }
@@ -74,13 +75,15 @@ pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem>
             return Some(Problem::new(ProblemReason::BackupDamaged, &message));
         }
         _ if !progress.is_stale => return None,
-        Some(UploadError::Gap) => &format!("its archive lacks the next checkpoint. If all say so, {NEW_PATH_HINT}"),
-        Some(UploadError::Failure) => "the log of container history says why",
-        None => "unless status.backup.ledger rises, check that its stellar-core closes ledgers and publishes them",
+        Some(UploadError::Gap) => &format!(
+            "this validator's archive lacks the next checkpoint. If all validators report this, {NEW_PATH_HINT}"
+        ),
+        Some(UploadError::Failure) => "check the log of container history for the cause",
+        None => "if status.backup.ledger does not increase, check that stellar-core is closing and publishing ledgers",
     };
 
     let message = format!(
-        "the backup lacks the ledgers of the last {} minutes or more: {remedy}",
+        "the backup is missing the ledgers of the last {} minutes or more: {remedy}",
         STALE_AFTER.as_secs() / 60
     );
     Some(Problem::new(ProblemReason::BackupStale, &message))
@@ -88,14 +91,14 @@ pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem>
 
 fn describe_damaged_file(node: &NodeId, path: &str, is_restoring: bool) -> String {
     let detail = if is_restoring {
-        "the restore goes on once it is repaired"
+        "the restore will continue once the file is repaired"
     } else {
         "in this validator's archive"
     };
     let advice = if !is_restoring && let Some(command) = packing_command(node, path) {
-        format!("Pack stellar-core's own copy with `{command}`")
+        format!("Rebuild it from the data volume with `{command}`")
     } else {
-        "`stellar-operator backup verify` says what can be restored".to_owned()
+        "Run `stellar-operator backup verify` to see what can be restored".to_owned()
     };
 
     format!(

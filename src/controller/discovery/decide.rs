@@ -471,7 +471,8 @@ fn report_quorum(
                 report.peers.quorum_held = Some(message.clone());
                 for finding in &mut report.conditions {
                     if finding.reason == PodBlocked::AwaitsQuorumSet.into() {
-                        finding.message = format!("the quorum set of its group is not made yet: {message}").into();
+                        finding.message =
+                            format!("the group's quorum set has not been generated yet: {message}").into();
                     }
                 }
             }

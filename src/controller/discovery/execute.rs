@@ -170,16 +170,16 @@ impl Execution<'_> {
             tracing::info!(
                 config_map,
                 peers = write.peers,
-                "another program changed the list of peers; it was put right"
+                "another program changed the peer list; the change was reverted"
             );
-            let message = format!("another program changed ConfigMap {name}; it was put right");
+            let message = format!("another program changed ConfigMap {name}; the operator restored the peer list");
             let reason = EventReason::PeersRepaired.as_str();
             for node in &write.members {
                 self.events
                     .report(node, EventType::Warning, reason, "Repair", message.clone());
             }
         } else {
-            tracing::info!(config_map, peers = write.peers, "list of peers written");
+            tracing::info!(config_map, peers = write.peers, "peer list written");
         }
     }
 
@@ -193,7 +193,10 @@ impl Execution<'_> {
     async fn delete_peer_list(&self, removal: &ListRemoval) {
         let config_map = format!("{}/{}", removal.id.namespace, removal.id.name);
         match apply::remove_list(&self.executor.client, removal).await {
-            Ok(()) => tracing::info!(config_map, "no validator refers to the list of peers any more; removed"),
+            Ok(()) => tracing::info!(
+                config_map,
+                "deleted the peer list because no validator uses it any more"
+            ),
             // The ConfigMap has already been deleted or replaced.
             Err(error) if error.is_conflict() => {}
             Err(error) => {
@@ -227,7 +230,7 @@ impl Execution<'_> {
                 tracing::debug!(
                     budget,
                     error,
-                    "PodDisruptionBudget not written: it changed meanwhile, or has another owner"
+                    "PodDisruptionBudget not written: it changed concurrently, or has another owner"
                 );
             }
             Err(error) => {
@@ -295,7 +298,7 @@ impl Execution<'_> {
         }
 
         let message = format!(
-            "its restart could not be written and is tried again: {}",
+            "failed to restart the validator; the operator will retry: {}",
             error_chain::on_one_line(error)
         );
         let reason = EventReason::RestartFailed.as_str();
@@ -322,14 +325,19 @@ impl Execution<'_> {
             mut message,
         }) = self.describe_step(step)
         else {
-            tracing::info!(validator = %node, "rolling update: its slot is given back, nothing was done in it");
+            tracing::info!(
+                validator = %node,
+                "rolling update: the validator released its restart slot without restarting"
+            );
             return;
         };
         if let Step::Restart(slot) | Step::ApplyTemplate(slot) = step
             && slot.voting
             && quorum_reports::is_group_unresponsive(self.observed, self.plan, slot)
         {
-            message.push_str("; no sidecar tells which votes it hears, so only pods and specs decided");
+            message.push_str(
+                "; no sidecar reported which votes it receives, so the quorum check used only pod states and specs",
+            );
         }
 
         let reason = reason.as_str();
@@ -408,7 +416,7 @@ impl Execution<'_> {
         let (action, message) = match step {
             Step::GiveBack(_) => return None,
             Step::DeletePod { name, .. } => {
-                let message = format!("pod {name} is not Ready and is replaced for its new template");
+                let message = format!("pod {name} is not Ready, so it was deleted to apply the new template");
                 return Some(StepEvent {
                     reason: EventReason::PodDeleted,
                     action: "DeletePod",
@@ -418,27 +426,29 @@ impl Execution<'_> {
             Step::Restart(slot) if self.plan.recovery.lagging.contains_key(&slot.node) => (
                 "RestartForCheckpoint",
                 format!(
-                    "{}: restarting it to fetch the last checkpoint",
+                    "{}: restarting the validator to fetch the last checkpoint",
                     lagging::RESTART_MESSAGE
                 ),
             ),
             Step::Restart(slot) if slot.cause == Cause::NotLinked => (
                 "RestartForLinks",
-                "its group is not connected: restarting it to load the present addresses".to_owned(),
+                "the group's validators are not all connected: restarting this validator to load the current peer \
+                 addresses"
+                    .to_owned(),
             ),
             Step::Restart(slot) if self.is_following(&slot.node) => (
                 "RestartForQuorumSet",
-                "it has caught up: restarting it with its own quorum set".to_owned(),
+                "the validator has caught up after a recovery: restarting it with its normal quorum set".to_owned(),
             ),
             Step::Restart(_) => (
                 "RestartForPeers",
-                "the members of its group changed: restarting it to load the list".to_owned(),
+                "the members of the group changed: restarting the validator to load the new peer list".to_owned(),
             ),
             Step::ApplyTemplate(slot) if slot.deletes_pod() => {
                 let (holder, _) = self.observed.find_user_managed(&slot.uid)?;
                 (
                     "RestartForSpec",
-                    format!("{}: deleting its pod", restart_status::describe_cause(holder)),
+                    format!("{}: deleting the pod", restart_status::describe_cause(holder)),
                 )
             }
             Step::ApplyTemplate(slot) => {
@@ -470,9 +480,9 @@ fn has_holder(slots: &[Slot], uid: &str) -> bool {
 
 fn log_slot_changes(before: &[Slot], after: &[Slot]) {
     for slot in after.iter().filter(|slot| !has_holder(before, &slot.uid)) {
-        tracing::info!(validator = %slot.node, cause = slot.cause.as_str(), "rolling update: its slot begins");
+        tracing::info!(validator = %slot.node, cause = slot.cause.as_str(), "rolling update: restart slot granted");
     }
     for slot in before.iter().filter(|slot| !has_holder(after, &slot.uid)) {
-        tracing::info!(validator = %slot.node, cause = slot.cause.as_str(), "rolling update: its slot is over");
+        tracing::info!(validator = %slot.node, cause = slot.cause.as_str(), "rolling update: restart slot released");
     }
 }

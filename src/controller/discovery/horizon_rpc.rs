@@ -12,8 +12,8 @@ use crate::controller::status::peers::PeersReport;
 use crate::crd::PeersStatus;
 use crate::peers::NodeId;
 
-const AWAITS_CHECKPOINT: &str = "it starts once it reaches a validator that has published a checkpoint: the first one comes \
-                                 after 64 ledgers, some five minutes, or after 8 with accelerated time";
+const AWAITS_CHECKPOINT: &str = "waiting to reach a validator that has published a history checkpoint; the first is \
+                                 published after 64 ledgers (about five minutes), or after 8 with accelerated time";
 
 /// Adds a `PodBlocked` condition for a blocked pod, and a `Ledger` condition while a node awaits its first checkpoint.
 pub(super) fn report(pods_by_node: &BTreeMap<NodeId, ConsumerPods>, plan: &mut Plan) {

@@ -150,7 +150,7 @@ pub async fn run(executor: Executor) {
     tokio::select! {
         () = run_cycles(&executor, &background) => {}
         () = track_cache_sync(&executor, &scopes, &unsynced_tx) => {}
-        Some(ended) = tasks.join_next() => tracing::error!(?ended, "a part of discovery ended"),
+        Some(ended) = tasks.join_next() => tracing::error!(?ended, "a discovery task ended unexpectedly"),
     }
 }
 
@@ -202,9 +202,7 @@ async fn run_cycles(executor: &Executor, background: &Background) {
         failed_cycles = if has_failed { failed_cycles.saturating_add(1) } else { 0 };
 
         let delay = if has_panicked {
-            tracing::error!(
-                "a discovery cycle panicked; nothing was removed, and the next cycle starts from the caches"
-            );
+            tracing::error!("a discovery cycle panicked; nothing was removed, and the cycle will be retried");
             retry_after(failed_cycles)
         } else if has_failed {
             retry_after(failed_cycles).min(max_delay)
@@ -368,13 +366,17 @@ fn log_observed(snapshot: &Snapshot, logged: &mut Logged) {
     for lease in unreadable_leases.difference(&logged.unreadable_leases) {
         tracing::warn!(
             lease,
-            "the Lease of the slots cannot be read; no validator gets a slot until it is deleted"
+            "the Lease that stores the restart slots cannot be parsed, which blocks restarts; delete the Lease to \
+             resume them"
         );
     }
     logged.unreadable_leases = unreadable_leases;
 
     for node in snapshot.unreadable.difference(&logged.unreadable_nodes) {
-        tracing::warn!(node = %node, "StellarNode cannot be parsed; what is known of it stays as it is");
+        tracing::warn!(
+            node = %node,
+            "StellarNode cannot be parsed; discovery keeps its last known state until the spec is corrected"
+        );
     }
     logged.unreadable_nodes.clone_from(&snapshot.unreadable);
 }

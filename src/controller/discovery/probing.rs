@@ -80,7 +80,7 @@ impl ProbeState {
             Ok(()) => Finding::new(
                 Reachable::Answers,
                 true,
-                "its stellar-core answers the operator as a peer",
+                "stellar-core responds to the operator on its peer port",
             ),
             Err(failure) => Finding::new(failure.reason, false, failure.message.clone()).warning(),
         };
@@ -228,7 +228,9 @@ pub(super) fn report(findings: &BTreeMap<NodeId, Finding>, snapshot: &Snapshot, 
         for finding in &mut report.conditions {
             if finding.reason == Joined::NeverReady.into() {
                 finding.message =
-                    "its stellar-core has not answered the operator yet, see --probe-before-listing".into();
+                    "waiting for stellar-core to respond on its peer port before adding it to the peer list \
+                     (--probe-before-listing)"
+                        .into();
             }
         }
 
@@ -300,7 +302,7 @@ async fn probe(target: &Target) -> Result<(), ProbeFailure> {
         Ok(peer) if key.as_ref().is_none_or(|key| *key == peer.key) => Ok(()),
         Ok(peer) => {
             let message = format!(
-                "the stellar-core at {address} has the public key {}, and its pod reports another one",
+                "the stellar-core at {address} has the public key {}, but the validator's pod reports a different key",
                 peer.key
             );
             Err(ProbeFailure {
@@ -316,7 +318,7 @@ async fn probe(target: &Target) -> Result<(), ProbeFailure> {
                 }
             };
             let cause = on_one_line(&error);
-            let message = format!("its stellar-core does not answer the operator at {address}: {cause}");
+            let message = format!("the operator's peer handshake with stellar-core at {address} failed: {cause}");
             Err(ProbeFailure { reason, message })
         }
     }

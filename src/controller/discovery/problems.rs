@@ -133,7 +133,7 @@ fn storage_problem(target: &DiagnosticsTarget, diagnostics: &Diagnostics) -> Opt
         && let Some(full) = measurements.iter().find(|free| free.is_below(FULL_PERCENT))
     {
         let unit = full.unit;
-        let message = format!("its volume is full, with less than {FULL_PERCENT} % of its {unit} free: {RESIZE_HINT}");
+        let message = format!("the volume is full, with less than {FULL_PERCENT} % of its {unit} free: {RESIZE_HINT}");
         return Some(Problem::new(ProblemReason::VolumeFull, &message));
     }
 
@@ -146,7 +146,7 @@ fn storage_problem(target: &DiagnosticsTarget, diagnostics: &Diagnostics) -> Opt
         .find(|free| free.needs_warning(&target.stored_problems))?;
     let unit = low.unit;
     let message = format!(
-        "the free {unit} of its volume have fallen below {LOW_PERCENT} %, and stellar-core stops when they run out: \
+        "the volume's free {unit} have fallen below {LOW_PERCENT} %, and stellar-core stops when they run out: \
          {RESIZE_HINT}"
     );
     Some(Problem::new(low.warning_reason, &message))
@@ -167,10 +167,10 @@ fn diagnose_crash(termination_message: &str) -> Option<Problem> {
         .find(|(error, _)| termination_message.contains(error))?;
 
     let message = match reason {
-        ProblemReason::VolumeFull => format!("its volume is full, a container ended with \"{error}\": {RESIZE_HINT}"),
+        ProblemReason::VolumeFull => format!("the volume is full (a container exited with \"{error}\"): {RESIZE_HINT}"),
         _ => format!(
-            "its database or a bucket is corrupt, stellar-core ended with \"{error}\": restore a snapshot, or wipe its \
-             volume while the others vote, as docs/operations.md says under StellarStorageUnhealthy"
+            "the database or a bucket is corrupt (stellar-core exited with \"{error}\"): restore a snapshot, or wipe \
+             the volume while the other validators are voting; see StellarStorageUnhealthy in docs/operations.md"
         ),
     };
     Some(Problem::new(reason, &message))
@@ -194,7 +194,8 @@ fn protocol_problem(
         && required > supported
     {
         let message = format!(
-            "its release supports protocol {supported}, and its network runs protocol {required}: {UPGRADE_HINT}"
+            "this node's release supports protocol {supported}, but the network runs protocol {required}: \
+             {UPGRADE_HINT}"
         );
         return Some(Problem::new(ProblemReason::ReleaseTooOld, &message));
     }
@@ -206,8 +207,9 @@ fn protocol_problem(
     }
 
     let message = format!(
-        "its release supports protocol {supported}, most of its peers support protocol {peers}, and its stellar-core neither \
-         follows nor catches up. Unless it lacks a quorum, its network has upgraded: {UPGRADE_HINT}"
+        "this node's release supports protocol {supported}, most of its peers support protocol {peers}, and \
+         stellar-core is neither in sync nor catching up. Unless the node lacks a quorum, the network has upgraded: \
+         {UPGRADE_HINT}"
     );
     Some(Problem::new(ProblemReason::PeersAreNewer, &message))
 }

@@ -198,7 +198,7 @@ fn a_trouble_changes_the_status_and_nothing_else() {
     let mut plan = make_plan(&observed, &Options::default());
     let reports = plan.take_reports(&observed);
     let conditions = reports[&NodeId::new("stellar", "a")].conditions();
-    let message = "its volume is full, with less than 1 % of its inodes free: raise spec.storage.size";
+    let message = "the volume is full, with less than 1 % of its inodes free: raise spec.storage.size";
     let matching = conditions.iter().filter(|condition| condition.message == message);
     let matching: Vec<_> = matching
         .map(|condition| (condition.r#type, condition.status, condition.warns))
@@ -236,7 +236,7 @@ fn the_step_of_a_start_is_told_unless_a_trouble_explains_more() {
         let conditions = reports[&NodeId::new("stellar", "a")].conditions();
         let matching = conditions
             .iter()
-            .filter(|condition| condition.message.starts_with("its pod is restoring the ledger"));
+            .filter(|condition| condition.message.starts_with("the pod is restoring the ledger"));
         let mut matching: Vec<&str> = matching.map(|condition| condition.r#type).collect();
         matching.sort_unstable();
         assert_eq!(matching, expected);

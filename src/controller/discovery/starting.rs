@@ -53,7 +53,7 @@ fn message(progress: &StartupProgress) -> String {
         failed_downloads,
         note,
     } = progress;
-    let mut message = format!("its pod is {step}");
+    let mut message = format!("the pod is {step}");
 
     if !note.is_empty() {
         // The note is untrusted text from stellar-core, so control characters and secret seeds are removed.
@@ -63,8 +63,8 @@ fn message(progress: &StartupProgress) -> String {
 
     if *failed_downloads > 0 && matches!(step, Step::Restore | Step::CatchUp) {
         message += &format!(
-            ". Downloads from its history archives have failed ({failed_downloads} so far): the log of container {} names \
-             the files",
+            ". Downloads from the history archives have failed ({failed_downloads} so far): check the log of \
+             container {} for the affected files",
             labels::CORE_CONTAINER
         );
     }
@@ -80,7 +80,7 @@ mod tests {
     fn a_catch_up_that_retries_says_so_in_bounded_plain_words() {
         assert_eq!(
             message(&StartupProgress::at(Step::CheckArchives)),
-            "its pod is checking the archives"
+            "the pod is checking the archives"
         );
         let said = message(&StartupProgress {
             step: Step::CatchUp,
@@ -88,7 +88,7 @@ mod tests {
             note: format!("Retrying\u{1b}[2J{}", "x".repeat(4000)),
         });
         assert!(
-            said.starts_with("its pod is catching up, and stellar-core says \"Retrying"),
+            said.starts_with("the pod is catching up, and stellar-core says \"Retrying"),
             "{said}"
         );
         assert!(

@@ -47,82 +47,88 @@ pub(super) mod lines {
 
     pub(crate) const RECORD: LogLines = LogLines {
         level: Level::ERROR,
-        conflict: Some("membership changed meanwhile; decided again"),
-        first_failure: "membership not written; tried again",
-        repeated_failure: "membership still not written",
+        conflict: Some("conflict while recording the validator's membership; will retry"),
+        first_failure: "failed to record the validator's membership on its StatefulSet; will retry",
+        repeated_failure: "still failing to record the validator's membership",
     };
     pub(crate) const LIST: LogLines = LogLines {
         level: Level::ERROR,
-        conflict: Some("list of peers changed meanwhile; decided again"),
-        first_failure: "list of peers not written; tried again. No validator is restarted for it until then",
-        repeated_failure: "list of peers still not written",
+        conflict: Some("conflict while writing the peer list; will retry"),
+        first_failure: "failed to write the peer list; will retry. Restarts for the new peers wait until the list is \
+                        written",
+        repeated_failure: "still failing to write the peer list",
     };
     pub(crate) const SETTINGS: LogLines = LogLines {
         level: Level::WARN,
-        conflict: Some("list of peers changed meanwhile; decided again"),
-        first_failure: "settings not written on a list of peers, so `stellar-operator peers` shows the decisions of others; tried again",
-        repeated_failure: "settings still not written",
+        conflict: Some("conflict while writing the peer list; will retry"),
+        first_failure: "failed to publish the operator's settings on the peer list, so `stellar-operator peers` may \
+                        use the wrong settings; will retry",
+        repeated_failure: "still failing to publish the operator's settings on the peer list",
     };
     pub(crate) const REMOVAL: LogLines = LogLines {
         level: Level::ERROR,
         conflict: None,
-        first_failure: "list of peers not removed; tried again",
-        repeated_failure: "list of peers still not removed",
+        first_failure: "failed to delete the unused peer list; will retry",
+        repeated_failure: "still failing to delete the unused peer list",
     };
     pub(crate) const BUDGET: LogLines = LogLines {
         level: Level::WARN,
         conflict: None,
-        first_failure: "PodDisruptionBudget not written; tried again",
-        repeated_failure: "PodDisruptionBudget still not written",
+        first_failure: "failed to write the PodDisruptionBudget; will retry",
+        repeated_failure: "still failing to write the PodDisruptionBudget",
     };
     pub(crate) const SLOTS: LogLines = LogLines {
         level: Level::WARN,
-        conflict: Some("slots changed meanwhile; decided again"),
-        first_failure: "slots not written; tried again",
-        repeated_failure: "slots still not written",
+        conflict: Some("conflict while writing the restart slots; will retry"),
+        first_failure: "failed to write the restart slots to the Lease; will retry",
+        repeated_failure: "still failing to write the restart slots",
     };
     /// For creating the Lease. The cache only has Leases with the operator's label, so an unlabelled Lease of the same
     /// name would conflict forever.
     pub(crate) const FIRST_SLOTS: LogLines = LogLines {
         level: Level::WARN,
         conflict: None,
-        first_failure: "slots not written; tried again. A Lease of this name without our label has to be deleted",
-        repeated_failure: "slots still not written",
+        first_failure: "failed to write the restart slots to a new Lease; will retry. If a Lease with this name \
+                        exists without the operator's label, delete it",
+        repeated_failure: "still failing to write the restart slots",
     };
     pub(crate) const START_PERMIT: LogLines = LogLines {
         level: Level::ERROR,
-        conflict: Some("waiting pod changed meanwhile; decided again"),
-        first_failure: "order not written on a waiting pod, which needs the right to patch pods; tried again",
-        repeated_failure: "order still not written",
+        conflict: Some("conflict while annotating the waiting pod; will retry"),
+        first_failure: "failed to write the start permit to the waiting pod; will retry. Check that the operator may \
+                        patch pods",
+        repeated_failure: "still failing to write the start permit to the waiting pod",
     };
     pub(crate) const STOP_FOR_INSPECTION: LogLines = LogLines {
         level: Level::WARN,
-        conflict: Some("halted validator changed meanwhile; decided again"),
-        first_failure: "pod not replaced for a comparison of ledgers; tried again",
-        repeated_failure: "pod still not replaced",
+        conflict: Some("conflict while replacing the halted validator's pod; will retry"),
+        first_failure: "failed to replace the pod so that a recovery can compare its ledger; will retry",
+        repeated_failure: "still failing to replace the pod for a recovery",
     };
     pub(crate) const UPGRADES: LogLines = LogLines {
         level: Level::ERROR,
-        conflict: Some("pod changed meanwhile; decided again"),
-        first_failure: "upgrades not written on a pod, which needs the right to patch pods; tried again",
-        repeated_failure: "upgrades still not written",
+        conflict: Some("conflict while annotating the pod; will retry"),
+        first_failure: "failed to pass the network upgrades to the pod; will retry. Check that the operator may \
+                        patch pods",
+        repeated_failure: "still failing to pass the network upgrades to the pod",
     };
     pub(crate) const USER_MANAGED: LogLines = LogLines {
         level: Level::ERROR,
-        conflict: Some("StatefulSet or pod changed meanwhile; decided again"),
-        first_failure: "annotation not written on a joined StatefulSet or its pod; tried again",
-        repeated_failure: "annotation still not written",
+        conflict: Some("conflict while patching the user-managed StatefulSet or its pod; will retry"),
+        first_failure: "failed to patch the user-managed StatefulSet or its pod; will retry",
+        repeated_failure: "still failing to patch the user-managed StatefulSet or its pod",
     };
     pub(crate) const VETO: LogLines = LogLines {
         level: Level::WARN,
-        conflict: Some("pod changed meanwhile; decided again"),
-        first_failure: "veto not written on a pod, so `stellar-operator peers` does not show it; tried again",
-        repeated_failure: "veto still not written",
+        conflict: Some("conflict while annotating the pod; will retry"),
+        first_failure: "failed to record on the pod why its restart is blocked, so `stellar-operator peers` cannot \
+                        show the cause; will retry",
+        repeated_failure: "still failing to record on the pod why its restart is blocked",
     };
     pub(crate) const STEP: LogLines = LogLines {
         level: Level::WARN,
-        conflict: Some("rolling update: changed meanwhile; decided again"),
-        first_failure: "rolling update failed; tried again, and discovery goes on",
+        conflict: Some("rolling update: the cluster's state changed before the write; will plan again"),
+        first_failure: "rolling update failed for this validator; will retry, and peer discovery continues",
         repeated_failure: "rolling update still fails",
     };
 }

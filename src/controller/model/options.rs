@@ -17,28 +17,28 @@ const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RestartMode {
-    /// When the members of its group changed, or its group is not connected.
+    /// Restart when the members of a group change, or when the group is not connected.
     Changed,
-    /// Only when its group is not connected: joins and leaves cost no restart.
+    /// Restart only when a group is not connected; validators join and leave without restarting the others.
     Unlinked,
-    /// As `unlinked`, and first the validators have --live-wait to connect while they run, which they do unless an
-    /// earlier version built their pods. Recommended for production.
+    /// Like `unlinked`, but first wait --live-wait for the running validators to reconnect, which pods built by older
+    /// releases cannot do. Recommended for production.
     Live,
-    /// As `changed`, but each restart waits for the annotation stellar.org/approve-restart.
+    /// Like `changed`, but each restart waits for the annotation stellar.org/approve-restart.
     Manual,
-    /// Never for peers; changes of a StellarNode's spec are still rolled out.
+    /// Never restart for peer changes; changes to a StellarNode's spec are still rolled out.
     Never,
 }
 
-/// What quorum sets do to a restart that would halt the network.
+/// How to handle a restart that would halt the network, according to the quorum sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum QuorumGuard {
-    /// It waits for the members that are away, if that helps. Otherwise it goes on, with a warning.
+    /// Wait for the unavailable members if their return would keep the quorum; otherwise restart with a warning.
     Hold,
-    /// It goes on, with a warning. As with `off`, the number of members that do not vote decides what waits.
+    /// Like `off`, but warn when a restart would lose the quorum.
     Warn,
-    /// Nothing: a member restarts while all others vote.
+    /// Ignore the quorum sets: restart a member only while all others are voting.
     Off,
 }
 
@@ -48,125 +48,125 @@ pub enum QuorumGuard {
 pub enum AddressMode {
     /// The pod's IP.
     PodIp,
-    /// The pod's name in the headless Service, which survives restarts.
+    /// The pod's DNS name in the headless Service, which stays the same across restarts.
     Dns,
 }
 
-/// Who sets the users and groups of the pods of StellarNodes.
+/// Who chooses the user and group IDs for the pods of StellarNodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum PodSecurity {
-    /// The operator: stellar-core's own user.
+    /// The operator runs the pods as stellar-core's user.
     #[default]
     Fixed,
-    /// The platform, as OpenShift does: it refuses pods that name a user.
+    /// The platform assigns the IDs. Use this on OpenShift, which rejects pods that set a user.
     Platform,
 }
 
-/// Times, limits and modes of discovery and rollout.
+/// The timeouts, limits and modes of discovery and restarts.
 ///
-/// As JSON the fields have the names of their flags. Those that no decision depends on are left out.
+/// In JSON, the fields are named after their flags. Fields that do not affect decisions are omitted.
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[command(next_help_heading = "Discovery and restarts")]
 #[serde(rename_all = "kebab-case", default)]
 pub struct Options {
-    /// Which changes restart a validator; production: live
+    /// Which peer changes restart a validator; use live in production
     #[arg(long, env = "RESTART", value_enum, default_value_t = RestartMode::Changed)]
     pub restart: RestartMode,
-    /// How validators dial each other
+    /// Which kind of address validators use to connect to each other
     #[arg(long, env = "ADDRESS_MODE", value_enum, default_value_t = AddressMode::PodIp)]
     pub address_mode: AddressMode,
     /// Join the peer groups of namespaces that list each other in validatorConfig.peerGroup
     #[arg(long, env = "CROSS_NAMESPACE_GROUPS")]
     pub cross_namespace_groups: bool,
-    /// The cluster's domain, for --address-mode dns
+    /// The cluster's DNS domain, for --address-mode dns
     #[arg(long, env = "CLUSTER_DOMAIN", default_value = "cluster.local")]
     pub cluster_domain: String,
-    /// How long changes are collected before the list is written
+    /// How long to collect changes before writing the peer list
     #[arg(long, env = "SETTLE", default_value = "250ms", value_parser = duration)]
     #[serde(skip)]
     pub settle: Duration,
-    /// How long a group must be quiet before restarts for peers, when not all of its validators are ready
+    /// How long a group must stay unchanged before restarts for peer changes, if some of its validators are not ready
     #[arg(long, env = "QUIET", default_value = "10s", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub quiet: Duration,
-    /// How long the restart of a voting validator waits after the last change of a StellarNode of its group, so that
-    /// changes made together cost one restart
+    /// How long to wait after a StellarNode changes before restarting a voting validator of its group, so that changes
+    /// made together cause only one restart
     #[arg(long, env = "CHANGE_WINDOW", default_value = "5s", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub change_window: Duration,
-    /// How old a kubelet's copy of a ConfigMap may be: restarts that reconnect a group wait until nothing has changed
-    /// for this long
+    /// Maximum time for a ConfigMap change to reach the kubelets; restarts that reconnect a group wait until nothing has
+    /// changed for this long
     #[arg(long, env = "PROPAGATION", default_value = "30s", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub propagation: Duration,
-    /// How much longer restarts that reconnect a group wait with --restart live, while its validators dial each other
+    /// With --restart live, the extra time that running validators get to reconnect before they are restarted
     #[arg(long, env = "LIVE_WAIT", default_value = "1m", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub live_wait: Duration,
-    /// How long a member without a running pod keeps its last address
+    /// How long the peer list keeps the last address of a validator that has no running pod
     #[arg(long, env = "GRACE", default_value = "5m", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub grace: Duration,
-    /// How long restarts wait for a new validator: for peers, until it joins, and of those that vote, until it votes
-    /// for the first time
+    /// Maximum time that restarts wait for a new validator: restarts for peer changes wait until it joins, and restarts
+    /// of voting validators until it first votes
     #[arg(long, env = "JOIN_WAIT", default_value = "10m", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub join_wait: Duration,
-    /// How long a stellar-core that serves its peers may take until it votes: a history archive has a checkpoint every
-    /// 64 ledgers
+    /// How long a running stellar-core may take to catch up and vote; it may have to wait for the next history
+    /// checkpoint, which comes every 64 ledgers
     #[arg(long, env = "CATCH_UP", default_value = "6m", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub catch_up: Duration,
-    /// How long a restarted validator must vote before the next one's slot
+    /// How long a restarted validator must vote before the next validator may restart
     #[arg(long, env = "MIN_READY", default_value = "30s", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub min_ready: Duration,
-    /// A restart that takes longer than this, and than --catch-up from the start of its stellar-core, stops the
-    /// restarts of its group
+    /// Stop further restarts in a group when one restart takes longer than this, and --catch-up has also passed since
+    /// the new stellar-core started
     #[arg(long, env = "ROLLOUT_DEADLINE", default_value = "15m", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub rollout_deadline: Duration,
-    /// Shortest time between two restarts of one validator for the same members
+    /// Minimum interval between restarts of a validator for the same set of peers
     #[arg(long, env = "RESTART_FUSE", default_value = "10m", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub restart_fuse: Duration,
-    /// How soon to check a StellarNode again that waits for something without a watch, such as a quota
+    /// Retry interval for StellarNodes blocked by an unwatched resource, such as a quota
     #[arg(long, env = "LOOK_AGAIN", default_value = "60s", value_parser = duration)]
     #[serde(skip)]
     pub look_again: Duration,
     /// How many validators of one network the operator may take down at once
     #[arg(long, env = "MAX_UNAVAILABLE", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub max_unavailable: u32,
-    /// What to do before the restart of a validator that the quorum sets of the others cannot spare
+    /// What to do when the other validators would lose their quorum during a validator's restart
     #[arg(long, env = "QUORUM_GUARD", value_enum, default_value_t = QuorumGuard::Hold)]
     pub quorum_guard: QuorumGuard,
-    /// Ask the stellar-core of each validator this often whether it answers as a peer, such as 60s, and warn if it does
-    /// not; off unless given
+    /// Probe each validator's peer port at this interval, such as 60s, and warn if stellar-core does not respond; off by
+    /// default
     #[arg(long, env = "PROBE_PEERS", value_parser = duration)]
     #[serde(skip)]
     pub probe_peers: Option<Duration>,
-    /// List a new validator only after its stellar-core has answered the operator as a peer
+    /// Add a new validator to the peer list only after stellar-core has responded to a probe of its peer port
     #[arg(long, env = "PROBE_BEFORE_LISTING")]
     pub probe_before_listing: bool,
-    /// Write no PodDisruptionBudgets for groups of validators, and remove those that were
+    /// Do not create PodDisruptionBudgets for groups of validators, and delete those created earlier
     #[arg(long, env = "NO_DISRUPTION_BUDGETS")]
     pub no_disruption_budgets: bool,
-    /// Leave StellarNodes to another operator: only the webhook, discovery and restarts for peers
+    /// Let another operator manage the StellarNodes; run only the webhook, peer discovery and restarts for peer changes
     #[arg(long, env = "NO_NODE_CONTROLLER")]
     pub no_node_controller: bool,
-    /// Longest time between two decisions of peer discovery, in seconds
+    /// Maximum interval between peer discovery cycles, in seconds
     #[arg(long, env = "PEER_DISCOVERY_INTERVAL_SECS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
     #[serde(skip)]
     pub discovery_interval_secs: u64,
 }
 
-/// The ledgers between the new pod templates of two validators of an organisation. The released [`Options`] can gain no
-/// field.
+/// The number of ledgers between spec rollouts to two validators of an organisation. It is not in [`Options`], because
+/// adding a field to that public struct would be a breaking change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[command(next_help_heading = "Discovery and restarts")]
 pub(crate) struct Spacing {
-    /// How many ledgers an organisation's next validator waits for a changed spec, so that a bad version stops at the
-    /// first; give all its operators the same value
+    /// How many ledgers to wait before rolling a spec change out to an organisation's next validator, so that a bad
+    /// version affects only the first; use the same value for all operators of the organisation
     #[arg(long = "rollout-spacing", env = "ROLLOUT_SPACING", default_value_t = Self::default().ledgers)]
     #[serde(rename = "rolloutSpacing")]
     pub(crate) ledgers: u16,

@@ -67,10 +67,10 @@ impl ProblemReason {
             | Self::BackupMisconfigured
             | Self::BackupDamaged => None,
             Self::MachineUnreachable => Some("the pod's machine may be unreachable"),
-            Self::VolumeFull => Some("its volume is full"),
-            Self::DataCorrupt => Some("its data is corrupt"),
-            Self::ReleaseTooOld => Some("its release is too old"),
-            Self::PeersAreNewer => Some("its release is probably too old"),
+            Self::VolumeFull => Some("the volume is full"),
+            Self::DataCorrupt => Some("the node's data is corrupt"),
+            Self::ReleaseTooOld => Some("the node's release is too old"),
+            Self::PeersAreNewer => Some("the node's release is probably too old"),
         }
     }
 

@@ -96,7 +96,7 @@ pub fn reason(validator: &Validator) -> String {
     let workload = validator.workload.as_ref();
     if let Some(drift) = workload.and_then(|workload| workload.drift.as_ref()) {
         return format!(
-            "its StatefulSet was changed by another program, which is put right: {}",
+            "the StatefulSet was changed by another program, and the operator reverts these fields: {}",
             drift.fields
         );
     }
@@ -109,5 +109,5 @@ pub fn reason(validator: &Validator) -> String {
         return format!("a restart was requested by the annotation {}", labels::RESTART);
     }
 
-    "its spec changed".to_owned()
+    "the spec changed".to_owned()
 }

@@ -68,14 +68,14 @@ impl CaptiveQuorumSet {
 /// Why a consumer has no validators to follow.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NoUpstream {
-    #[error("its namespace has no validator of that network")]
+    #[error("this namespace has no validator of the same network")]
     NoGroup,
     #[error(
-        "its namespace has several groups of that network, and none is called {}",
+        "this namespace has several groups of validators on the same network, and none uses the peer list {}",
         labels::DEFAULT_PEERS_CONFIG_MAP
     )]
     SeveralGroups,
-    #[error("it waits for the public keys and the quorum set of its validators")]
+    #[error("the validators have not reported their public keys and quorum set yet")]
     NotYet,
 }
 

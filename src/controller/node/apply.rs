@@ -47,7 +47,7 @@ impl Writer {
                         kind = %write.resource.kind,
                         name = write.name,
                         error = status.message,
-                        "the API server refuses an object; it is tried again later"
+                        "the API server rejected an object of the StellarNode; will retry later"
                     );
                     outcome.refused = Some(status.message);
                     break;

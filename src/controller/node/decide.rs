@@ -248,7 +248,9 @@ fn report_unbound_pvc(report: &mut NodeReport, unbound: UnboundPvc) {
 }
 
 fn with_rejected_expansion(mut report: NodeReport, error: &str) -> NodeReport {
-    let message = format!("its volume cannot grow: {error}; write the earlier storage.size to take that back");
+    let message = format!(
+        "the volume cannot be expanded: {error}; set storage.size back to its previous value to cancel the expansion"
+    );
     set_degraded(&mut report, Finding::new(Degraded::VolumeNotEnlarged, true, message));
     report
 }
@@ -504,7 +506,7 @@ fn adoption(node: &StellarNode, stateful_set: &StatefulSet) -> Result<Option<Wri
 
     Ok(metadata.map(|metadata| {
         Write::metadata(metadata, labels::MANAGER_REPLICAS, stateful_set)
-            .with_log("StatefulSet adopted; its template stays until its slot")
+            .with_log("StatefulSet adopted; its pod template is kept until the validator gets a restart slot")
     }))
 }
 

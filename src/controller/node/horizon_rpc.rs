@@ -77,7 +77,11 @@ pub(crate) fn report_missing_upstream(node: Node<'_>, cause: &NoUpstream, stored
     if is_spec_at_fault {
         for finding in &mut report.conditions {
             if finding.condition() != ConditionType::Progressing {
-                finding.message = format!("{}; it cannot follow a group, because {cause}", finding.message).into();
+                finding.message = format!(
+                    "{}; the operator cannot choose validators for this node to follow, because {cause}",
+                    finding.message
+                )
+                .into();
             }
         }
         return;
@@ -103,7 +107,7 @@ pub(crate) fn report_missing_upstream(node: Node<'_>, cause: &NoUpstream, stored
 pub(crate) fn report_recovery_hold(report: &mut NodeReport) {
     for finding in &mut report.conditions {
         if finding.reason == Ready::Suspended.into() {
-            let message = "a recovery has stopped it: see the condition Ledger";
+            let message = "this node was stopped for a network recovery: see the condition Ledger";
             *finding = Finding::new(Ready::PodsNotReady, false, message);
         }
     }
@@ -123,7 +127,7 @@ fn spec_replicas(deployment: &Deployment) -> Option<i32> {
 
 /// Adds a `Progressing=False` condition, for a node that cannot be rolled out.
 pub(super) fn with_rollout_stopped(mut report: NodeReport) -> NodeReport {
-    let message = "nothing is rolled out while it is in this state";
+    let message = "the rollout is stopped until the problem in the node's other conditions is fixed";
     report
         .conditions
         .push(Finding::new(Progressing::Stopped, false, message));
@@ -219,7 +223,7 @@ fn deployment_write(
 
     resources::check_owner(existing, &desired)?;
     let write = Write::apply(desired, labels::MANAGER, Some(existing));
-    Ok(Some(write.with_log("Deployment changed with its spec")))
+    Ok(Some(write.with_log("Deployment updated to match the spec")))
 }
 
 /// Returns the write that corrects the fields outside the pod template, such as `replicas`, if any of them differ.

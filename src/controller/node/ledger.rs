@@ -96,8 +96,8 @@ pub(super) fn describe_network_mismatch(node: &StellarNode, pvc: &PersistentVolu
     }
 
     Some(format!(
-        "the claim {} holds the ledger of another network, so it is not used and never deleted: give this \
-         StellarNode another name or that network's passphrase, or delete the claim",
+        "PVC {} holds the ledger of another network, so the operator neither uses nor deletes it: use another name \
+         for this StellarNode, set that network's passphrase, or delete the PVC",
         pvc.name_any()
     ))
 }

@@ -195,7 +195,7 @@ impl Reader {
             return Ok(());
         }
 
-        let changed = Status::failure("the StellarNode changed meanwhile", "Conflict").with_code(409);
+        let changed = Status::failure("the StellarNode changed during the reconcile", "Conflict").with_code(409);
         Err(ApiError::Refused(Box::new(changed)))
     }
 

@@ -90,7 +90,7 @@ impl Retention {
             .filter(|owner| owner.uid != node_uid)
             .collect();
         let write = Write::metadata(json!({ "ownerReferences": other_owners }), labels::MANAGER, pvc);
-        Some(write.with_log("volume claim retained: its StellarNode does not own it any more"))
+        Some(write.with_log("PVC retained: it will no longer be deleted with its StellarNode"))
     }
 }
 
@@ -116,9 +116,9 @@ pub(super) fn check_unbound(node: &StellarNode, pvc: &PersistentVolumeClaim) -> 
     let class = spec.storage_class_name.as_ref();
     let class_description = match class {
         Some(class) => format!("class {class:?}"),
-        None => "no class".to_owned(),
+        None => "no storage class".to_owned(),
     };
-    let message = format!("claim {name} with {class_description} has no volume yet");
+    let message = format!("PVC {name} with {class_description} is not bound to a volume yet");
 
     let desired_class = node
         .spec
@@ -140,7 +140,10 @@ pub(super) fn check_unbound(node: &StellarNode, pvc: &PersistentVolumeClaim) -> 
     let namespace = node.namespace().unwrap_or_default();
     let command = format!("kubectl delete {workload}pvc/{name} --namespace {namespace}");
     Some(UnboundPvc {
-        message: format!("{message}, and the spec has another class. It holds no data, so replace it: {command}"),
+        message: format!(
+            "{message}, and the spec requests a different storage class. The PVC holds no data, so replace it: \
+             {command}"
+        ),
         must_be_replaced: true,
     })
 }
@@ -169,7 +172,7 @@ pub(super) fn ensure(
     };
 
     // The storage class may not allow expansion, and that must not block the node's other writes.
-    let mut write = Write::apply(pvc, labels::MANAGER, existing).with_log("volume claim written");
+    let mut write = Write::apply(pvc, labels::MANAGER, existing).with_log("PVC written");
     write.may_fail = is_expansion;
     Ok(Some(write))
 }

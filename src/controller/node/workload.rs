@@ -90,10 +90,12 @@ pub(crate) fn extra_pods_warning(stored: &StatefulSet, replicas: i32) -> Option<
         }
     }
 
-    let mut warning =
-        format!("its StatefulSet was to have {requested} pods, all with one seed, and is scaled to {replicas}");
+    let mut warning = format!(
+        "the StatefulSet was set to {requested} pods, which would all use the same seed, so the operator scaled it \
+         to {replicas}"
+    );
     if !extra_pvcs.is_empty() {
-        warning.push_str("; volume claims that were made for others stay, delete them: ");
+        warning.push_str("; delete any PVCs left behind by the extra pods: ");
         warning.push_str(&extra_pvcs.join(", "));
         if pod_count > MAX_LISTED_ORDINALS {
             warning.push_str(" and so on");
@@ -220,9 +222,10 @@ mod tests {
         };
         assert_eq!(set(1, 1, &["data"]), None);
         assert_eq!(set(0, 1, &["data"]), None);
-        let told = "its StatefulSet was to have 2 pods, all with one seed, and is scaled to 1";
+        let told =
+            "the StatefulSet was set to 2 pods, which would all use the same seed, so the operator scaled it to 1";
         assert_eq!(set(2, 2, &[]).as_deref(), Some(told));
-        let claims = "; volume claims that were made for others stay, delete them: ";
+        let claims = "; delete any PVCs left behind by the extra pods: ";
         assert_eq!(set(2, 1, &["data"]), Some(format!("{told}{claims}data-a-1")));
         assert_eq!(
             set(2, 3, &["data", "b"]),

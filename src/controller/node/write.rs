@@ -107,7 +107,7 @@ pub(super) fn delete_owned<K: Resource<DynamicType = ()>>(existing: Option<&K>, 
     }
 
     let change = Change::Delete(object.uid()?);
-    Some(Write::new::<K>(&object.name_any(), change).with_log("deleted: its node does not use it any more"))
+    Some(Write::new::<K>(&object.name_any(), change).with_log("deleted an object that the StellarNode no longer uses"))
 }
 
 #[cfg(test)]

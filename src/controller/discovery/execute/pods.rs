@@ -38,7 +38,7 @@ impl Execution<'_> {
         let annotations = json!({ labels::UPGRADES: text });
         let result = apply::annotate_pod(&self.executor.client, &node.namespace, pod, annotations).await;
         if self.ok_or_log(result, node, &lines::UPGRADES).is_some() {
-            tracing::info!(validator = %node, upgrades = text, "its pod has new upgrades to vote for");
+            tracing::info!(validator = %node, upgrades = text, "updated the network upgrades that the pod votes for");
         }
     }
 
@@ -57,7 +57,7 @@ impl Execution<'_> {
         if self.ok_or_log(result, &issued.node, &lines::START_PERMIT).is_some() {
             let ledger = issued.permit.ledger.map(|ledger| ledger.number);
             let role = &issued.permit.role;
-            tracing::info!(validator = %issued.node, ledger, ?role, "its pod may start");
+            tracing::info!(validator = %issued.node, ledger, ?role, "allowed the waiting pod to start");
             self.emit_recovering_event(&issued.node);
         }
     }
@@ -106,7 +106,10 @@ impl Execution<'_> {
 
         let wrote_template = self.ok_or_log(result, &stop.node, &lines::STOP_FOR_INSPECTION);
         if wrote_template == Some(true) {
-            tracing::info!(validator = %stop.node, "its pod does not vote, and is replaced by one that reports its ledger");
+            tracing::info!(
+                validator = %stop.node,
+                "replacing the non-voting pod with one that reports its last ledger for a recovery"
+            );
         }
     }
 

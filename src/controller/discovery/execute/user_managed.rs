@@ -26,12 +26,15 @@ impl Execution<'_> {
         match write.change {
             Change::Restart => {
                 let reason = EventReason::Restarting.as_str();
-                let message = "a restart was requested, and a watcher needs no slot";
+                let message = "a restart was requested; a watcher does not vote, so it restarts without waiting";
                 self.events
                     .report(&write.node, EventType::Normal, reason, "RestartForSpec", message);
             }
             Change::Release => {
-                tracing::info!(validator = %write.node, "protection ended; its StatefulSet has its update strategy back");
+                tracing::info!(
+                    validator = %write.node,
+                    "protection ended; restored the StatefulSet's original update strategy"
+                );
             }
             Change::Records | Change::Pod | Change::Watch(_) => {}
         }
