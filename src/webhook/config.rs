@@ -181,7 +181,7 @@ mod tests {
             (&["--tls-cert-file", "a"], "--tls-key-file"),
             (&["--tls-key-file", "a"], "--tls-cert-file"),
             (&["--tls-ca-file", "a"], "--tls-cert-file"),
-            (&["--drain-time=-1s"], "is not a time"),
+            (&["--drain-time=-1s"], "is not a duration"),
         ] {
             let error = parse(flags).unwrap_err();
             assert!(error.contains(sentence), "{flags:?}: {error}");

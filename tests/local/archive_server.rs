@@ -344,7 +344,7 @@ fn a_port_that_is_taken_is_an_error() {
     let said = String::from_utf8(output.stderr).unwrap();
     assert!(!output.status.success());
     assert!(
-        said.contains(&format!("cannot listen on 127.0.0.1:{port}: give another address")),
+        said.contains(&format!("cannot listen on 127.0.0.1:{port}: choose another address")),
         "{said}"
     );
     assert!(said.contains("in use"), "{said}");

@@ -157,7 +157,7 @@ fn what_cannot_work_is_refused_at_its_field() {
         (
             POD,
             json!({ "containers": [{ "name": "a" }, { "name": "b" }] }),
-            "no container is known",
+            "cannot tell which container",
         ),
     ] {
         let errors = check(&(&with(chart("a"), path, &value)).into()).errors;

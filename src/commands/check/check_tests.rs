@@ -187,12 +187,12 @@ fn what_other_programs_write_gets_the_line_to_write() {
         (
             "network: Ours ; 2026",
             "network: {custom: Ours ; 2026}",
-            "write network: \"Ours ; 2026\"",
+            "set network: \"Ours ; 2026\"",
         ),
         (
             "network: Ours ; 2026",
             "network: custom\n  customNetworkPassphrase: Ours ; 2026",
-            "write network: \"Ours ; 2026\"",
+            "set network: \"Ours ; 2026\"",
         ),
         (
             "nodeType:",
@@ -207,7 +207,7 @@ fn what_other_programs_write_gets_the_line_to_write() {
         (
             "nodeType:",
             "probes: {liveness: {periodSeconds: 9}}\n  nodeType:",
-            "write exactly one of exec, httpGet, tcpSocket and grpc",
+            "use exactly one of exec, httpGet, tcpSocket and grpc",
         ),
         (
             "  version: '1'\n",
@@ -333,7 +333,7 @@ fn one_text_for_a_group_is_judged_as_each_of_its_pods_judges_it() {
         assert_eq!((tolerance.validators, tolerance.failures), (4, 1));
     }
     for report in checked(&group(2)) {
-        let begins = "spec.validatorConfig.quorumSet: the pod of a validator that this text lists";
+        let begins = "spec.validatorConfig.quorumSet: a validator that is listed in this quorum set";
         let refused = report.warnings.iter().filter(|warning| warning.starts_with(begins));
         assert!(
             report.errors.is_empty() && refused.count() == 1,

@@ -106,7 +106,7 @@ fn what_sdf_runs_for_another_network_is_warned_of() {
     ] {
         for (network, warns) in [("testnet", true), ("Ours ; 2026", true), ("Public", false)] {
             object["spec"]["network"] = json!(network);
-            assert_warns(&[object.clone()], "is SDF's on mainnet", warns);
+            assert_warns(&[object.clone()], "belongs to SDF's mainnet nodes", warns);
         }
     }
     assert_warns(
@@ -119,8 +119,8 @@ fn what_sdf_runs_for_another_network_is_warned_of() {
 #[test]
 fn a_command_that_fetches_no_file_is_warned_of_in_each_place() {
     for (get, words, warns) in [
-        ("https://a.example/", "it is a URL", true),
-        ("s3://a/{0} {1}", "it is a URL", true),
+        ("https://a.example/", "the value is a URL", true),
+        ("s3://a/{0} {1}", "the value is a URL", true),
         ("curl -sf https://a.example/{0}", "lacks {1}", true),
         ("curl -sf https://a.example/ -o {1}", "lacks {0}", true),
         ("curl -sf https://a.example/{0} -o {1}", "{0}", false),
@@ -245,7 +245,7 @@ fn a_release_that_mainnet_has_left_is_warned_of_without_a_cluster() {
     let protocol = supported_protocol(current).unwrap();
     let (previous, fix) = (
         format!("{}.1.0", protocol - 1),
-        format!("write a release of {protocol} or later"),
+        format!("use release {protocol} or later"),
     );
     for kind in ["Validator", "Horizon", "SorobanRpc"] {
         for (network, version, warns) in [

@@ -376,7 +376,7 @@ fn bad_input_gets_its_line_and_writes_nothing() {
         (config(0, "A"), "line 5", "not TOML"),
         (config(0, "PEERPORT=1"), "line 5", "did you mean PEER_PORT"),
         (config(0, "PEER_PORT='1'"), "line 5", "a string"),
-        (config(0, "PEER_PORT=11628"), "line 5", "write another"),
+        (config(0, "PEER_PORT=11628"), "line 5", "use another port"),
         (config(0, "[[TRUSTED]]"), "line 5", "knows no key"),
         (config(0, "DATABASE='mysql://a'"), "line 5", "sqlite3://"),
         (

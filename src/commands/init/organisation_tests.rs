@@ -294,9 +294,12 @@ fn a_trusted_config_that_cannot_work_writes_nothing() {
         ),
         (
             others(3).replace("v1.example", "core-testnet1.stellar.org"),
-            "line 10: core-testnet1.stellar.org is SDF's on testnet",
+            "line 10: core-testnet1.stellar.org belongs to SDF's testnet nodes",
         ),
-        (others(3).replace(" -o {1}", ""), "line 4: HISTORY: it lacks {1}"),
+        (
+            others(3).replace(" -o {1}", ""),
+            "line 4: HISTORY: the command lacks {1}",
+        ),
         (others(3).replace("https://", "https://me:a@"), "password"),
         (others(3) + "[[VALIDATOR]]", "did you mean VALIDATORS"),
         (others(3) + "[[validators]]", "did you mean VALIDATORS"),

@@ -299,7 +299,7 @@ fn an_unconnected_group_reports_the_next_restart_and_its_wait() {
         samples::workload(validator).last_restart = Some(last);
     }
     let message = said(&snapshot, unlinked);
-    let fused = "stellar/a will be restarted to reconnect the group; it was restarted for the same members before";
+    let fused = "stellar/a will be restarted to reconnect the group; the validator was recently restarted for the same peers; waiting to avoid a restart loop";
     assert!(message.ends_with(fused), "{message}");
     let message = said(&snapshot, RestartMode::Never);
     assert!(

@@ -328,7 +328,7 @@ mod tests {
         for (reason, expected) in [
             (
                 "VolumeFull",
-                "its volume is full: see the condition StorageHealthy for how to fix this",
+                "the volume is full: see the condition StorageHealthy for how to fix this",
             ),
             ("BytesLow", "the pod is not Ready"),
             ("OfALaterRelease", "the pod is not Ready"),

@@ -348,7 +348,7 @@ fn an_empty_volume_starts_only_beside_rising_ledgers_or_none_at_all() {
             |_| {},
             LedgerProgress::Advancing,
             false,
-            "too few of its quorum set are proven",
+            "too few validators in the quorum set are known to be closing ledgers",
         ),
         (begin, LedgerProgress::Stalled, true, ""),
         (

@@ -40,7 +40,7 @@ async fn right_to_write_lists_removed() {
     env.kubectl(&["delete", "pod/validator-1-0", "--wait=false"])
         .ok("a pod");
     *lives.get_mut("validator-1").expect("it is there") += 1;
-    logged(&env, "ERROR", "list of peers not written").await;
+    logged(&env, "ERROR", "failed to write the peer list").await;
     assert_eq!(env.peers(), list);
     assert_lives(&env, &lives).await;
     write(&env, &rules);

@@ -280,7 +280,7 @@ async fn a_secret_of_another_owner_is_left_alone() {
         let missing = replica.readiness.missing();
         missing
             .iter()
-            .any(|(condition, reason)| *condition == "certificate" && reason.contains("is not ours"))
+            .any(|(condition, reason)| *condition == "certificate" && reason.contains("is not managed by the operator"))
     })
     .await;
     assert_eq!(cluster.secrets().get(&cluster.name).await.unwrap(), theirs);

@@ -96,7 +96,10 @@ async fn peers_shows_links_and_pending_restarts_and_changes_nothing() {
         table.starts_with("NAMESPACE") && table.matches("2/2").count() == 3,
         "{table}"
     );
-    assert_eq!(viewer.peers(&["--dry-run"]), "nothing to write, and no restart waits\n");
+    assert_eq!(
+        viewer.peers(&["--dry-run"]),
+        "nothing to write, and no restart is pending\n"
+    );
 
     // The command shows that a paused validator waits, and why.
     env.kubectl(&[
@@ -154,7 +157,10 @@ async fn peers_shows_links_and_pending_restarts_and_changes_nothing() {
     env.delete_validating_webhook();
     env.kubectl(&["annotate", "stellarnode/validator-1", "stellar.org/pause-restarts-"])
         .ok("unpause");
-    let next = format!("give {}/validator-1 its slot: PeersChanged\n", env.namespace());
+    let next = format!(
+        "assign a restart slot to {}/validator-1: PeersChanged\n",
+        env.namespace()
+    );
     wait_for("what the operator would do next", SOON, async || {
         viewer.peers(&["--dry-run"]).contains(&next).then_some(())
     })

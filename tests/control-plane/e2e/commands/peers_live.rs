@@ -73,7 +73,7 @@ async fn peers_asks_the_pods_themselves() {
     assert_eq!(rows[0]["live"], said, "{errors}");
     assert!(!errors.contains("kube_client"), "{errors}");
     assert!(
-        rows[1]["live"].is_null() && errors.contains("validator-2-0 was not asked"),
+        rows[1]["live"].is_null() && errors.contains("validator-2-0 could not be queried"),
         "{errors}"
     );
 }

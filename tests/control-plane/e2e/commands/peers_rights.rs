@@ -64,7 +64,10 @@ async fn view_role_is_enough_and_missing_rights_are_named() {
         "{everywhere:?}"
     );
     let denied = peers(&env.account("nobody"), &[]);
-    let sentence = format!("configmaps in namespace {}: the ClusterRole view", env.namespace());
+    let sentence = format!(
+        "configmaps in namespace {}: use an account with the ClusterRole view",
+        env.namespace()
+    );
     assert!(!denied.success && denied.stderr.contains(&sentence), "{denied:?}");
 }
 

@@ -411,7 +411,7 @@ async fn with_restarts_paused_a_person_confirms_the_newest_snapshot() {
     assert!(!reset(&[]).await.0);
     assert_eq!(claim(), old);
     let (succeeded, printed) = reset(&["--yes"]).await;
-    assert!(succeeded && printed.contains("rpc: it serves"), "{printed}");
+    assert!(succeeded && printed.contains("rpc: serving requests"), "{printed}");
     let new = claim();
     assert!(reset(&["--yes"]).await.0);
     assert!(new != old && claim() == new);

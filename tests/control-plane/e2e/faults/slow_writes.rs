@@ -45,7 +45,7 @@ async fn unanswered_event_writes_do_not_delay_the_list() {
         let log = log_since(&env, start);
         let mut between = log.split(not_sent);
         between
-            .any(|part| part.matches("was put right").count() >= 2)
+            .any(|part| part.matches("the change was reverted").count() >= 2)
             .then_some(())
     })
     .await;
@@ -62,7 +62,7 @@ async fn an_unanswered_stateful_set_write_does_not_delay_the_list() {
     let is_record = |call: &Call| call.path.contains("/statefulsets/validator-4") && call.body.contains(labels::MEMBER);
     proxy.judge(move |call| if is_record(call) { Fate::Lost } else { Fate::Pass });
     env.apply(&validators.manifests([4]));
-    let not_written = "membership not written";
+    let not_written = "failed to record the validator's membership on its StatefulSet";
     wait_for("the operator to give up the membership for now", SOON, async || {
         log_since(&env, start).contains(not_written).then_some(())
     })
@@ -71,9 +71,9 @@ async fn an_unanswered_stateful_set_write_does_not_delay_the_list() {
     let (before, line) = log.split_once(not_written).expect("it is there");
     let written = before
         .lines()
-        .any(|line| line.contains("list of peers written") && line.contains("peers=4"));
+        .any(|line| line.contains("peer list written") && line.contains("peers=4"));
     assert!(written, "the operator wrote the list first:\n{before}");
-    assert!(line.starts_with("; tried again"), "{line}");
+    assert!(line.starts_with("; will retry"), "{line}");
     let level = before.lines().last().unwrap_or_default();
     assert!(level.contains("ERROR"), "{level}");
 

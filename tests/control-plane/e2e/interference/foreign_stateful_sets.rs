@@ -76,7 +76,14 @@ async fn foreign_stateful_sets_are_reported_and_the_others_get_slots() {
         wait_for_condition(&env, name, "Degraded", "NotOurs", "not managed by stellar-operator").await;
     }
     wait_for_condition(&env, "validator-6", "UpdatePending", "WaitsForPerson", "updateStrategy").await;
-    wait_for_condition(&env, "validator-7", "UpdatePending", "WaitsForPerson", "delete it").await;
+    wait_for_condition(
+        &env,
+        "validator-7",
+        "UpdatePending",
+        "WaitsForPerson",
+        "Delete the StatefulSet",
+    )
+    .await;
     let history = env.recorder().history();
     for (name, ..) in sets {
         assert_eq!(history.downs()[name], downs[name], "{name}:\n{history}");

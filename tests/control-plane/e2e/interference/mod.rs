@@ -140,7 +140,7 @@ fn restarts_for_links(env: &TestEnv, name: &str) -> usize {
     let of_it = format!("/{name} reason");
     let lines = log
         .lines()
-        .filter(|line| line.contains("its group is not connected: restarting"));
+        .filter(|line| line.contains("are not all connected: restarting"));
     lines.filter(|line| line.contains(&of_it)).count()
 }
 

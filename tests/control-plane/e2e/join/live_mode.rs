@@ -18,5 +18,5 @@ async fn no_validator_restarts_for_its_peers() {
     let conditions = node["status"]["conditions"].as_array().unwrap();
     let peers = conditions.iter().find(|one| one["type"] == "PeersReady").unwrap();
     let message = peers["message"].as_str().unwrap();
-    assert!(message.contains("dials later members while it runs"), "{message}");
+    assert!(message.contains("connects to new members while it runs"), "{message}");
 }

@@ -52,7 +52,7 @@ async fn the_quorum_set_of_a_group_follows_its_validators() {
     let deleted = env.kubectl(&["delete", "stellarnode/validator-3", "--wait=false"]);
     let warns = |text: &str| deleted.stderr.contains(text);
     assert!(
-        deleted.success && warns("validator-3 is being deleted") && warns("needs 3 of its 4, and 3 remain"),
+        deleted.success && warns("validator-3 is being deleted") && warns("needs 3 of its 4 members, and 3 remain"),
         "{deleted:?}"
     );
 }
@@ -144,7 +144,7 @@ async fn a_pod_waits_for_its_first_set_without_a_failure() {
     let env = TestEnv::start("first-set", Options::default().with("--quiet", "10m")).await;
     let validators = Validators::new(1);
     env.apply(&manifests(&validators, [1]));
-    let peers = is_held(&env, "more validators may follow").await;
+    let peers = is_held(&env, "in case more validators are created").await;
     assert_eq!(peers["publicKey"], validators.public_key(1));
     let ends = wait_for("the pod to be held", SOON, async || {
         let statuses = env.get("pod/validator-1-0")?["status"]["initContainerStatuses"].take();

@@ -147,7 +147,7 @@ async fn an_adopted_pod_without_a_claim_waits_for_a_person() {
     guests
         .kubectl("annotate statefulset core-1 stellar.org/accept-data-loss=true", "")
         .ok("the loss");
-    let approval = guests.way_out("core-1", "no sidecar to tell its key").await;
+    let approval = guests.way_out("core-1", "no sidecar to report its key").await;
     guests.kubectl(&approval, "").ok("the key");
     guests.run(WAIT);
     assert_eq!(guests.replaced(&pods), ["core-1-0"]);

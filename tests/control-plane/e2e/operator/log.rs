@@ -25,10 +25,10 @@ async fn json_format_writes_one_object_per_line() {
         let found = |line: &&Value| line["level"] == level && line["message"] == message;
         lines.iter().find(found).unwrap_or_else(|| panic!("{message}\n{log}"))
     };
-    let written = has("INFO", "list of peers written");
+    let written = has("INFO", "peer list written");
     assert_eq!(written["config_map"], format!("{}/stellar-peers", env.namespace()));
     assert_eq!(written["span"]["name"], "discovery");
-    has("INFO", "rolling update: its slot begins");
+    has("INFO", "rolling update: restart slot granted");
 }
 
 #[tokio::test(flavor = "multi_thread")]

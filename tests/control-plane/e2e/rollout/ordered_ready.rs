@@ -47,7 +47,7 @@ async fn operator_replaces_a_pod_that_is_not_ready_in_its_slot() {
         (new && pod["status"]["phase"] == "Running").then_some(pod["metadata"]["uid"].clone())
     };
     let broken = wait_for("it to be down with its new pod", SOON, is_down).await;
-    env.wait_for_event("validator-1", "Restarting", "its spec changed")
+    env.wait_for_event("validator-1", "Restarting", "the spec changed")
         .await;
     let deleted = env.events("validator-1", "PodDeleted");
     assert!(deleted.is_empty(), "Kubernetes replaced the first: {deleted:?}");

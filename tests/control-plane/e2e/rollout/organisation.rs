@@ -69,7 +69,7 @@ async fn a_restart_waits_for_a_colleague_under_another_operator() {
     change(&there, "validator-3", &json!({ "suspended": true }));
     allows_evictions(&here, 0).await;
     change(&here, "validator-1", &json!({ "version": "27.1.0" }));
-    status_says(&here, "of its organisation, which takes no part in consensus").await;
+    status_says(&here, "of the same organisation, which is not taking part in consensus").await;
     assert_eq!(pods(), before);
 
     change(&there, "validator-3", &json!({ "suspended": false }));

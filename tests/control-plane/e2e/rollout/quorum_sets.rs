@@ -32,7 +32,7 @@ async fn restarts_without_a_validator_to_spare_are_warned_of() {
 
     let suspend = json!({ "spec": { "suspended": true } }).to_string();
     let patched = env.kubectl(&["patch", "stellarnode/validator-2", "--type=merge", "-p", &suspend]);
-    let warning = "needs 3 of its 4, and 3 remain: none of these can be spared";
+    let warning = "needs 3 of its 4 members, and 3 remain: all of them are needed";
     assert!(patched.success && patched.stderr.contains(warning), "{patched:?}");
     env.settled(&REMAINING).await;
     for name in REMAINING {

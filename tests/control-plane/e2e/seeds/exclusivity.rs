@@ -137,7 +137,7 @@ async fn a_moved_seed_is_used_again_only_after_its_old_pod_is_gone() {
     first_is_to_have_another_seed(&env, &validators).await;
     let held = second_is_held_back(&env, &validators).await;
     assert!(
-        held.contains("pod validator-1-0 of validator validator-1, which has not ended, has the same"),
+        held.contains("pod validator-1-0 of validator validator-1, which has not terminated, has the same"),
         "{held}"
     );
 

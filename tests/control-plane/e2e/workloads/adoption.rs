@@ -130,7 +130,7 @@ async fn adoption_sets_the_owner_at_once_and_the_template_in_its_slot() {
     }
     env.all_slots_free().await;
     wait_for("the third to wait for a person", SOON, async || {
-        message(&env, "validator-3", "UpdatePending").filter(|message| message.contains("to a person"))
+        message(&env, "validator-3", "UpdatePending").filter(|message| message.contains("restarted manually"))
     })
     .await;
     let history = env.recorder().history();

@@ -113,7 +113,7 @@ async fn a_pod_that_no_node_takes_says_so() {
     env.apply(&validators.secret(1).to_string());
     env.apply(&node.to_string());
     let message = blocked(&env, "Unschedulable").await;
-    assert!(message.contains("no node takes its pod: 0/"), "{message}");
+    assert!(message.contains("the pod cannot be scheduled: 0/"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,10 +128,11 @@ async fn pods_of_horizon_that_no_node_takes_say_so_until_one_does() {
     select(json!({ "disk": "of-gold" }));
     let message = blocked_node(&env, "horizon", "Unschedulable").await;
     assert!(
-        message.starts_with("horizon-") && message.contains("no node takes its pod: 0/"),
+        message.starts_with("horizon-") && message.contains("the pod cannot be scheduled: 0/"),
         "{message}"
     );
-    env.wait_for_event("horizon", "Unschedulable", "no node takes").await;
+    env.wait_for_event("horizon", "Unschedulable", "cannot be scheduled")
+        .await;
     let node = env.get("stellarnode/horizon").expect("it is there");
     assert!(node["status"]["peers"].is_null(), "a Horizon has no peers: {node}");
 

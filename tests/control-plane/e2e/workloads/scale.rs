@@ -55,7 +55,7 @@ async fn a_validator_is_not_scaled() {
     env.apply(&Validators::new(1).manifests([1]));
     for (count, sentence) in [
         ("2", "two nodes with one seed harm consensus"),
-        ("0", "to stop it, write suspended: true"),
+        ("0", "to stop it, set suspended: true"),
     ] {
         let scaled = env.kubectl(&["scale", "sn/validator-1", &format!("--replicas={count}")]);
         assert!(

@@ -167,10 +167,10 @@ async fn a_mistyped_class_is_corrected_and_a_refused_resize_is_taken_back() {
         &env,
         "validator-1",
         "Ready",
-        "claim data-validator-1-0 with class \"standrad\"",
+        "PVC data-validator-1-0 with class \"standrad\"",
     )
     .await;
-    says(&env, "validator-1", "PodBlocked", "no node takes its pod").await;
+    says(&env, "validator-1", "PodBlocked", "the pod cannot be scheduled").await;
 
     patch(&env, "validator-1", &json!({ "storage": { "storageClass": class } }));
     let objects = ["statefulset/validator-1", "pvc/data-validator-1-0"];
@@ -192,7 +192,7 @@ async fn a_mistyped_class_is_corrected_and_a_refused_resize_is_taken_back() {
     assert!(other.stderr.contains("never changes"), "{other:?}");
 
     patch(&env, "validator-1", &json!({ "storage": { "size": "30Gi" } }));
-    says(&env, "validator-1", "Degraded", "its volume cannot grow").await;
+    says(&env, "validator-1", "Degraded", "the volume cannot be expanded").await;
     patch(&env, "validator-1", &json!({ "storage": { "size": "1Gi" } }));
     wait_for("Degraded to end", SOON, async || {
         env.reason("validator-1", "Degraded").is_none().then_some(())

@@ -143,7 +143,7 @@ async fn an_adopted_pod_without_a_claim_keeps_its_ledger() {
     assert_eq!(guests.pods(), pods);
 
     guests.kubectl(&acceptance, "").ok("the loss");
-    let approval = guests.way_out("core-1", "no sidecar to tell its key").await;
+    let approval = guests.way_out("core-1", "no sidecar to report its key").await;
     guests.kubectl(&approval, "").ok("its key");
     wait(&guests, "its new pod");
     assert_eq!(guests.replaced(&pods), ["core-1-0"]);

@@ -30,7 +30,7 @@ fn identity() -> Vec<Case> {
                 "horizonConfig": { "databaseSecretRef": "db", "stellarCoreUrl": "http://core:11626" },
             })),
         )
-        .invalid_by_schema("spec", "nodeType never changes"),
+        .invalid_by_schema("spec", "nodeType cannot be changed"),
         Case::patch(
             "the network cannot change",
             plain("network"),
@@ -64,7 +64,7 @@ fn identity() -> Vec<Case> {
             spec(json!({ "version": "27.0.0" })),
         ),
         Case::patch("a second pod", plain("replicas"), spec(json!({ "replicas": 2 })))
-            .invalid_by_schema("spec", "replicas is 1 for a Validator"),
+            .invalid_by_schema("spec", "replicas must be 1 for a Validator"),
         Case::patch("the port changes", plain("port"), config(json!({ "peerPort": 21625 })))
             .stores("/spec/validatorConfig/peerPort", json!(21625)),
         Case::patch(
@@ -101,25 +101,25 @@ fn volumes() -> Vec<Case> {
             storage(json!({ "size": "10240Mi" })),
         ),
         Case::patch("a volume shrinks", stored("shrinks"), storage(json!({ "size": "9Gi" })))
-            .forbidden(SIZE, "write 10Gi or more"),
+            .forbidden(SIZE, "use 10Gi or more"),
         Case::patch(
             "a volume of the default size shrinks",
             validator("shrinks-too", json!({})),
             storage(json!({ "size": "99Gi" })),
         )
-        .forbidden(SIZE, "write 100Gi or more"),
+        .forbidden(SIZE, "use 100Gi or more"),
         Case::patch(
             "the class changes",
             stored("class"),
             storage(json!({ "storageClass": "slow" })),
         )
-        .forbidden(CLASS, "write \"fast\""),
+        .forbidden(CLASS, "keep \"fast\""),
         Case::patch(
             "the class is removed",
             stored("class-gone"),
             storage(json!({ "storageClass": null })),
         )
-        .forbidden(CLASS, "write \"fast\""),
+        .forbidden(CLASS, "keep \"fast\""),
         Case::patch(
             "a class is added",
             validator("class-new", json!({ "storage": { "size": "10Gi" } })),

@@ -29,7 +29,7 @@ fn ports() -> Vec<Case> {
 }
 
 fn names() -> Vec<Case> {
-    let rule = "at most 52 of a-z, 0-9 and -, first a letter";
+    let rule = "at most 52 lowercase letters, digits or hyphens, start with a letter";
     vec![
         Case::create("a name of 53 letters", validator(&"a".repeat(53), json!({}))).invalid_by_schema(OBJECT, rule),
         Case::create("a name with a dot", validator("one.two", json!({}))).invalid_by_schema(OBJECT, rule),
@@ -46,17 +46,20 @@ fn blocks() -> Vec<Case> {
             "a validator without its block",
             validator("block-absent", json!({ "validatorConfig": null })),
         )
-        .invalid_by_schema("spec", "validatorConfig is given exactly when nodeType is Validator"),
+        .invalid_by_schema(
+            "spec",
+            "validatorConfig must be set if, and only if, nodeType is Validator",
+        ),
         Case::create(
             "a validator with the block of another type",
             validator("block-wrong", json!({ "horizonConfig": horizon_config })),
         )
-        .invalid_by_schema("spec", "horizonConfig is given exactly when nodeType is Horizon"),
+        .invalid_by_schema("spec", "horizonConfig must be set if, and only if, nodeType is Horizon"),
         Case::create(
             "two pods with one seed",
             validator("two-pods", json!({ "replicas": 2 })),
         )
-        .invalid_by_schema("spec", "replicas is 1 for a Validator"),
+        .invalid_by_schema("spec", "replicas must be 1 for a Validator"),
         Case::create(
             "no replicas instead of suspended",
             validator("no-pod", json!({ "replicas": 0 })),
@@ -87,7 +90,7 @@ fn blocks() -> Vec<Case> {
                 json!({ "network": "futurenet", "sorobanConfig": { "captiveCoreConfig": "" } }),
             ),
         )
-        .invalid("spec.sorobanConfig.captiveCoreConfig", "trusts"),
+        .invalid("spec.sorobanConfig.captiveCoreConfig", "name the validators to trust"),
     ]
 }
 
@@ -202,7 +205,7 @@ fn lists() -> Vec<Case> {
             .after(Step::create(list("lists", json!({ "name": "listed-config" }))))
             .invalid("metadata.name", "is the list of known peers"),
         Case::create("another key of the list", list("key-wrong", json!({ "key": "peers" })))
-            .invalid_by_schema("spec.validatorConfig.knownPeersRef.key", "always KNOWN_PEERS"),
+            .invalid_by_schema("spec.validatorConfig.knownPeersRef.key", "must be KNOWN_PEERS"),
     ]
 }
 
@@ -253,7 +256,7 @@ fn settings_of_core() -> Vec<Case> {
             "a setting that a validator cannot have",
             core("core-stream", "METADATA_OUTPUT_STREAM=\"fd:3\"\n"),
         )
-        .invalid(CORE_CONFIG, "streams from no validator"),
+        .invalid(CORE_CONFIG, "a validator cannot stream metadata"),
         Case::create(
             "a quorum set of organisations, for a validator without one",
             quorum("quorum-homeless", &organisations(4)),
@@ -277,12 +280,12 @@ fn settings_of_core() -> Vec<Case> {
             "an archive with a blank",
             archive("archive-blank", "https://history.example/a b"),
         )
-        .invalid(URLS, "holds blanks, quotes"),
+        .invalid(URLS, "contains spaces, quotes"),
         Case::create(
             "an archive with a quote",
             archive("archive-quote", "https://history.example/'a"),
         )
-        .invalid(URLS, "holds blanks, quotes"),
+        .invalid(URLS, "contains spaces, quotes"),
     ]
 }
 
@@ -321,7 +324,7 @@ fn several() -> Vec<Case> {
     vec![
         Case::create("all problems are reported at once", validator("everything", spec))
             .invalid("spec.replicas", "suspended: true")
-            .invalid("spec.storage.size", "not a size of a volume")
+            .invalid("spec.storage.size", "not a valid volume size")
             .invalid(PORT, "HTTP port")
             .required(SEED, "absent")
             .invalid(LIST, "own config")

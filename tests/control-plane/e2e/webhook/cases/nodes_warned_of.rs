@@ -22,7 +22,7 @@ fn cases() -> Vec<Case> {
             "history archives enabled but none named",
             configured("archive", json!({ "enableHistoryArchive": true })),
         )
-        .warns("spec.validatorConfig.historyArchiveUrls: history archives are enabled and none is named"),
+        .warns("spec.validatorConfig.historyArchiveUrls: history archives are enabled but none is named"),
         Case::create(
             "a quorum set of three that says it is unsafe",
             private(
@@ -55,7 +55,7 @@ fn cases() -> Vec<Case> {
                 json!({ "coreConfig": "EXPERIMENTAL_PARALLEL_LEDGER_APPLY=true\n" }),
             ),
         )
-        .warns("ignores EXPERIMENTAL_PARALLEL_LEDGER_APPLY: write PARALLEL_LEDGER_APPLY"),
+        .warns("ignores EXPERIMENTAL_PARALLEL_LEDGER_APPLY: use PARALLEL_LEDGER_APPLY"),
         Case::create(
             "a quorum set of four needs no warning",
             private("four", json!({ "quorumSet": quorum_set(4) })),

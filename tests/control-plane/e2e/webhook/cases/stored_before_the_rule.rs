@@ -36,7 +36,7 @@ fn cases() -> Vec<Case> {
             "worse",
             spec(json!({ "storage": { "size": "none" } })),
         )
-        .invalid("spec.storage.size", "not a size of a volume")
+        .invalid("spec.storage.size", "not a valid volume size")
         .warns("as before, spec.validatorConfig.peerPort: 11626"),
         case(
             "the field becomes invalid in another way",
