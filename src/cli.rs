@@ -219,24 +219,25 @@ fn report_error(result: Result<ExitCode, impl std::error::Error + 'static>) -> E
 impl Cli {
     /// Parses a command line. As usual with clap, `--help` is returned as an error that prints the help.
     pub fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
+        // In stellar-core's image, a static build is started with a dynamic loader's arguments first. Drop those.
         let arguments = program::without_loader(arguments.into_iter().collect());
         let executable = arguments.first().and_then(|name| Path::new(name).file_stem());
         if executable == Some(PEERS_PLUGIN.as_ref()) {
             return Self::read_as_peers(arguments);
         }
 
-        let mut program = Self::command_with_grouped_help();
+        let mut command = Self::command_with_grouped_help();
         if executable == Some(PLUGIN.as_ref()) {
-            program = program.bin_name("kubectl stellar");
+            command = command.bin_name("kubectl stellar");
         }
 
-        let matches = program.try_get_matches_from_mut(arguments)?;
-        Self::from_arg_matches(&matches).map_err(|error| error.format(&mut program))
+        let matches = command.try_get_matches_from_mut(arguments)?;
+        Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
     }
 
     /// Builds the command with a separate help section for [`POD_COMMANDS`].
     ///
-    /// clap supports only one heading for subcommands, so they are hidden and rendered again after the help.
+    /// clap supports only one heading for subcommands, so the pod commands are hidden there and listed after the help.
     fn command_with_grouped_help() -> clap::Command {
         let mut command = Self::command();
         let heading = command.get_styles().get_header();

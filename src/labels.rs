@@ -1,7 +1,8 @@
 //! Every label, annotation and object name that this program reads or writes.
 //!
-//! Any name that is used in more than one file is defined here. docs/labels.md is generated from the comments that start
-//! with "Label" or "Annotation".
+//! Any name that is used in more than one file is defined here. docs/labels.md is generated from the comments that
+//! start with "Label" or "Annotation". In those comments, "(metadata)" means that the annotation is on the StatefulSet
+//! itself rather than on its pod template, and "see `Type`" points to the code that defines the value.
 
 #![warn(missing_docs)]
 
@@ -89,7 +90,8 @@ pub(crate) const HELD: &str = "stellar.org/held";
 pub(crate) const PROVEN: &str = "stellar.org/proven";
 /// Annotation of a user-managed StatefulSet: the UID of a pod to replace once it gets a restart slot.
 pub(crate) const REPLACE: &str = "stellar.org/replace";
-/// Annotation of a user-managed StatefulSet: the digest of the last [`RESTART`] that the operator passed on to its pods.
+/// Annotation of a user-managed StatefulSet: the digest of the last [`RESTART`] that the operator passed on to its
+/// pods.
 pub(crate) const RESTART_SEEN: &str = "stellar.org/restart-seen";
 /// Annotation of a user-managed pod: the labels that the operator added to the pod.
 pub(crate) const LABELLED: &str = "stellar.org/labelled";
@@ -192,7 +194,7 @@ pub(crate) const NETWORK_ID: &str = "stellar.org/network-id";
 /// The operator's annotations that a user may set on a StellarNode or a StatefulSet.
 pub const USER_ANNOTATIONS: [&str; 4] = [PEER_PORT, APPROVE_RESTART, PAUSE_RESTARTS, RESTART];
 
-/// The annotations of discovery and restarts.
+/// The annotations that discovery and restarts use. This public array cannot grow, so it lacks the newer annotations.
 #[rustfmt::skip]
 pub const ANNOTATIONS: [&str; 17] = [
     PEER_PORT, APPROVE_RESTART, PAUSE_RESTARTS, RESTARTS, SPEC_HASH, MEMBER, LOADED_PEERS, LAST_RESTART, SLOT_GIVEN_BACK, SLOTS,

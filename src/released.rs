@@ -29,21 +29,26 @@ use crate::controller::status::writer::{Reports, StatusWriter};
 use crate::crd::{AddedSpec, AddedStatus, StellarNode, StellarNodeSpec};
 use crate::kubernetes::watched::{Pod, StatefulSet};
 
-/// Plans peer discovery for a snapshot, assuming no volumes from an earlier network and no pods awaiting a start permit.
+/// Plans peer discovery for a snapshot, assuming no volumes from an earlier network and no pods awaiting a start
+/// permit.
 pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
     make_plan(&snapshot.clone().into(), options)
 }
 
 /// Plans the changes to all PodDisruptionBudgets, as if no validator belonged to an organisation.
 pub fn plan(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>]) -> Vec<BudgetStep> {
+    let organisations = BTreeSet::new();
+    let stored_strict_limits = BTreeMap::new();
     let (steps, ..) = budgets::plan_with(
         snapshot,
         options,
         groups,
-        &BTreeSet::new(),
-        &BTreeMap::new(),
-        |_| false,
-        |_, limit| limit,
+        &organisations,
+        &stored_strict_limits,
+        // No peer list has user-managed nodes.
+        |_peer_list| false,
+        // Every budget allows its usual number of evictions.
+        |_peer_list, usual_limit| usual_limit,
     );
     steps
 }
@@ -111,7 +116,8 @@ impl Built {
 impl Objects {
     /// Converts the objects into the snapshot that discovery plans from.
     pub fn snapshot(&self, now: Timestamp) -> Snapshot {
-        self.build_snapshot(&[], now).0
+        let (snapshot, _roster) = self.build_snapshot(&[], now);
+        snapshot
     }
 }
 

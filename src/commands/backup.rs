@@ -25,7 +25,8 @@ const ENV_FILE: &str = "secrets/backup.env";
 /// The size limit for an env file, which is the same as for a Secret.
 const MAX_ENV_FILE_BYTES: usize = 1024 * 1024;
 
-/// How many unverified files are listed by name. After a change of format, every checkpoint has some.
+/// How many files are named among those whose hash could not be checked. If stellar-core changes its file format, every
+/// checkpoint has such files.
 const MAX_UNVERIFIED_LISTED: usize = 8;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -207,14 +208,17 @@ async fn with_progress<T>(
 fn show_verdict(verdict: &Verdict, url: &BackupUrl, now: SystemTime, out: &mut dyn Write) -> io::Result<ExitCode> {
     let Verdict {
         passphrase,
-        end,
-        oldest,
+        end: newest_checkpoint,
+        oldest: oldest_checkpoint,
         restorable,
         damaged_files,
         unverified_files,
     } = verdict;
     writeln!(out, "Network: {}", plain(passphrase.as_deref().unwrap_or("unknown")))?;
-    writeln!(out, "Checked: the checkpoints from {oldest} to {end}")?;
+    writeln!(
+        out,
+        "Checked: the checkpoints from {oldest_checkpoint} to {newest_checkpoint}"
+    )?;
 
     for path in unverified_files.iter().take(MAX_UNVERIFIED_LISTED) {
         writeln!(out, "Not compared with its hash: {path}")?;
@@ -244,11 +248,11 @@ fn show_verdict(verdict: &Verdict, url: &BackupUrl, now: SystemTime, out: &mut d
     writeln!(out, "Can be restored: {}{age}", restorable.ledger)?;
 
     let number = restorable.ledger.number;
-    if number < *end {
+    if number < *newest_checkpoint {
         writeln!(
             out,
-            "Ledger {end} cannot be restored until its files are repaired. To discard the ledgers after {number} \
-             instead:\n  \
+            "Ledger {newest_checkpoint} cannot be restored until its files are repaired. To discard the ledgers after \
+             {number} instead:\n  \
              stellar-operator backup copy {url} s3://{}/NEW-PREFIX --to-ledger {number}",
             url.bucket
         )?;

@@ -61,7 +61,7 @@ struct StoredObjects {
     id: NodeId,
     cluster_domain: String,
     node: StellarNode,
-    list: Option<ConfigMap>,
+    peer_list: Option<ConfigMap>,
     pod: Option<Pod>,
 }
 
@@ -85,7 +85,7 @@ impl StoredObjects {
         // Use the generated quorum set if the spec has none.
         node.fill_made_quorum();
 
-        let list = match &node.spec.validator_config {
+        let peer_list = match &node.spec.validator_config {
             Some(config) => get(&client, &id, "the peer list of", config.known_peers_config_map()).await?,
             None => None,
         };
@@ -95,11 +95,12 @@ impl StoredObjects {
             id,
             cluster_domain,
             node,
-            list,
+            peer_list,
             pod,
         })
     }
 
+    /// Renders the preview. `public_key`, from `--public-key`, takes precedence over the key that the pod reported.
     fn render(&self, public_key: Option<&str>, err: &mut dyn Write) -> Result<String, ShowError> {
         let spec = &self.node.spec;
         let base = base_config(spec).map_err(|error| self.config_error(error))?;
@@ -109,10 +110,14 @@ impl StoredObjects {
 
         let public_key = public_key.or_else(|| self.reported_key());
         let peer_list = self.parse_peer_list(network_passphrase(&base).as_deref(), err)?;
+
+        // An external database's connection string is in a Secret, so the preview leaves it out.
         let database = match config.database {
             Some(_) => Database::Withheld,
             None => Database::OnVolume,
         };
+
+        // A validator that publishes its history archive on its volume also reads the other group members' archives.
         let archives = if publishes(config, &Network::parse(&spec.network)) == Publish::Volume {
             Some(GroupArchives {
                 dir: pod_paths::HISTORY_DIR,
@@ -130,6 +135,7 @@ impl StoredObjects {
             pod_ip: self.pod_ip(),
             peers_as: config.peers_as(),
             database,
+            // The config keys that this version of stellar-core accepts.
             keys: Keys::of(&spec.version),
             archives,
         };
@@ -148,7 +154,7 @@ impl StoredObjects {
 
     /// Parses the peer list as `render-config` does: an unusable list causes a warning rather than a failure.
     fn parse_peer_list(&self, network: Option<&str>, err: &mut dyn Write) -> std::io::Result<Option<PeerList>> {
-        let data = self.list.as_ref().and_then(|list| list.data.as_ref());
+        let data = self.peer_list.as_ref().and_then(|config_map| config_map.data.as_ref());
         let Some(text) = data.and_then(|data| data.get(labels::PEERS_JSON)) else {
             return Ok(None);
         };

@@ -63,7 +63,7 @@ impl Role {
 pub(super) struct Component {
     pub(super) role: Role,
     /// The network name, which is empty if `init` ran without `--name`.
-    name: String,
+    network_name: String,
     passphrase: Option<Network>,
     /// The name of the peer list. Only validators have one.
     group: Option<String>,
@@ -73,7 +73,7 @@ impl Component {
     fn new(role: Role, object_name: &str, passphrase: Option<&str>) -> Self {
         Self {
             role,
-            name: role.network_name(object_name),
+            network_name: role.network_name(object_name),
             passphrase: passphrase.map(Network::parse),
             group: None,
         }
@@ -83,7 +83,7 @@ impl Component {
     fn belongs_to(&self, name: &str, passphrase: Option<&Network>) -> bool {
         match (&self.passphrase, passphrase) {
             (Some(actual), Some(expected)) => actual == expected,
-            _ => self.name == name,
+            _ => self.network_name == name,
         }
     }
 
@@ -209,7 +209,7 @@ impl SelectedNetwork {
 
 fn find_passphrase<'a>(name: &str, components: impl Iterator<Item = &'a Component>) -> Option<Network> {
     components
-        .filter(|component| component.name == name)
+        .filter(|component| component.network_name == name)
         .find_map(|component| component.passphrase.clone())
 }
 
@@ -224,7 +224,8 @@ pub(super) struct NetworkSelector {
     pub(super) group: Option<String>,
 }
 
-/// The flags that select a group. Commands that modify validators use these, because they must not guess a default.
+/// The flags that select a group, for commands that modify validators. If neither flag is set, the default peer list is
+/// selected, whereas [`NetworkSelector`] would fall back to the only network in the namespace.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct GroupSelector {
     /// Select one of several networks by the name passed to `init --name`, preceded by any kustomize namePrefix
@@ -242,7 +243,7 @@ impl GroupSelector {
             return Ok(self.group.clone());
         };
 
-        let matching = components.iter().filter(|component| component.name == name);
+        let matching = components.iter().filter(|component| component.network_name == name);
         let mut groups = matching.clone().filter_map(|component| component.group.clone());
         match groups.next() {
             Some(first) if groups.all(|other| other == first) => Ok(first),
@@ -314,7 +315,7 @@ impl NetworkSelector {
 
         components
             .iter()
-            .any(|component| component.name == name.trim_matches('-') && component.is_in_group(peer_list))
+            .any(|component| component.network_name == name.trim_matches('-') && component.is_in_group(peer_list))
     }
 
     /// Returns the network that the flags select. The default is the unnamed network, or else the only network.
@@ -332,12 +333,15 @@ impl NetworkSelector {
                 return Err(no_validators_error(group, components, namespace));
             };
             return Ok(SelectedNetwork {
-                name: validator.name.clone(),
+                name: validator.network_name.clone(),
                 passphrase: validator.passphrase.clone(),
             });
         }
 
-        let names: BTreeSet<&str> = components.iter().map(|component| component.name.as_str()).collect();
+        let names: BTreeSet<&str> = components
+            .iter()
+            .map(|component| component.network_name.as_str())
+            .collect();
         if names.is_empty() {
             return Err(SelectionError::Empty { namespace, kind });
         }
@@ -495,7 +499,7 @@ mod tests {
                 "spec": { "containers": [{ "env": [{ "name": PASSPHRASE_VARIABLE, "value": "A b" }] }] },
             });
             let member = Component::from_pod(&serde_json::from_value(pod).unwrap())?;
-            Some((member.role, member.name, member.passphrase.is_some()))
+            Some((member.role, member.network_name, member.passphrase.is_some()))
         };
         let (rpc, friendbot) = ((Role::Rpc, "dev".into(), true), (Role::Friendbot, "dev".into(), false));
         assert_eq!(of("dev-rpc-5d", "stellar-node", "sorobanrpc"), Some(rpc));

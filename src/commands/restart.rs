@@ -35,7 +35,7 @@ pub struct RestartArgs {
 pub enum RestartError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
-    /// The StellarNode does not exist, or the account may not change it.
+    /// The validator does not exist, or an API request failed. `name` is `*` if listing the validators failed.
     #[error("failed to request a restart of {name}")]
     Api {
         name: String,
@@ -50,7 +50,7 @@ pub enum RestartError {
 }
 
 impl RestartArgs {
-    /// Sets the [`RESTART`](labels::RESTART) annotation on each validator, stopping at the first failure.
+    /// Requests a restart of each validator, stopping at the first failure.
     pub async fn run(&self, out: &mut dyn Write) -> Result<(), RestartError> {
         let (client, namespace) = self.connection.open().await?;
         let stateful_sets = Api::namespaced(client.clone(), &namespace);
@@ -130,7 +130,7 @@ impl Restarter {
         if owner.has_distinct_seeds() {
             Some(Target::Pod { stateful_set, ordinal })
         } else if ordinal == 0 {
-            // Without distinct seeds, this is the only pod.
+            // A StatefulSet may have several pods only if each has its own seed, so this is the only pod.
             Some(Target::StatefulSet(stateful_set))
         } else {
             None
@@ -152,6 +152,7 @@ impl Restarter {
                 Ok(format!("statefulset/{name}"))
             }
             Target::Pod { stateful_set, ordinal } => {
+                // `RESTART` would restart every pod. Each ordinal has its own `REPLACE` annotation, which takes a UID.
                 let name = format!("{stateful_set}-{ordinal}");
                 let uid = deadline(self.pods.get_metadata(&name)).await?.uid();
                 let replace = annotation_patch(&record_name(labels::REPLACE, ordinal), uid.as_deref());

@@ -70,9 +70,9 @@ pub const PART: u32 = 16;
 
 /// How long the API server keeps a watch open. Each renewal costs a request, and an idle operator has about 30 watches.
 ///
-/// For a kind that rarely changes, the end of the watch is its only sign of life. The API server sends a bookmark only
-/// after a change or an etcd progress notification, by default every ten minutes (`--watch-progress-notify-interval`).
-/// `run::client` detects dead watches sooner.
+/// This also bounds how long a dead watch goes unnoticed, because a healthy watch can be just as quiet: the API server
+/// sends a bookmark only after a change or an etcd progress notification, by default every ten minutes
+/// (`--watch-progress-notify-interval`). `run::client` has further safeguards that detect dead watches sooner.
 const WATCH_TIMEOUT_SECONDS: u32 = 600;
 
 /// Returns the configuration for all watches. kube reconnects after [`WATCH_TIMEOUT_SECONDS`] plus 5 s without data.

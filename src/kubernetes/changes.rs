@@ -28,7 +28,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// Change notifications for a set of objects.
 #[derive(Debug)]
 pub struct Changes {
-    /// The number of established watches. It is sent again on every change to an object, which wakes `receiver`.
+    /// This channel has two uses. Its value is the number of working watches, which tells `wait` whether it has to
+    /// poll. The value is also sent again, unchanged, whenever an object changes, which wakes `receiver`.
     established: watch::Sender<usize>,
     receiver: watch::Receiver<usize>,
     /// The watch tasks, which are aborted on drop.
@@ -60,7 +61,8 @@ impl Changes {
     ///
     /// While any watch is not established, for example for lack of permission, this sleeps for `poll_interval` instead.
     pub async fn wait(&mut self, poll_interval: Duration, max_wait: Duration) {
-        if *self.receiver.borrow() < self.watches.len() {
+        let are_watches_missing = *self.receiver.borrow() < self.watches.len();
+        if are_watches_missing {
             sleep(poll_interval.min(max_wait)).await;
         } else {
             let _ = timeout(max_wait, self.receiver.changed()).await;
@@ -78,6 +80,7 @@ where
         wait_until_allowed(&api, &name, &ListParams::default().fields(&by_name)).await;
 
         let mut events = pin!(watcher(api.clone(), watch_config().fields(&by_name)).default_backoff());
+        // Whether this watch is included in the count in `established`.
         let mut is_counted = false;
         while let Some(event) = events.next().await {
             match event {
@@ -96,6 +99,7 @@ where
             }
         }
 
+        // The watch has ended, so lower the count to make `Changes::wait` poll.
         established.send_modify(|count| {
             if is_counted {
                 *count -= 1;
@@ -120,6 +124,7 @@ where
             resource,
             name, "not allowed to watch this object; reading it every few seconds"
         );
+        // `Changes::wait` polls in the meantime, so the permission is checked only rarely.
         sleep(LONGEST_REST).await;
     }
 }

@@ -176,7 +176,7 @@ struct PortHints {
     annotation: &'static str,
     names: [&'static str; 2],
     default: u16,
-    /// A port name that another program in the container may use, such as Horizon in stellar/quickstart.
+    /// A port name that is only a weak hint. In stellar/quickstart, for example, `http` may be Horizon's port.
     generic_name: Option<&'static str>,
 }
 
@@ -196,7 +196,9 @@ const COMMAND: PortHints = PortHints {
 };
 
 impl PortHints {
-    /// Finds the port, ignoring any declared port with the number `taken`. Falls back to stellar-core's default.
+    /// Finds the port, and falls back to stellar-core's default.
+    ///
+    /// `taken` is a port number to ignore, so that the peer port is not also picked as the command port.
     fn find(&self, set: &Json<'_>, core: Container<'_>, taken: Option<u16>) -> Result<CorePort, FieldError> {
         if let Some((field, text)) = find_metadata_value(set, "annotations", self.annotation) {
             return self.parse(field, text, None);
@@ -212,17 +214,17 @@ impl PortHints {
             free_ports(core, taken).find(|port| port.name == name)
         });
 
-        let field = format!("spec.template.spec.containers[{}].ports", core.index);
+        let ports_field = format!("spec.template.spec.containers[{}].ports", core.index);
         let Some(Port { index, name, number }) = best_match else {
             return Ok(CorePort {
-                field,
+                field: ports_field,
                 number: self.default,
                 warning: None,
             });
         };
-        let field = format!("{field}[{index}].containerPort");
+        let field = format!("{ports_field}[{index}].containerPort");
 
-        // The match is ambiguous if the default port is declared too, or if only the generic name matched.
+        // The match is ambiguous if a different port has the default number, or if only the generic name matched.
         let is_ambiguous = match by_number {
             Some(default_port) => default_port.number != number,
             None => by_name.is_none(),

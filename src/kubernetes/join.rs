@@ -4,8 +4,10 @@
 //! state, so that state is kept in annotations:
 //!
 //! - An [`AdmissionRecord`] describes what the webhook found in the pod template, and what it added.
-//! - A [`HoldRecord`] marks a *hold*: the update strategy was set to `OnDelete`, so that the operator controls restarts.
-//! - Per-pod *records* are stored on the StatefulSet, so that they outlive the pod. See [`record_name`].
+//! - A [`HoldRecord`] marks a protected StatefulSet as *held*: its update strategy was set to `OnDelete`, so that the
+//!   operator rather than Kubernetes replaces its pods. This is unrelated to the gate's holds on a restart.
+//! - Per-pod *records*, such as a pod's group membership, are stored on the StatefulSet so that they outlive the pod.
+//!   See [`record_name`].
 
 use std::collections::BTreeMap;
 use std::ops::Not;
@@ -73,14 +75,16 @@ impl AdmissionRecord {
 pub(crate) struct HoldRecord {
     /// The user's `updateStrategy`, which is restored when the hold ends.
     pub(crate) strategy: Value,
-    /// Describes the running pods after the record has been removed from the pod template.
+    /// A copy of the [`AdmissionRecord`]. Removing the join label removes the original from the pod template, but the
+    /// running pods still match it until they are replaced.
     pub(crate) pods: AdmissionRecord,
     /// The [`LEDGER_VOLUME`](labels::LEDGER_VOLUME) annotation, if the user removed it together with the join label.
     #[serde(default, rename = "ledgerVolume", skip_serializing_if = "Option::is_none")]
     pub(crate) ledger_volume: Option<String>,
     /// Whether the user's template is unchanged since before joining, apart from the operator's labels and annotations.
     ///
-    /// A pod without the sidecar cannot report its key. Only in this case is its replacement assumed to have the same key.
+    /// A pod from before joining has no sidecar, so it cannot report its public key. The operator assumes that the
+    /// pod's replacement will have the same key only if the template is unchanged.
     #[serde(default, rename = "onlyLabelled", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_only_labelled: bool,
 }
@@ -96,7 +100,8 @@ pub(crate) fn partition(strategy: &Value) -> u64 {
     strategy["rollingUpdate"]["partition"].as_u64().unwrap_or_default()
 }
 
-/// Returns the annotation name of a per-pod record. Pod 0 has no suffix, so its records survive scaling up from one pod.
+/// Returns the annotation name of a per-pod record. Pod 0 has no suffix, so its records survive scaling up from one
+/// pod.
 pub(crate) fn record_name(record: &str, ordinal: u32) -> String {
     match ordinal {
         0 => record.to_owned(),
@@ -154,7 +159,8 @@ impl StatefulSet {
         Some(peer_list)
     }
 
-    /// A held StatefulSet stays in its peer list after losing the join label, while its pods leave one at a time.
+    /// Returns the peer list of a held StatefulSet whose join label the user has removed. The StatefulSet stays in that
+    /// list while its pods leave one at a time. `JOINED` is the webhook's copy of the join label.
     fn departing_peer_list(&self) -> Option<&String> {
         let peer_list = self.labels().get(labels::JOINED)?;
         if self.hold_record().is_some() {

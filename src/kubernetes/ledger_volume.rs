@@ -1,8 +1,8 @@
 //! Determines whether a user-managed node keeps its ledger when its pod is replaced.
 //!
-//! The ledger's location is set in stellar-core's config, which the operator cannot read. Unless an annotation names the
-//! volume, the location is therefore inferred from the words in each mount path. If the paths are ambiguous, the ledger
-//! is assumed to be lost. The webhook applies this to pod templates, and discovery also to running pods.
+//! The ledger's location is set in stellar-core's config, which the operator cannot read. Unless an annotation names
+//! the volume, the location is therefore inferred from the words in each mount path. If the paths are ambiguous, the
+//! ledger is assumed to be lost. The webhook applies this to pod templates, and discovery also to running pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,7 +66,8 @@ impl Volume {
 
         match &self.persistent_volume_claim {
             Some(pvc) if pvc.read_only == Some(true) => Storage::ReadOnly,
-            // No PVC can have an invalid name. Discard it, because its length is unbounded and each mount would copy it.
+            // No PVC can have an invalid name, so nothing persists here. Keeping the name would also waste memory: it
+            // can be of any length, and is copied for each mount.
             Some(pvc) if !is_subdomain(&pvc.claim_name) => Storage::Ephemeral,
             Some(pvc) => Storage::Pvc(Some(&pvc.claim_name)),
             None if read_only.iter().any(Option::is_some) => Storage::ReadOnly,
@@ -181,7 +182,8 @@ fn may_be_ledger_path(path: &str) -> bool {
     words(path).any(|word| LEDGER_WORDS.contains(&word)) && !words(path).any(|word| NON_LEDGER_WORDS.contains(&word))
 }
 
-/// Requires every word to be known. An unknown word, as in `/var/lib/stellar/keys`, may name the real content.
+/// A stricter [`may_be_ledger_path`], which also rejects unknown words. For example, `/var/lib/stellar/keys` contains
+/// `stellar`, but probably holds keys rather than the ledger.
 fn is_ledger_path(path: &str) -> bool {
     may_be_ledger_path(path) && words(path).all(|word| LEDGER_WORDS.contains(&word) || NEUTRAL_WORDS.contains(&word))
 }

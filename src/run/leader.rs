@@ -4,8 +4,8 @@
 //! preconditions on each write keep the operator safe even if two replicas both believe that they are the leader.
 //!
 //! The election does not trust the wall clock. A replica takes over only after it has itself seen the Lease unchanged
-//! for the whole lease duration, and a leader that cannot renew stops working before then. kube-lease-manager 0.13 is not
-//! used because it compares the Lease's timestamps with the local clock and takes over without a precondition, so a
+//! for the whole lease duration, and a leader that cannot renew stops working before then. kube-lease-manager 0.13 is
+//! not used because it compares the Lease's timestamps with the local clock and takes over without a precondition, so a
 //! clock jump would depose a leader.
 //!
 //! Standby replicas watch the Lease, and send no requests while it is being renewed.
@@ -76,17 +76,25 @@ pub struct Election {
     history: VersionHistory,
     metrics: Arc<Metrics>,
     readiness: Readiness,
+    /// Reconnects all of the client's watches, which is done if the watch on the Lease hangs.
     watches: Watches,
 }
 
 /// The Lease while this replica holds it.
 #[derive(Debug)]
 struct HeldLease {
-    /// When the acquiring request was sent. The holder counts from the request and other replicas from when they see
-    /// its result, so the holder's time always runs out first.
+    /// When the acquiring request was sent. The holder measures the lease duration from this moment. Other replicas
+    /// measure it from when they see the write, which is later, so the Lease always expires first for the holder.
     since: Instant,
     /// The resource version after that request.
     version: Option<String>,
+}
+
+enum RenewOutcome {
+    /// The Lease was renewed, and now has this resource version.
+    Renewed { new_version: Option<String> },
+    /// This replica is no longer the holder.
+    Lost,
 }
 
 /// Detects a restore of etcd, which makes the Lease's resource version go backwards.
@@ -100,7 +108,7 @@ struct VersionHistory {
 }
 
 impl VersionHistory {
-    /// Records a Lease from a direct API response, which must never be older than an earlier one.
+    /// Records a Lease from a direct API response, and signals `went_back` if it is older than a Lease seen before.
     fn check(&self, lease: &Lease) {
         if self.record(lease) {
             self.went_back.notify_one();
@@ -145,7 +153,8 @@ impl Election {
 
     /// Runs `work` whenever this replica is the leader.
     ///
-    /// When `stop` completes, the work is dropped and the Lease released, so that another replica can take over at once.
+    /// When `stop` completes, the work is dropped and the Lease released, so that another replica can take over at
+    /// once.
     pub async fn run<W: Future<Output = ()>>(&self, work: impl FnMut() -> W, stop: impl Future<Output = ()>) {
         tokio::select! {
             never = self.campaign(work) => match never {},
@@ -165,14 +174,17 @@ impl Election {
 
     /// Competes for the Lease for ever, and runs `work` while holding it.
     async fn campaign<W: Future<Output = ()>>(&self, mut work: impl FnMut() -> W) -> std::convert::Infallible {
+        // `observed` tracks when the Lease expires, and `watch` reports each renewal to it.
         let mut observed = ObservedLease::default();
         let mut watch = LeaseWatch::new(self.leases.clone(), self.watches.clone());
         let mut warned_at: Option<Instant> = None;
+        // Whether the previous round ended because the watch reported no renewal before the Lease was due to expire.
         let mut watch_was_silent = false;
         let interval = renew_interval(self.duration);
 
         loop {
-            // Watch events can arrive late, so an old version here is no sign of a restore.
+            // Remember the watch's version for later checks, but do not check it. Watch events can arrive late, so an
+            // old version here does not mean that etcd was restored.
             if let Some(lease) = watch.newest() {
                 self.history.record(lease);
             }
@@ -194,7 +206,7 @@ impl Election {
                 }
                 Ok(None) => {
                     warned_at = None;
-                    // The Lease is still held although the watch showed no renewal, so the watch must be hanging.
+                    // Another replica holds the Lease. If the watch missed its renewals, the watch must be hanging.
                     if watch_was_silent {
                         watch.replace_watches();
                     }
@@ -312,13 +324,14 @@ impl Election {
 
             // A request that hangs, for example on a dead API server, must leave time for another attempt.
             let attempt_deadline = give_up_at.min(now + max_age / 2);
-            match timeout_at(attempt_deadline, self.renew(&mut version)).await {
-                Ok(Ok(true)) => {
+            match timeout_at(attempt_deadline, self.renew(version)).await {
+                Ok(Ok(RenewOutcome::Renewed { new_version })) => {
+                    version = new_version;
                     renewed_at = now;
                     delay = interval;
                     continue;
                 }
-                Ok(Ok(false)) => return,
+                Ok(Ok(RenewOutcome::Lost)) => return,
                 Ok(Err(error)) => debug!(
                     error = &error as &dyn std::error::Error,
                     "failed to renew the leader Lease; retrying"
@@ -332,17 +345,17 @@ impl Election {
         }
     }
 
-    /// Writes a new renew time. Returns `false` if this replica no longer holds the Lease.
+    /// Writes a new renew time, provided that this replica still holds the Lease.
     ///
     /// `version` is the resource version after the previous write. If it is `None`, the Lease is read first.
-    async fn renew(&self, version: &mut Option<String>) -> Result<bool, LeaderError> {
+    async fn renew(&self, mut version: Option<String>) -> Result<RenewOutcome, LeaderError> {
         if version.is_none() {
             let lease = deadline(self.leases.get(labels::LEADER_LEASE)).await?;
             self.history.check(&lease);
             if lease.spec.and_then(|spec| spec.holder_identity).as_ref() != Some(&self.identity) {
-                return Ok(false);
+                return Ok(RenewOutcome::Lost);
             }
-            *version = lease.metadata.resource_version;
+            version = lease.metadata.resource_version;
         }
 
         let renewed = self
@@ -352,8 +365,9 @@ impl Election {
             }))
             .await?;
         self.history.check(&renewed);
-        *version = renewed.metadata.resource_version;
-        Ok(true)
+        Ok(RenewOutcome::Renewed {
+            new_version: renewed.metadata.resource_version,
+        })
     }
 
     /// Clears the Lease's holder. Returns `false` if this replica was not the holder.

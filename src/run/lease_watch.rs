@@ -1,7 +1,7 @@
 //! Observes the leader's Lease on behalf of the election.
 //!
-//! [`ObservedLease`] decides when the Lease has expired, using only this process's monotonic clock. [`LeaseWatch`] feeds
-//! it from a watch, so that standby replicas do not have to poll.
+//! [`ObservedLease`] decides when the Lease has expired, using only this process's monotonic clock. [`LeaseWatch`]
+//! feeds it from a watch, so that standby replicas do not have to poll.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -96,7 +96,9 @@ pub(super) struct LeaseWatch {
     /// Whether the watch has delivered an event, and has not been forbidden since.
     is_established: bool,
     newest: Option<Lease>,
+    /// Reconnects ("replaces") every watch of the Kubernetes client, including this watch.
     watches: Watches,
+    /// When the watches were last reconnected.
     replaced_at: Option<Instant>,
 }
 
@@ -121,8 +123,8 @@ impl LeaseWatch {
 
     /// Waits until it is worth trying to acquire the Lease, because it was released, was deleted or has expired.
     ///
-    /// If the watch is not established, this waits only for `poll_interval`. Returns `true` if the wait ended because an
-    /// established watch stayed silent, which means that either the leader or the watch has failed.
+    /// If the watch is not established, this waits only for `poll_interval`. Returns `true` if the wait ended because
+    /// an established watch stayed silent, which means that either the leader or the watch has failed.
     pub(super) async fn wait_until_available(
         &mut self,
         observed: &mut ObservedLease,
@@ -151,7 +153,8 @@ impl LeaseWatch {
                 }
                 Some(Event::Delete(_)) => return false,
                 Some(Event::InitDone) => {
-                    // The watch has started afresh, perhaps after a restore of etcd. A direct read will show that.
+                    // The watch has started afresh, perhaps after a restore of etcd. Return, so that the caller reads
+                    // the Lease directly and can detect the restore.
                     sleep_until(next_poll).await;
                     return false;
                 }

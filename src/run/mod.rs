@@ -128,15 +128,16 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
         log_format: _,
         options,
         spacing,
-        webhook,
-        leader,
+        webhook: webhook_config,
+        leader: leader_config,
     } = args;
 
-    let config = connection::infer().await?;
-    let own_namespace = pod_namespace.unwrap_or_else(|| config.default_namespace.clone());
+    let kube_config = connection::infer().await?;
+    let own_namespace = pod_namespace.unwrap_or_else(|| kube_config.default_namespace.clone());
     let metrics = Arc::new(Metrics::default());
+    // The election uses this handle to reconnect the client's watches if they hang.
     let watches = Watches::default();
-    let client = client::client(config)
+    let client = client::client(kube_config)
         .map_err(OperatorError::Client)?
         .with_layer(&watches)
         .with_layer(&CountCalls(Arc::clone(&metrics)))
@@ -155,7 +156,7 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
     readiness.require(CRD, "the CustomResourceDefinition is not installed");
     readiness.require(CACHES, "the caches are not complete");
 
-    let config = ControllerConfig {
+    let controller_config = ControllerConfig {
         scope: scope.clone(),
         own_namespace: own_namespace.clone(),
         settings: BuildSettings {
@@ -166,9 +167,11 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
         options,
         metrics: Arc::clone(&metrics),
     };
-    let sidecar = Sidecar::from(&config.settings);
+    // The webhook adds this sidecar to user-managed pods.
+    let sidecar = Sidecar::from(&controller_config.settings);
 
-    // The controllers get the caches as soon as they have started. The webhook uses them only once they have synced.
+    // `run_caches` puts the same caches into both cells: into `started_caches` at once, for the controllers, and into
+    // `synced_caches` after the initial sync, for the webhook.
     let synced_caches = Arc::new(OnceComplete::<Caches>::new());
     let started_caches = Arc::new(SetOnce::new());
 
@@ -176,19 +179,19 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
     let election = Election::new(
         client.clone(),
         &own_namespace,
-        leader,
+        leader_config,
         Arc::clone(&metrics),
         readiness.clone(),
         watches,
     );
 
-    let configurations = Configurations::new(&client, &webhook.webhook_configuration);
-    let secret = Store::new(client.clone(), &own_namespace, &webhook.certificate_secret);
-    let source = webhook.certificate_source(secret);
+    let webhook_registrations = Configurations::new(&client, &webhook_config.webhook_configuration);
+    let certificate_secret = Store::new(client.clone(), &own_namespace, &webhook_config.certificate_secret);
+    let certificate_source = webhook_config.certificate_source(certificate_secret);
     let webhook = Webhook::bind(
-        webhook,
-        source,
-        configurations,
+        webhook_config,
+        certificate_source,
+        webhook_registrations,
         &own_namespace,
         readiness.clone(),
         metrics,
@@ -196,19 +199,19 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
     .await?;
 
     let leader_work = LeaderWork {
-        keeper: webhook.keeper(),
+        certificate_keeper: webhook.keeper(),
         client: client.clone(),
-        config,
+        config: controller_config,
         spacing,
         caches: Arc::clone(&started_caches),
     };
-    let reviewer = Arc::new(Rules::with_sidecar(
+    let admission_rules = Arc::new(Rules::with_sidecar(
         Arc::<OnceComplete<Caches>>::clone(&synced_caches),
         sidecar,
     ));
 
     // On shutdown, the Lease is released at once, while the webhook drains its connections.
-    let serve = webhook.serve(reviewer, shutdown.clone());
+    let serve = webhook.serve(admission_rules, shutdown.clone());
     let serve_and_lead = async {
         let lead = election.run(move || leader_work.clone().run(), shutdown);
         tokio::try_join!(serve, lead.map(Ok))
@@ -218,6 +221,7 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
             result?;
             info!("stopped");
         }
+        // After a restore of etcd, the caches contain changes that no longer exist.
         () = election.history_went_back() => return Err(OperatorError::WentBack),
         error = run_caches(&client, &scope, &own_namespace, &started_caches, &synced_caches, &readiness) => {
             return Err(error);
@@ -247,6 +251,7 @@ async fn run_caches(
         wait_for_sync(&caches, readiness).await;
         synced_caches.complete(Arc::clone(&caches));
         readiness.met(CACHES);
+        // Never finish, so that the `select!` below goes on waiting for a broken watch.
         std::future::pending::<()>().await;
     };
     tokio::select! {
@@ -257,7 +262,8 @@ async fn run_caches(
     OperatorError::Watch
 }
 
-/// Waits for the caches to sync. A missing namespace or permission blocks this for ever, so `/readyz` lists what is left.
+/// Waits for the caches to sync. A missing namespace or permission blocks this for ever, so `/readyz` lists what is
+/// left.
 async fn wait_for_sync(caches: &Caches, readiness: &Readiness) {
     while tokio::time::timeout(REPORT_INTERVAL, caches.wait_until_complete())
         .await
@@ -273,9 +279,10 @@ async fn wait_for_sync(caches: &Caches, readiness: &Readiness) {
 #[derive(Clone)]
 struct LeaderWork {
     /// Maintains the webhook's certificate.
-    keeper: Keeper,
+    certificate_keeper: Keeper,
     client: Client,
     config: ControllerConfig,
+    /// How many ledgers to wait between updating two validators of an organisation.
     spacing: Spacing,
     caches: Arc<SetOnce<Arc<Caches>>>,
 }
@@ -290,7 +297,7 @@ impl LeaderWork {
 
         // Certificate maintenance must not wait for the caches, because no replica becomes ready without a certificate.
         tokio::select! {
-            () = self.keeper.run() => {}
+            () = self.certificate_keeper.run() => {}
             () = controllers => {}
         }
     }

@@ -1,8 +1,9 @@
 //! Adapts the page size of list requests to the size of the listed objects.
 //!
-//! A page of [`PART`] objects always fits in memory, but listing a large cluster would then take a thousand requests.
-//! The API server cannot limit a page by bytes, and kube's watcher uses a fixed page size. This middleware therefore
-//! raises the limit on such requests. If the response turns out too large, it is abandoned and retried with a small page.
+//! The operator requests pages of only [`PART`] objects, which always fit in memory. Listing a large cluster that way
+//! would take a thousand requests. The API server cannot limit a page by bytes, and kube's watcher uses a fixed page
+//! size, so this middleware raises the `limit` parameter. If a response turns out too large, it is abandoned and the
+//! request is repeated with the original limit.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -45,9 +46,11 @@ impl Pages {
             return send(request);
         }
 
-        // Store the minimum for now, so that the next page is small if this request fails or times out.
+        // Take the size chosen for this page, and leave the minimum in its place. If this request fails or times out,
+        // the next page is then small.
         let key = list_key(&request);
-        let mut size = self.sizes().insert(key.clone(), MIN_PAGE_SIZE).unwrap_or(MAX_PAGE_SIZE);
+        let chosen_size = self.sizes().insert(key.clone(), MIN_PAGE_SIZE);
+        let mut size = chosen_size.unwrap_or(MAX_PAGE_SIZE);
 
         let pages = self.clone();
         let (head, _) = request.into_parts();
@@ -58,6 +61,7 @@ impl Pages {
                 *request.uri_mut() = uri.parse()?;
                 let (response, body) = send(request).await?.into_parts();
 
+                // The smallest page is never abandoned, so this loop runs at most twice.
                 let max_bytes = if size > MIN_PAGE_SIZE {
                     MAX_PAGE_BYTES
                 } else {
@@ -69,6 +73,7 @@ impl Pages {
                 };
 
                 if response.status.is_success() {
+                    // Scale the page size, so that the next response has about `TARGET_PAGE_BYTES`.
                     pages.set_next_size(key, size * TARGET_PAGE_BYTES / page.len().max(1));
                 }
                 return Ok(Response::from_parts(response, Body::from(page)));

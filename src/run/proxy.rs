@@ -50,13 +50,15 @@ fn read_variable(name: &str, get_env: impl Fn(&str) -> Option<String>) -> Option
         .find(|value| !value.is_empty())
 }
 
+/// Returns `true` if `server` is a loopback host or matches an entry of `no_proxy`.
 fn bypasses_proxy(server: &Uri, no_proxy: &str) -> bool {
     let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
     if host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback()) {
         return true;
     }
 
-    // Translate the entries for hyper's matcher. Unlike Go, it supports neither ports, nor `*.`, nor `*` for IP addresses.
+    // Rewrite the entries that Go understands but hyper's matcher does not. `a.org:443` loses its port if that is the
+    // server's port, and `*.a.org` becomes `.a.org`. `*` becomes the host, because hyper's `*` matches no IP address.
     let port_suffix = format!(":{}", port_or_default(server));
     let subdomains_only = format!(".{host}");
     let mut entries = Vec::new();
@@ -67,12 +69,13 @@ fn bypasses_proxy(server: &Uri, no_proxy: &str) -> bool {
             entry => entry.trim_matches(['[', ']']),
         };
 
-        // In Go, `.a.org` matches only subdomains. hyper would also match `a.org` itself.
+        // In Go, `.a.org` matches only subdomains, but hyper also matches `a.org`. Drop the entry if that is the host.
         if !entry.eq_ignore_ascii_case(&subdomains_only) {
             entries.push(entry);
         }
     }
 
+    // The matcher needs some proxy to intercept with. This placeholder is never contacted.
     let matcher = Matcher::builder().all("any-proxy").no(entries.join(",")).build();
     matcher.intercept(server).is_none()
 }

@@ -14,7 +14,7 @@ const SERVICE_HEADER: &str = "[core]\n";
 pub(crate) fn keywords(uri: &str) -> Option<String> {
     let rest = SCHEMES.iter().find_map(|scheme| uri.strip_prefix(scheme))?;
 
-    // stellar-core's own format also starts with the scheme, which selects the driver, but continues with keywords.
+    // stellar-core's own format starts with the scheme too, but is not a URI: `postgresql://host=db user=core`.
     let first_component = rest.split([':', '/', '@', '?']).next().unwrap_or_default();
     if first_component.contains('=') {
         return None;
@@ -52,7 +52,8 @@ pub(crate) fn keywords(uri: &str) -> Option<String> {
     Some(pairs.join(" "))
 }
 
-/// Converts keywords to a service file that defines the service `core`. This keeps the password out of psql's arguments.
+/// Converts keywords to a service file that defines the service `core`. This keeps the password out of psql's
+/// arguments.
 ///
 /// Returns `None` for input that libpq's `conninfo_parse` would reject.
 pub(crate) fn service_file(keywords: &str) -> Option<String> {

@@ -28,6 +28,7 @@ impl<T, D> Clone for Shared<T, D> {
     }
 }
 
+/// Copies the value without the cached result, because a copy is made only in order to be modified.
 impl<T: Clone, D> Clone for Inner<T, D> {
     fn clone(&self) -> Self {
         self.value.clone().into()

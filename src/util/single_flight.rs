@@ -41,6 +41,7 @@ impl<T> SingleFlight<T> {
         let started_before_call = self.reads_started.load(Ordering::SeqCst);
         let mut last = self.last.lock().await;
 
+        // Share a read that started while this task waited for the lock. If its data is already freed, read again.
         if last.number > started_before_call {
             let Some(value) = &last.value else {
                 return Err(None);

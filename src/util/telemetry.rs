@@ -38,7 +38,7 @@ pub fn start(format: LogFormat) -> Log {
     let builder = NonBlockingBuilder::default().buffered_lines_limit(MAX_BUFFERED_LINES);
     let (writer, guard) = builder.lossy(true).finish(io::stderr());
 
-    // Neither of tracing's formats escapes every terminal control character, so lines pass through `PlainLines`.
+    // Neither of tracing's formats escapes every terminal control character. `PlainLines` does, and also redacts seeds.
     let coloured = io::stderr().is_terminal() && format == LogFormat::Pretty;
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -1,5 +1,8 @@
 //! Finds the pods of a network, and opens port-forwards to them.
 //!
+//! A [`Server`] is a destination for requests: Horizon, RPC, friendbot or the history archive. Each pod is paired with
+//! its [`Component`], which gives the pod's role and network.
+//!
 //! The pods are listed whenever a new connection is needed. A watch would be stale after a laptop wakes from sleep.
 
 use std::collections::BTreeSet;
@@ -52,7 +55,7 @@ impl Pods {
         let all_pods = list_pods(&list_api).await.map_err(list_error)?;
 
         let components = if selector.group.is_some() {
-            // Only validators have a group, and their pods are not listed.
+            // `--group` refers to validators, but `all_pods` has no validator pods. Read the StellarNodes instead.
             let api = Api::namespaced(client.clone(), namespace);
             let nodes = deadline(api.list(&ListParams::default())).await.map_err(list_error)?;
             network::components(&nodes.items)
@@ -73,7 +76,8 @@ impl Pods {
             }),
         };
 
-        // Report a missing permission at start-up. The API server checks it first, so the pod need not be running.
+        // Try one port-forward, to report a missing permission at start-up. The API server checks permissions first, so
+        // the pod need not be running.
         if let Some((_, pod)) = selected.first()
             && let Err(ConnectError::Api(error)) = pods.forward(pod, api_port(pod)).await
             && error.code() == Some(FORBIDDEN)

@@ -1,4 +1,7 @@
-//! Forwards each request to its server at most once, and streams the response back.
+//! Forwards each request to Horizon, RPC, friendbot or the archive at most once, and streams the response back.
+//!
+//! Requests travel through [`Tunnels`], a pool of port-forwarded connections. Responses are passed on as they are,
+//! unless they tell the client friendbot's URL (an [`Advertisement`]). That URL is rewritten to point at this proxy.
 //!
 //! The `Host` header is passed on unchanged, because Horizon builds its links from it. The servers handle CORS.
 
@@ -94,6 +97,7 @@ async fn forward<S: Servers>(tunnels: &Arc<Tunnels<S>>, request: Request) -> Res
         .map_err(|error| ProxyError::NotSent(server, error))?;
     let response = tunnel.send_request(Request::from_parts(head, body.into())).await;
     let response = response.map_err(|error| ProxyError::Interrupted(server, error.into()))?;
+    // The pool reuses the tunnel only after the response body has been read.
     tunnels.release(server, tunnel);
 
     let mut response = response.map(Body::new);

@@ -32,6 +32,8 @@ const MAX_PEER_LISTS: u32 = 500;
 
 /// Requests one object of each kind, and returns the optional kinds that the user may not read.
 ///
+/// `slots_namespace` is the operator's namespace, which contains the Leases that record restart slots.
+///
 /// # Errors
 /// Fails if a required kind is forbidden or the CRD is missing. Other errors are left to the watches, which retry.
 pub(crate) async fn check_permissions(
@@ -42,6 +44,7 @@ pub(crate) async fn check_permissions(
     let mut forbidden = Vec::new();
     let mut skipped = Vec::new();
 
+    // A part is either one namespace or the whole cluster.
     for part in scope.parts() {
         let (nodes, stateful_sets, pods, config_maps, budgets, events) = tokio::join!(
             probe::<StellarNode>(client, &part),
@@ -70,6 +73,7 @@ pub(crate) async fn check_permissions(
         if budgets == Some(FORBIDDEN) && !skipped.contains(&OptionalKind::Budgets) {
             skipped.push(OptionalKind::Budgets);
         }
+        // `Refusals` are the Events that explain why a pod cannot be created or cannot mount a volume.
         if events == Some(FORBIDDEN) && !skipped.contains(&OptionalKind::Refusals) {
             skipped.push(OptionalKind::Refusals);
         }
@@ -160,7 +164,8 @@ fn error_code<T>(result: Result<T, ApiError>) -> Option<u16> {
     result.err().and_then(|error| error.code())
 }
 
-/// Returns the warning for a second operator. Slots are read from only one operator's namespace.
+/// Returns the warning for an operator whose restart slots were not read. A cluster can have several operators, but the
+/// command reads slots from only one namespace.
 pub(crate) fn unread_slots_warning(namespace: &str) -> String {
     format!(
         "the restart slots of the operator in namespace {namespace} were not read, so its restarts in progress are \

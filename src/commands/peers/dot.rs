@@ -96,6 +96,7 @@ fn render_edges(group: &Group<'_>) -> String {
 
             let from = source.validator.id.to_string();
             let to = target.validator.id.to_string();
+            // `knows(a, b)` says whether `a` loaded the current address of `b`, and is `None` if `a` has not reported.
             match loaded_peers.knows(source_index, target_index) {
                 Some(true) => {
                     let _ = writeln!(text, "  {from:?} -> {to:?};");
@@ -107,6 +108,7 @@ fn render_edges(group: &Group<'_>) -> String {
                     // Sort the pair, so that it is drawn only once.
                     disconnected_pairs.insert(if from < to { (from, to) } else { (to, from) });
                 }
+                // The target may have loaded the source instead, which is drawn as an arrow from the target.
                 Some(false) => {}
             }
         }

@@ -1,4 +1,7 @@
 //! `peers --dry-run`: describes the writes that the operator would make next, and why pending restarts are waiting.
+//!
+//! The input is one [`Plan`] per operator, computed locally. A plan lists the writes of one discovery cycle. Where a
+//! write replaces a whole object, it is compared with the current state in the [`Snapshot`] to show what changes.
 
 use std::collections::BTreeSet;
 
@@ -28,6 +31,7 @@ pub(crate) fn render(plans: &[(OperatorState, Plan)]) -> String {
 fn describe_plan(snapshot: &Snapshot, plan: &Plan) -> Vec<String> {
     let mut lines = Vec::new();
 
+    // Group membership is recorded in an annotation on each validator's StatefulSet.
     for record in &plan.records {
         let membership = match &record.member {
             Some(member) => format!("{} is a member at {}", record.node, member.address),
@@ -59,6 +63,8 @@ fn describe_plan(snapshot: &Snapshot, plan: &Plan) -> Vec<String> {
     for stop in &plan.recovery.stops {
         lines.push(format!("replace the pod of {}, to compare its ledger", stop.node));
     }
+
+    // Show each validator's `Ledger` condition. `NewSeed` only reports a changed key, and is not part of a recovery.
     for validator in &snapshot.validators {
         let id = &validator.id;
         if let Some(condition) = plan.recovery.conditions.get(id)
@@ -77,6 +83,7 @@ fn describe_user_managed_write(write: &UserManagedWrite) -> Option<String> {
         Change::Records => Some(format!("record on StatefulSet {object}: the state of its pods")),
         Change::Restart => Some(format!("restart the watcher {object}")),
         Change::Release => Some(format!("restore the update strategy of StatefulSet {object}")),
+        // These only maintain the operator's labels and annotations on a pod.
         Change::Pod | Change::Watch(_) => None,
     }
 }
@@ -115,32 +122,34 @@ fn describe_budget_step(step: &BudgetStep) -> String {
     }
 }
 
-fn describe_slots(snapshot: &Snapshot, network: &str, slots: &SlotPlan) -> Vec<String> {
+/// Describes one network's restarts: the slots that are assigned or released, the next steps, and what has to wait.
+fn describe_slots(snapshot: &Snapshot, network: &str, plan: &SlotPlan) -> Vec<String> {
     let mut lines = Vec::new();
 
-    if let Some(write) = &slots.write {
+    if let Some(lease_write) = &plan.write {
         let current: &[Slot] = snapshot.slots.get(network).map_or(&[], |lease| &lease.slots);
-        for slot in write.slots.iter().filter(|slot| !has_holder(current, &slot.uid)) {
+        let planned = &lease_write.slots;
+        for slot in planned.iter().filter(|slot| !has_holder(current, &slot.uid)) {
             lines.push(format!(
                 "assign a restart slot to {}: {}",
                 slot.node,
                 slot.cause.as_str()
             ));
         }
-        for slot in current.iter().filter(|slot| !has_holder(&write.slots, &slot.uid)) {
+        for slot in current.iter().filter(|slot| !has_holder(planned, &slot.uid)) {
             lines.push(format!("release the restart slot of {}", slot.node));
         }
     }
 
-    lines.extend(slots.steps.iter().map(describe_step));
+    lines.extend(plan.steps.iter().map(describe_step));
 
-    for (group, holder) in &slots.stalled {
+    for (group, holder) in &plan.stalled {
         lines.push(format!(
             "stalled: the restart of {holder} is not complete, which blocks all other restarts in group {}/{}",
             group.namespace, group.name
         ));
     }
-    for (node, message) in &slots.waiting {
+    for (node, message) in &plan.waiting {
         lines.push(format!("{node} is waiting to restart: {message}"));
     }
 

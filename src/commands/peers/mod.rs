@@ -1,8 +1,11 @@
 //! `stellar-operator peers`: shows which peers each validator has loaded, and the operator's next decisions.
 //!
 //! The command watches the same objects and runs the same planning code as the operator, using the caller's kubeconfig.
-//! It writes nothing, reads no Secret, and does not need a running operator. The `view` ClusterRole is sufficient, except
-//! for `--live`. With fewer permissions, warnings explain what is missing from the output.
+//! It writes nothing, reads no Secret, and does not need a running operator. The `view` ClusterRole is sufficient,
+//! except for `--live`. With fewer permissions, warnings explain what is missing from the output.
+//!
+//! A `ClusterView` holds the watched objects and computes one `Plan` for each operator in the cluster. The plans are
+//! then printed as one `Row` per validator, as a graph, or as a list of pending writes.
 
 mod access;
 mod budgets;
@@ -175,8 +178,9 @@ impl PeersArgs {
     fn warns_if_forbidden(&self, kind: OptionalKind) -> bool {
         match kind {
             OptionalKind::Budgets => self.dry_run,
-            // Otherwise slots matter only if a restart is pending, in which case `show_rows` warns.
+            // Without these flags, slots matter only if a restart is pending. `show_rows` warns in that case.
             OptionalKind::Slots => self.dry_run || self.source.operator_namespace.is_some(),
+            // Namespaces can pause restarts, and `Refusals` are the Events that explain why a pod cannot start.
             OptionalKind::Namespaces | OptionalKind::Refusals => true,
         }
     }
@@ -211,6 +215,7 @@ impl PeersArgs {
 
         if rows.iter().any(|row| row.pending_restart.is_some()) {
             warn_about_unread_slots(plans);
+            // With `--operator-namespace`, this warning was already printed at start-up.
             if !view.can_list_slots && self.source.operator_namespace.is_none() {
                 let warning = access::skipped_kind_warning(OptionalKind::Slots, &view.slots_namespace);
                 tracing::warn!("{warning}");
@@ -219,7 +224,7 @@ impl PeersArgs {
         budgets::warn_about_overlaps(&view.client, &rows).await;
 
         let mut table = Table::new(self.output == Output::Wide);
-        table.timed = self.watch;
+        table.shows_time = self.watch;
         table.live = self.live;
         self.print(&rows, &mut table, !self.no_headers, out)?;
 
@@ -268,9 +273,9 @@ impl PeersArgs {
         }
 
         match rows.iter().map(|row| row.health).max() {
-            None | Some(Health::Wrong) => ExitCode::from(EXIT_UNHEALTHY),
-            Some(Health::Waits) => ExitCode::from(EXIT_PENDING),
-            Some(Health::Well) => ExitCode::SUCCESS,
+            None | Some(Health::NeedsUser) => ExitCode::from(EXIT_UNHEALTHY),
+            Some(Health::Waiting) => ExitCode::from(EXIT_PENDING),
+            Some(Health::Healthy) => ExitCode::SUCCESS,
         }
     }
 
@@ -334,9 +339,10 @@ fn unparsable_nodes(plans: &[(OperatorState, Plan)]) -> impl Iterator<Item = &No
         .flat_map(|(operator, _)| &operator.observed.snapshot.unreadable)
 }
 
+/// Warns about each operator that keeps its restart slots outside the one namespace from which slots were read.
 fn warn_about_unread_slots(plans: &[(OperatorState, Plan)]) {
     for (operator, _) in plans {
-        if let Some(namespace) = &operator.unread_slots {
+        if let Some(namespace) = &operator.unread_slots_namespace {
             tracing::warn!("{}", access::unread_slots_warning(namespace));
         }
     }

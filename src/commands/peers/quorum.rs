@@ -48,7 +48,7 @@ enum Output {
     Dot,
 }
 
-/// One validator in the output. The field names are part of the JSON format.
+/// One validator in the output. The serialised field names are part of the JSON format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Row {
@@ -57,11 +57,14 @@ struct Row {
     network: String,
     votes: bool,
     /// The threshold of the validator's quorum set, or `None` if the set or a public key is unknown.
-    needs: Option<usize>,
+    #[serde(rename = "needs")]
+    threshold: Option<usize>,
     /// The number of entries in the quorum set.
-    of: Option<usize>,
+    #[serde(rename = "of")]
+    entry_count: Option<usize>,
     /// Whether enough entries are voting to meet the threshold.
-    goes_on: Option<bool>,
+    #[serde(rename = "goesOn")]
+    has_quorum: Option<bool>,
     /// How many more validators can fail before this validator stops, or `None` if that depends on external validators.
     can_fail: Option<usize>,
     /// The voting validators that would stop without this validator.
@@ -77,12 +80,13 @@ impl Row {
     }
 
     fn describe_threshold(&self) -> Option<String> {
-        Some(format!("{} of {}", self.needs?, self.of?))
+        Some(format!("{} of {}", self.threshold?, self.entry_count?))
     }
 }
 
 impl QuorumArgs {
     pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
+        // Missing optional permissions cause no warning, unless the user asked for a specific operator's restart slots.
         let warn_about_slots = self.source.operator_namespace.is_some();
         let view = self
             .source
@@ -126,6 +130,7 @@ fn analyse(state: &OperatorState) -> (Vec<Row>, Vec<String>) {
             .filter_map(|validator| Some((validator.public_key.as_deref()?, validator.id.to_string())))
             .collect();
 
+        // If the quorum sets cannot be analysed, this is `None` and the table shows `?`.
         let quorums = Quorums::from_specs(snapshot, &state.options, &groups, network, &[]);
         let health_by_uid: BTreeMap<&str, QuorumHealth<'_>> = quorums
             .iter()
@@ -167,9 +172,9 @@ fn build_row<'a>(
         name: validator.id.name.clone(),
         network: plain(validator.network.display_name().trim_matches('"')),
         votes: validator.is_voting(),
-        needs: health.map(|health| health.set.threshold),
-        of: health.map(|health| health.set.entry_count()),
-        goes_on: health.map(|health| health.is_met),
+        threshold: health.map(|health| health.set.threshold),
+        entry_count: health.map(|health| health.set.entry_count()),
+        has_quorum: health.map(|health| health.is_met),
         can_fail: health.and_then(|health| health.spare),
         stopped_without_it: dependants.map(|other| other.id.to_string()).collect(),
         trusts: trusted.cloned().collect(),
@@ -178,8 +183,9 @@ fn build_row<'a>(
 
 /// Returns a warning if the network has two disjoint quorums. This can be checked only if every quorum set is known.
 fn split_warning(network: &Network, validators: &[&Validator], names: &NamesByKey<'_>) -> Option<String> {
+    let active_validators = validators.iter().filter(|validator| validator.is_wanted());
     let mut quorum_sets = Vec::new();
-    for validator in validators.iter().filter(|validator| validator.is_wanted()) {
+    for validator in active_validators {
         let quorum_set = validator.quorum_set.as_deref()?;
         let has_unknown_member = quorum_set.keys().iter().any(|key| !names.contains_key(key));
         if has_unknown_member {
@@ -219,10 +225,12 @@ fn render_table(rows: &[Row]) -> String {
     let mut lines = vec![heading.map(str::to_owned).to_vec()];
 
     for row in rows {
-        let can_fail = match (row.goes_on, row.can_fail) {
-            (Some(false), _) => "stopped".to_owned(),
-            (_, Some(count)) => count.to_string(),
-            (_, None) => "?".to_owned(),
+        let can_fail = if row.has_quorum == Some(false) {
+            "stopped".to_owned()
+        } else if let Some(count) = row.can_fail {
+            count.to_string()
+        } else {
+            "?".to_owned()
         };
         lines.push(vec![
             row.namespace.clone(),
@@ -241,7 +249,7 @@ fn render_table(rows: &[Row]) -> String {
 /// Describes what would happen to the other validators if this validator went down.
 fn describe_outage(row: &Row) -> String {
     let dependants = &row.stopped_without_it;
-    if row.needs.is_none() {
+    if row.threshold.is_none() {
         return "?".to_owned();
     }
     if !row.votes {
@@ -259,16 +267,19 @@ fn describe_outage(row: &Row) -> String {
     }
 }
 
-/// Draws an arrow from each validator to the members of its quorum set. Red marks a member that it cannot do without.
+/// Draws an arrow from each validator to each member of its quorum set. The arrow is red if the validator would stop
+/// without that member.
 fn render_graph(rows: &[Row]) -> String {
     let mut text = "digraph quorum {\n  node [shape=box, style=filled];\n".to_owned();
 
     for row in rows {
         let id = row.id();
-        let color = match (row.votes, row.goes_on) {
-            (true, Some(false)) => "orange",
-            (true, _) => "palegreen",
-            (false, _) => "tomato",
+        let color = if !row.votes {
+            "tomato"
+        } else if row.has_quorum == Some(false) {
+            "orange"
+        } else {
+            "palegreen"
         };
         let label = match row.describe_threshold() {
             Some(threshold) => format!("{}\nneeds {threshold}", row.name),
@@ -314,7 +325,7 @@ mod tests {
         let state = OperatorState {
             options: Options::default(),
             observed: snapshot(validators.collect()).into(),
-            unread_slots: None,
+            unread_slots_namespace: None,
         };
         analyse(&state)
     }

@@ -1,7 +1,7 @@
 //! Condenses the operator's plan into one row per validator, for the output of `peers`.
 //!
-//! A validator has many status conditions, and a row shows only the most important. The names of [`Row`]'s fields and
-//! [`Health`]'s variants are part of the JSON and YAML output.
+//! A validator has many status conditions, and a row shows only the most important. The serialised names of [`Row`]'s
+//! fields and [`Health`]'s variants are part of the JSON and YAML output.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -25,14 +25,16 @@ use crate::util::text::plain;
 
 /// A validator's health, from best to worst. This determines the exit code of `--check`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
 pub(crate) enum Health {
     /// The validator is healthy or suspended.
-    Well,
+    #[serde(rename = "well")]
+    Healthy,
     /// Something is pending, such as a restart.
-    Waits,
+    #[serde(rename = "waits")]
+    Waiting,
     /// The user has to act.
-    Wrong,
+    #[serde(rename = "wrong")]
+    NeedsUser,
 }
 
 /// One validator in the output.
@@ -146,7 +148,7 @@ pub(crate) fn mark_unseen(rows: &mut [Row], nodes: &[Arc<GuardedNode>]) {
         .collect();
 
     for row in rows {
-        let is_waiting_for_pod = row.pod.is_none() && row.health == Health::Waits;
+        let is_waiting_for_pod = row.pod.is_none() && row.health == Health::Waiting;
         if is_waiting_for_pod && unseen.contains(&(row.namespace.as_str(), row.name.as_str())) {
             row.status = "NotSeen".to_owned();
             row.why = network::unseen_message(&row.namespace);
@@ -155,6 +157,8 @@ pub(crate) fn mark_unseen(rows: &mut [Row], nodes: &[Arc<GuardedNode>]) {
 }
 
 fn stellar_node_row(validator: &Validator, plan: &Plan, operator: &OperatorState) -> Row {
+    // A report is the status that the operator would write. `plan.reports` has only the part about peers, to which
+    // `complete_report` adds recovery, upgrades and backups.
     let report = plan
         .reports
         .get(&validator.id)
@@ -178,10 +182,10 @@ fn stellar_node_row(validator: &Validator, plan: &Plan, operator: &OperatorState
         known: peers.known,
         loaded: peers.loaded,
         stateful_set: None,
-        up_to_date: loaded_view(validator).map(|view| plan.view(validator) == Some(view)),
+        up_to_date: loaded_view(validator).map(|loaded| plan.view(validator) == Some(loaded)),
         pending_restart: peers.pending_restart,
         health: if is_invalid {
-            Health::Wrong
+            Health::NeedsUser
         } else {
             health(validator, &conditions)
         },
@@ -199,6 +203,7 @@ fn user_managed_row(validator: &Validator, plan: &Plan) -> Option<Row> {
         Some(_) => validator.network.display_name().trim_matches('"').to_owned(),
         None => "-".to_owned(),
     };
+    // A node that is the only pod of its StatefulSet already has the StatefulSet's name.
     let stateful_set = if validator.stateful_set() == validator.id.name {
         None
     } else {
@@ -219,9 +224,9 @@ fn user_managed_row(validator: &Validator, plan: &Plan) -> Option<Row> {
         up_to_date: None,
         pending_restart: peers.pending_restart,
         health: match condition.severity {
-            Severity::Healthy => Health::Well,
-            Severity::Waiting => Health::Waits,
-            Severity::NeedsUser => Health::Wrong,
+            Severity::Healthy => Health::Healthy,
+            Severity::Waiting => Health::Waiting,
+            Severity::NeedsUser => Health::NeedsUser,
         },
         status: condition.reason.to_owned(),
         why: condition.message,
@@ -232,10 +237,10 @@ fn user_managed_row(validator: &Validator, plan: &Plan) -> Option<Row> {
 
 fn health(validator: &Validator, conditions: &[Condition<'_>]) -> Health {
     match conditions.iter().map(|condition| condition.severity).max() {
-        Some(Severity::NeedsUser) => Health::Wrong,
-        _ if validator.deleting => Health::Waits,
-        Some(Severity::Waiting) if !validator.suspended => Health::Waits,
-        _ => Health::Well,
+        Some(Severity::NeedsUser) => Health::NeedsUser,
+        _ if validator.deleting => Health::Waiting,
+        Some(Severity::Waiting) if !validator.suspended => Health::Waiting,
+        _ => Health::Healthy,
     }
 }
 
@@ -266,6 +271,7 @@ fn summarise<'a>(validator: &Validator, conditions: &'a [Condition<'a>], is_inva
         }
     }
 
+    // The `Upgraded` condition is shown with one status word, whatever its reason.
     if condition.r#type == upgrade_votes::CONDITION {
         return ("UpgradeRefused", condition.message);
     }
@@ -273,6 +279,8 @@ fn summarise<'a>(validator: &Validator, conditions: &'a [Condition<'a>], is_inva
 }
 
 /// Returns the most severe condition, or `PeersReady` if all conditions are healthy.
+///
+/// `Reconciling` is skipped, because it only summarises another condition.
 fn most_important<'a>(conditions: &'a [Condition<'a>]) -> Option<&'a Condition<'a>> {
     conditions
         .iter()
@@ -337,11 +345,11 @@ mod tests {
     #[test]
     fn a_stored_ledger_counts_where_the_command_cannot_know_better() {
         for (reason, may_read_claims, expected) in [
-            (LedgerReason::Forked, true, Some(Health::Wrong)),
-            (LedgerReason::NeedsConfirmation, false, Some(Health::Wrong)),
-            (LedgerReason::Halted, false, Some(Health::Wrong)),
-            (LedgerReason::Recovering, false, Some(Health::Waits)),
-            (LedgerReason::Halted, true, Some(Health::Wrong)),
+            (LedgerReason::Forked, true, Some(Health::NeedsUser)),
+            (LedgerReason::NeedsConfirmation, false, Some(Health::NeedsUser)),
+            (LedgerReason::Halted, false, Some(Health::NeedsUser)),
+            (LedgerReason::Recovering, false, Some(Health::Waiting)),
+            (LedgerReason::Halted, true, Some(Health::NeedsUser)),
             (LedgerReason::Recovering, true, None),
         ] {
             let mut validator = member("a", "10.0.0.1");
@@ -356,7 +364,7 @@ mod tests {
             let operator = OperatorState {
                 options,
                 observed,
-                unread_slots: None,
+                unread_slots_namespace: None,
             };
             let plans = [(operator, plan)];
             let row = rows(&plans).remove(0);
@@ -377,7 +385,7 @@ mod tests {
         let operator = OperatorState {
             options,
             observed,
-            unread_slots: None,
+            unread_slots_namespace: None,
         };
         let plans = [(operator, plan)];
         let seen = json!({ "conditions": [{ "type": "Joined", "status": "False" }] });
@@ -410,7 +418,7 @@ mod tests {
             loaded: Some(1),
             up_to_date: Some(true),
             pending_restart: Some(evil.to_owned()),
-            health: Health::Well,
+            health: Health::Healthy,
             status: evil.to_owned(),
             why: evil.to_owned(),
             created: Timestamp::UNIX_EPOCH,

@@ -83,7 +83,7 @@ pub(crate) struct OperatorState {
     pub(crate) options: Options,
     pub(crate) observed: Observed,
     /// The operator's namespace, if the slots that it keeps there were not read.
-    pub(crate) unread_slots: Option<String>,
+    pub(crate) unread_slots_namespace: Option<String>,
 }
 
 /// Divides the observed objects among the operators that manage them.
@@ -95,33 +95,35 @@ pub(crate) fn split_by_operator(
     slots_namespace: Option<&str>,
 ) -> Vec<OperatorState> {
     let by_namespace = settings_by_namespace(observed);
-    // A namespace without a peer list is assumed to be a new namespace of the operator that has the most.
+    // A namespace has no settings until its first peer list is written. Assume that it belongs to the operator with the
+    // most namespaces.
     let fallback = most_frequent(by_namespace.values().copied()).unwrap_or_default();
     let distinct_settings: BTreeSet<&str> = by_namespace.values().copied().chain([fallback]).collect();
 
     let mut operators = Vec::new();
     for settings in distinct_settings {
-        let mut observed = observed.clone();
-        observed.spacing = parse_spacing(settings);
-        retain_namespaces(&mut observed, |namespace| {
+        let mut operator_objects = observed.clone();
+        // `--rollout-spacing` is published in the same annotation, but is not a field of `Options`.
+        operator_objects.spacing = parse_spacing(settings);
+        retain_namespaces(&mut operator_objects, |namespace| {
             by_namespace.get(namespace).copied().unwrap_or(fallback) == settings
         });
 
         let published = PublishedSettings::parse(settings);
-        let mut unread_slots = None;
+        let mut unread_slots_namespace = None;
         if let Some(published) = &published
             && slots_namespace.is_some_and(|namespace| namespace != published.operator_namespace)
         {
             // The observed slots belong to another operator.
-            observed.snapshot.slots.clear();
-            unread_slots = Some(published.operator_namespace.clone());
+            operator_objects.snapshot.slots.clear();
+            unread_slots_namespace = Some(published.operator_namespace.clone());
         }
 
         let options = published.map(|published| published.options).unwrap_or_default();
         operators.push(OperatorState {
             options: overrides.apply_to(&options),
-            observed,
-            unread_slots,
+            observed: operator_objects,
+            unread_slots_namespace,
         });
     }
     operators
@@ -131,7 +133,8 @@ pub(crate) fn split_by_operator(
 fn settings_by_namespace(observed: &Observed) -> BTreeMap<&str, &str> {
     let mut by_namespace = BTreeMap::new();
     for (id, peer_list) in &observed.snapshot.lists {
-        if peer_list.ours
+        let is_operator_managed = peer_list.ours;
+        if is_operator_managed
             && let Some(settings) = peer_list.settings.as_deref()
             && PublishedSettings::parse(settings).is_some()
         {
@@ -142,6 +145,7 @@ fn settings_by_namespace(observed: &Observed) -> BTreeMap<&str, &str> {
 }
 
 fn retain_namespaces(observed: &mut Observed, keep: impl Fn(&str) -> bool) {
+    // `unlisted` has the user-managed nodes that are on no peer list, such as watchers.
     observed
         .roster
         .unlisted
@@ -226,9 +230,12 @@ mod tests {
             snapshot.lists.insert(list_id(namespace), list.into());
         }
         let parts = split_by_operator(&snapshot.into(), &given(&[]), Some("stellar"));
-        let unread = parts
-            .iter()
-            .map(|part| (part.unread_slots.as_deref(), part.observed.snapshot.slots.len()));
+        let unread = parts.iter().map(|part| {
+            (
+                part.unread_slots_namespace.as_deref(),
+                part.observed.snapshot.slots.len(),
+            )
+        });
         let unread: BTreeSet<_> = unread.collect();
         assert_eq!(
             unread,

@@ -2,6 +2,9 @@
 //!
 //! `peers` runs the operator's planning code, but it does not poll the pods and may not be allowed to read PVCs. Where
 //! a result depends on those inputs, this module substitutes what the operator last wrote to the StellarNode's status.
+//!
+//! A [`Plan`] keeps each node's future status in `reports`, where a condition is called a [`Finding`]. Faults of the
+//! machine, storage, protocol or backup are kept separately, as [`Problem`]s.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,17 +30,17 @@ const RESTART_CONDITIONS: [ConditionType; 4] = [
     ConditionType::Stalled,
 ];
 
-/// Updates `plan` from the stored statuses. `unread_pvcs` contains the namespaces whose PVCs could not be read.
+/// Updates `plan` from the stored statuses. In `unread_pvc_namespaces`, the PVCs could not be read.
 pub(super) fn fill_in(
     plan: &mut Plan,
     observed: &Observed,
     nodes: &[Arc<GuardedNode>],
-    unread_pvcs: &BTreeSet<String>,
+    unread_pvc_namespaces: &BTreeSet<String>,
 ) {
     for node in nodes.iter().filter_map(|node| node.0.as_ref().ok()) {
         copy_pod_conditions(plan, node);
     }
-    copy_ledger_conditions(plan, observed, unread_pvcs);
+    copy_ledger_conditions(plan, observed, unread_pvc_namespaces);
     copy_upgrade_statuses(plan, observed);
 }
 
@@ -52,12 +55,15 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
         .conditions
         .extend(stored_findings(node, &[ConditionType::Reachable]));
 
-    // A lost machine shows in the pod itself, even if the operator was lost with that machine.
+    // Use the stored problems, but keep a locally detected unreachable machine. The Pod object reveals that problem,
+    // and an operator that ran on the same machine cannot report it.
     let problems = plan.problems.entry(id.clone()).or_default();
     problems.retain(|problem| problem.reason == ProblemReason::MachineUnreachable);
     problems.extend(Problem::all_from_node(node));
 
-    // If only the pod can see the rest of its organisation, the local plan blocks the restart for lack of a report.
+    // A validator may restart only if its organisation can spare it. If some members run in another cluster, the
+    // operator polls the validator's pod for their state. This command polls no pod, so its plan blocks the restart
+    // even where the operator would allow it.
     let needs_pod_report = plan.organisations.reporters.contains(&id);
     let blocking_rule = plan.rollout.holds.get(&id).map(|hold| hold.rule);
     if needs_pod_report && blocking_rule == Some(Rule::Organisation) {
@@ -65,9 +71,9 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
     }
 }
 
-/// Replaces the plan's account of a pending restart with the operator's.
+/// Replaces the local plan's explanation of a pending restart with the explanation in the stored status.
 fn copy_restart_status(plan: &mut Plan, id: &NodeId, node: &StellarNode) {
-    // A report that is missing only locally is no reason to give the slot back.
+    // Because the restart looks blocked, the local plan may cancel it and release its slot. Drop that step.
     for slots in plan.slots.values_mut() {
         slots
             .steps
@@ -97,7 +103,8 @@ fn is_pending_restart(finding: &Finding) -> bool {
     is_update_pending || finding.reason == PeersReady::RestartPending.into()
 }
 
-fn copy_ledger_conditions(plan: &mut Plan, observed: &Observed, unread_pvcs: &BTreeSet<String>) {
+/// Copies each stored `Ledger` condition that cannot be computed locally. This condition reports on recovery.
+fn copy_ledger_conditions(plan: &mut Plan, observed: &Observed, unread_pvc_namespaces: &BTreeSet<String>) {
     for validator in &observed.snapshot.validators {
         let id = &validator.id;
         let Some(stored) = &observed.roster.get(id).volume.ledger_condition else {
@@ -106,13 +113,14 @@ fn copy_ledger_conditions(plan: &mut Plan, observed: &Observed, unread_pvcs: &BT
 
         // States that need the user, such as a halt or a fork, depend on the pods' responses.
         let needs_user = Condition::from(stored).severity == Severity::NeedsUser;
-        if needs_user || unread_pvcs.contains(&id.namespace) {
+        if needs_user || unread_pvc_namespaces.contains(&id.namespace) {
             plan.recovery.conditions.insert(id.clone(), stored.clone());
         }
     }
 }
 
-/// Replaces each upgrade status that lacks the pod's report, provided that the stored status is for the same spec.
+/// Copies the stored status of a network upgrade wherever the local plan says `NotReported` because no pod was polled.
+/// A status that was stored for an older spec is not copied.
 fn copy_upgrade_statuses(plan: &mut Plan, observed: &Observed) {
     for (id, status) in &mut plan.upgrades.statuses {
         let stored = &observed.roster.get(id).upgrades.stored_status;
@@ -166,12 +174,16 @@ mod tests {
     #[test]
     fn what_depends_on_the_answer_of_a_pod_comes_from_the_status() {
         for ([r#type, status, reason], generation, expected) in [
-            (["UpdatePending", "True", "WaitsForTurn"], 2, Some(Health::Waits)),
-            (["UpdatePending", "True", "WaitsForPerson"], 2, Some(Health::Wrong)),
+            (["UpdatePending", "True", "WaitsForTurn"], 2, Some(Health::Waiting)),
+            (["UpdatePending", "True", "WaitsForPerson"], 2, Some(Health::NeedsUser)),
             (["UpdatePending", "True", "WaitsForPerson"], 1, None),
-            (["StorageHealthy", "False", "BytesLow"], 2, Some(Health::Wrong)),
-            (["ProtocolSupported", "False", "ReleaseTooOld"], 2, Some(Health::Wrong)),
-            (["Reachable", "False", "NoAnswer"], 2, Some(Health::Wrong)),
+            (["StorageHealthy", "False", "BytesLow"], 2, Some(Health::NeedsUser)),
+            (
+                ["ProtocolSupported", "False", "ReleaseTooOld"],
+                2,
+                Some(Health::NeedsUser),
+            ),
+            (["Reachable", "False", "NoAnswer"], 2, Some(Health::NeedsUser)),
         ] {
             let node = json!({
                 "metadata": { "name": "b", "namespace": "stellar", "generation": 2 },
@@ -193,7 +205,7 @@ mod tests {
                 OperatorState {
                     options,
                     observed,
-                    unread_slots: None,
+                    unread_slots_namespace: None,
                 },
                 plan,
             )];

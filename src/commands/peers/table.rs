@@ -13,7 +13,7 @@ const GAP: usize = 3;
 pub(crate) struct Table {
     wide: bool,
     /// Whether each line begins with its time, as in `--watch`.
-    pub(crate) timed: bool,
+    pub(crate) shows_time: bool,
     /// Whether to include the columns of `--live`.
     pub(crate) live: bool,
     widths: Vec<usize>,
@@ -24,7 +24,7 @@ impl Table {
     pub(crate) fn new(wide: bool) -> Self {
         Self {
             wide,
-            timed: false,
+            shows_time: false,
             live: false,
             widths: Vec::new(),
         }
@@ -42,7 +42,7 @@ impl Table {
 
     fn heading(&self) -> Vec<String> {
         let mut names = Vec::new();
-        if self.timed {
+        if self.shows_time {
             names.push("TIME");
         }
         names.extend(["NAMESPACE", "NAME", "NETWORK", "ADDRESS", "READY", "LOADED"]);
@@ -61,7 +61,7 @@ impl Table {
     /// Returns a row's cells, in the same order as [`Self::heading`].
     fn cells(&self, row: &Row, now: Timestamp) -> Vec<String> {
         let mut cells = Vec::new();
-        if self.timed {
+        if self.shows_time {
             cells.push(now.strftime("%H:%M:%SZ").to_string());
         }
         cells.extend([
@@ -171,7 +171,7 @@ mod tests {
             loaded: Some(4),
             up_to_date,
             pending_restart: None,
-            health: Health::Well,
+            health: Health::Healthy,
             status: "Loaded".to_owned(),
             why: "its pod loaded all members of its group".to_owned(),
             created: Timestamp::UNIX_EPOCH,
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn later_lines_stand_below_the_earlier_ones_and_have_a_time() {
         let mut table = Table::new(false);
-        table.timed = true;
+        table.shows_time = true;
         let first = table.render(&[row("validator-2", None)], true, Timestamp::from_second(59).unwrap());
         let later = table.render(&[row("a", None)], false, Timestamp::from_second(3661).unwrap());
         assert!(first.starts_with("TIME        NAMESPACE"), "{first}");

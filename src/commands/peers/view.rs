@@ -86,6 +86,7 @@ impl ViewArgs {
         namespace: String,
         should_warn: impl Fn(OptionalKind) -> bool,
     ) -> Result<ClusterView<'_>, PeersCommandError> {
+        // The operator's namespace comes from the flag, then from the peer lists, and is guessed as a last resort.
         let (scope, default_operator_namespace) = if self.all_namespaces {
             (Scope::All, "stellar".to_owned())
         } else {
@@ -107,6 +108,7 @@ impl ViewArgs {
 
         let caches = Caches::start_without(&client, &scope, &slots_namespace, &skipped_kinds);
         caches.wait_until_complete().await;
+        // Also wait for the Events that explain why a pod is not running.
         caches.wait_until_explained().await;
 
         Ok(ClusterView {
@@ -129,18 +131,24 @@ impl ClusterView<'_> {
         for mut operator in self.operators() {
             // PVCs are not cached, so read them in the namespaces where the plan needs them.
             let mut volumes_by_namespace = BTreeMap::new();
-            let mut unread_pvcs = BTreeSet::new();
+            let mut unread_pvc_namespaces = BTreeSet::new();
             for namespace in pvc_namespaces(&operator.observed, &operator.options) {
                 if let Some(volumes) = self.read_volumes(namespace).await {
                     volumes_by_namespace.insert(namespace.to_owned(), volumes);
                 } else {
-                    unread_pvcs.insert(namespace.to_owned());
+                    unread_pvc_namespaces.insert(namespace.to_owned());
                 }
             }
             operator.observed.volumes = Volumes::Read(volumes_by_namespace);
 
             let mut plan = make_plan(&operator.observed, &operator.options);
-            stored::fill_in(&mut plan, &operator.observed, &self.caches.nodes(), &unread_pvcs);
+            // Some results depend on polling the pods. Take those from the statuses that the operator stored.
+            stored::fill_in(
+                &mut plan,
+                &operator.observed,
+                &self.caches.nodes(),
+                &unread_pvc_namespaces,
+            );
             plans.push((operator, plan));
         }
         plans
@@ -153,6 +161,7 @@ impl ClusterView<'_> {
         rows
     }
 
+    /// Lists the validators' PVCs. Returns `None` if the request fails or the namespace has too many.
     async fn read_volumes(&self, namespace: &str) -> Option<Vec<Volume>> {
         let pvcs = Api::namespaced(self.client.clone(), namespace);
         match volumes::read(&pvcs).await {
@@ -171,12 +180,14 @@ impl ClusterView<'_> {
         OperatorState {
             options: options.unwrap_or_default(),
             observed: self.caches.observe(clock::now()),
-            unread_slots: None,
+            unread_slots_namespace: None,
         }
     }
 
+    /// Divides the cached objects among the operators that manage them.
     fn operators(&self) -> Vec<OperatorState> {
         let observed = self.caches.observe(clock::now());
+        // `None` applies the cached slots to every operator, rather than only to the operator in that namespace.
         let slots_namespace = if self.is_slots_namespace_explicit {
             None
         } else {

@@ -6,7 +6,8 @@
 //! 2. The operator publishes a plan in `status.recovery`, which the command shows to the user.
 //! 3. The [`labels::APPROVE_RESTART`] annotation confirms the plan, and the command waits for the network to vote.
 //!
-//! All state is in the cluster, so the command can be interrupted and repeated at any time.
+//! All state is in the cluster, so the command can be interrupted and repeated at any time. Each poll reads one [`Row`]
+//! per validator, and [`Progress`] sums up the rows as the state of the whole group.
 
 mod progress;
 mod timer;
@@ -39,8 +40,8 @@ use timer::RecoveryTimer;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a halt must last after a confirmation to count as a failure. Pods that have waited for a long time look
-/// halted until they have started and voted.
+/// How long a halt must last after a plan was confirmed to count as a failure. If the pods waited a long time for the
+/// confirmation, the network is reported as halted until they have started and voted.
 const HALT_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Arguments of `recover`.
@@ -148,6 +149,8 @@ impl RecoverArgs {
             return self.follow(group, out).await;
         }
 
+        // Leave a working network alone. After a halt or a fork, some validators may still be closing ledgers, and
+        // stopping those needs the user's consent.
         let may_close_ledgers = rows.iter().any(Row::may_close_ledgers);
         if may_close_ledgers && !progress::needs_comparison(&rows) {
             progress::show(&rows, out)?;
@@ -169,7 +172,8 @@ impl RecoverArgs {
             return Ok(ExitCode::FAILURE);
         }
 
-        group.request_comparison(&rows, may_close_ledgers).await?;
+        let stop_voters = may_close_ledgers;
+        group.request_comparison(&rows, stop_voters).await?;
         if rows.iter().all(|row| row.is_suspended) {
             writeln!(
                 out,
@@ -252,6 +256,7 @@ impl RecoverArgs {
                 last_not_halted = Instant::now();
             }
 
+            // An arm either continues polling, or yields the exit code that ends the command.
             let code = match progress {
                 Progress::Done => {
                     writeln!(out, "The network is voting.")?;
@@ -348,6 +353,8 @@ impl Group<'_> {
     }
 
     /// Requests a comparison. Each request names the current pod by UID, so that it cannot stop a later pod.
+    ///
+    /// `stop_voters` also permits the operator to stop validators that may still be closing ledgers.
     async fn request_comparison(&self, rows: &[Row], stop_voters: bool) -> Result<(), ApiError> {
         for row in rows {
             let pod_uid = self.pod_uid(row).await?.unwrap_or_else(|| "none".to_owned());

@@ -18,7 +18,7 @@ use crate::crd::{CompleteNode, RecoveryPhase, RecoveryPlan, RecoveryStatus, Rest
 use crate::labels;
 use crate::util::text::plain;
 
-/// How many consecutive polls must see a waiting state before it is printed.
+/// How many consecutive polls, a second apart, must see a waiting state before it is printed.
 const POLLS_BEFORE_PRINTING: u32 = 45;
 
 /// The recovery state of one validator, read from its StellarNode.
@@ -26,9 +26,10 @@ const POLLS_BEFORE_PRINTING: u32 = 45;
 pub(super) struct Row {
     pub(super) name: String,
     pub(super) is_suspended: bool,
-    /// The value of the [`labels::RECOVER`] annotation.
+    /// The user's request for a comparison, from the [`labels::RECOVER`] annotation.
     pub(super) request: Option<ComparisonRequest>,
     is_voting: bool,
+    /// Whether the `Ledger` condition reports a problem with a history archive or backup.
     is_blocked_by_archive: bool,
     status: RecoveryStatus,
     /// The message of the `Ledger` condition, for display.
@@ -40,6 +41,7 @@ pub(super) struct Row {
 
 impl Row {
     pub(super) fn from_node(CompleteNode { base, added }: &CompleteNode) -> Self {
+        // The `Ledger` condition describes the recovery, except for `NewSeed`, which only reports a changed key.
         let ledger_condition =
             LedgerCondition::from_node(base).filter(|condition| condition.reason != LedgerReason::NewSeed);
         let request = base.annotations().get(labels::RECOVER);
@@ -48,6 +50,9 @@ impl Row {
         let damage = Problem::all_from_node(base)
             .into_iter()
             .find(|problem| problem.reason == ProblemReason::BackupDamaged);
+        // The replay follows the download, so a damaged file no longer blocks a restore that is replaying ledgers.
+        let is_replaying = restore.is_some_and(|restore| restore.replayed_ledger.is_some());
+        let is_download_blocked = damage.is_some() && !is_replaying;
 
         Self {
             name: base.name_any(),
@@ -59,16 +64,17 @@ impl Row {
                 .is_some_and(|condition| condition.reason.is_about_archive()),
             status: added.status.recovery.clone().unwrap_or_default(),
             message: ledger_condition.map(|condition| plain(&condition.message)),
-            restore_progress: restore.filter(|restore| damage.is_none() || restore.replayed_ledger.is_some()),
+            restore_progress: if is_download_blocked { None } else { restore },
             restore_message: restore.and_then(|restore| describe_restore(restore, damage)),
         }
     }
 
-    /// Returns `true` if the status was written by an operator that predates `status.recovery`.
+    /// Returns `true` if the operator predates `status.recovery`: it wrote a `Ledger` condition, but no recovery phase.
     pub(super) fn is_from_old_operator(&self) -> bool {
         self.message.is_some() && self.status.phase.is_none()
     }
 
+    /// Returns `true` if the validator is voting, or might be closing ledgers although its pod is not Ready.
     pub(super) fn may_close_ledgers(&self) -> bool {
         self.is_voting || self.status.may_close_ledgers
     }
@@ -110,6 +116,7 @@ impl Row {
 
     fn describe_volume(&self) -> String {
         match &self.status.volume {
+            // Ledger 1 is the genesis ledger, which every new database has.
             Some(ledger) if ledger.number <= 1 => "its volume is empty".to_owned(),
             Some(ledger) => format!(
                 "its volume holds ledger {} (hash {})",
@@ -162,9 +169,11 @@ impl<'a> Progress<'a> {
             return Self::Waiting;
         }
 
+        // A validator that is running normally has no phase.
         let phases: Vec<RecoveryPhase> = active.iter().filter_map(|row| row.status.phase).collect();
         if phases.contains(&RecoveryPhase::Forked) {
-            // A stale status may still show a fork that the user has resolved by wiping a volume.
+            // The user may have resolved the fork by wiping a volume, while one stale status still shows it. Believe
+            // the fork only once every validator reports it, together with the ledger on its volume.
             let all_report_fork = active
                 .iter()
                 .all(|row| row.has_phase(RecoveryPhase::Forked) && row.status.volume.is_some());
@@ -216,8 +225,8 @@ pub(super) fn show(rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
 
 /// Prints a validator's state whenever it changes.
 ///
-/// Progress is printed at once. Other states are printed only if they persist, because a pod that is being replaced
-/// briefly passes through states whose advice would mislead the user.
+/// Steps of a running recovery are printed at once. Other states are printed only if they persist, because a pod that
+/// is being replaced briefly passes through states whose advice would mislead the user.
 #[derive(Debug, Default)]
 pub(super) struct ChangePrinter {
     by_validator: BTreeMap<String, StateHistory>,
@@ -243,12 +252,13 @@ impl ChangePrinter {
             }
             history.polls += 1;
 
-            let is_progress = match row.status.phase {
+            let is_recovery_step = match row.status.phase {
                 Some(phase) => matches!(phase, RecoveryPhase::Recovering | RecoveryPhase::Following),
-                // A validator that is voting again has finished its recovery.
+                // The last step is voting again. It counts only if the validator was asked to recover and an earlier
+                // state was printed, because otherwise the validator may never have stopped.
                 None => row.is_voting && row.request.is_some() && !history.last_printed.is_empty(),
             };
-            let is_due = is_progress || row.restore_message.is_some() || history.polls >= POLLS_BEFORE_PRINTING;
+            let is_due = is_recovery_step || row.restore_message.is_some() || history.polls >= POLLS_BEFORE_PRINTING;
 
             if is_due && history.last_printed != state {
                 history.last_printed = state.to_owned();
@@ -263,8 +273,9 @@ impl ChangePrinter {
 pub(super) fn show_plan(rows: &[Row], plan: &RecoveryPlan, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "The plan:")?;
     for row in rows {
+        // Each validator's copy of the plan names that validator's role.
         let role = match &row.status.plan {
-            Some(plan) => format!("; {}", plain(&plan_text::describe_role(plan))),
+            Some(validator_plan) => format!("; {}", plain(&plan_text::describe_role(validator_plan))),
             None => String::new(),
         };
         writeln!(out, "  {}: {}{role}", row.name, row.describe_volume())?;

@@ -3,7 +3,8 @@
 //! A recovery can lose ledgers that these nodes have already ingested, so the operator keeps them stopped. This command
 //! deletes their data with the user's permissions, which the operator lacks, and then sets [`labels::RESET`].
 //!
-//! A node stays stopped until that annotation is set, so the command can be interrupted and repeated.
+//! A node stays stopped until that annotation is set, so the command can be interrupted and repeated. Each such node is
+//! a [`Target`], whose [`Data`] says what to delete.
 
 mod target;
 
@@ -184,6 +185,7 @@ impl Reset {
             return Err(ResetError::Changed);
         }
 
+        // A database is `InUse` if a Horizon node that is not being reset shares it. Such a target stays stopped.
         let (blocked, resettable): (Vec<_>, Vec<_>) =
             targets.iter().partition(|target| matches!(target.data, Data::InUse(_)));
 
@@ -195,11 +197,12 @@ impl Reset {
             match data {
                 Data::Pvc(pvc) => self.delete::<PersistentVolumeClaim>(pvc).await?,
                 Data::Database { .. } => Box::pin(self.empty_database(name, data, out)).await?,
-                Data::Shared(_) | Data::InUse(_) => continue,
+                Data::AlreadyClean(_) | Data::InUse(_) => continue,
             }
             writeln!(out, "  {name}: its data is deleted")?;
         }
 
+        // The annotation names the recovery plan, so that it does not also apply to a later recovery.
         let nodes = self.api::<CompleteNode>();
         for Target { name, plan_hash, .. } in &resettable {
             let patch = Patch::Merge(json!({ "metadata": { "annotations": { labels::RESET: plan_hash } } }));
@@ -251,7 +254,7 @@ impl Reset {
         let image = self.psql_image.as_ref().unwrap_or(&default_image);
         let pod: Box<Pod> = serde_json::from_value(target::psql_pod(&deployment, &name, image))?;
 
-        // A pod left by an interrupted run must not empty the database after Horizon has started.
+        // Delete any pod left by an interrupted run, or it could empty the database after Horizon has started.
         let pods = self.api::<Pod>();
         if let Some(existing) = deadline(pods.get_metadata_opt(&name)).await? {
             if existing.owner_references() != pod.owner_references() {

@@ -36,7 +36,7 @@ pub(super) enum Data {
         key: String,
     },
     /// The database was already emptied or verified for the named Horizon node, under the same plan.
-    Shared(String),
+    AlreadyClean(String),
     /// The database may contain lost ledgers, but the named Horizon node is using it. The target stays stopped.
     InUse(String),
 }
@@ -48,7 +48,7 @@ impl fmt::Display for Data {
             Self::Database { secret, .. } => {
                 write!(f, "everything in schema public of the database in Secret {secret}")
             }
-            Self::Shared(other) => write!(f, "nothing, because {other} uses its database and needs no reset"),
+            Self::AlreadyClean(other) => write!(f, "nothing, because {other} uses its database and needs no reset"),
             Self::InUse(other) => write!(f, "nothing, and it stays stopped, because {other} uses its database"),
         }
     }
@@ -75,17 +75,19 @@ fn target_for_node(node: &CompleteNode, all_nodes: &[CompleteNode]) -> Option<Ta
     Some(Target { name, plan_hash, data })
 }
 
+/// Decides whether a Horizon node's database can be emptied, given the other nodes that share it.
 fn horizon_data(node: &CompleteNode, all_nodes: &[CompleteNode], plan_hash: &String) -> Option<Data> {
     let database = desired_database(node);
 
-    // Look for a node that shares the database and is not being reset. Prefer a node that shows the data to be clean.
-    let other_user = all_nodes
+    // Look for a node that shares the database and is not being reset. Prefer a node whose data is known to be clean,
+    // because that proves that the shared database needs no reset.
+    let sharing_node = all_nodes
         .iter()
         .filter(|other| desired_database(other) == database && pending_reset(other).is_none())
         .max_by_key(|other| has_clean_data(other, plan_hash));
 
-    match other_user {
-        Some(other) if has_clean_data(other, plan_hash) => Some(Data::Shared(other.name_any())),
+    match sharing_node {
+        Some(other) if has_clean_data(other, plan_hash) => Some(Data::AlreadyClean(other.name_any())),
         Some(other) => Some(Data::InUse(other.name_any())),
         None => database,
     }
@@ -140,7 +142,8 @@ pub(super) fn deployed_database(deployment: &Value) -> Option<Data> {
     })
 }
 
-/// Builds a pod from Horizon's template that runs psql instead, so that the credentials never leave the cluster.
+/// Builds a pod from Horizon's pod template, with psql in place of Horizon. The pod reads the same Secret, so the
+/// database credentials never leave the cluster.
 pub(super) fn psql_pod(deployment: &Value, name: &str, image: &str) -> Value {
     let mut spec = deployment["spec"]["template"]["spec"].clone();
     let mut horizon = spec["containers"][0].take();
@@ -214,7 +217,7 @@ mod tests {
                 secret: "a".into(),
                 key: labels::DATABASE_URL_KEY.into(),
             },
-            Data::Shared("writer".into()),
+            Data::AlreadyClean("writer".into()),
         ];
         assert_eq!(
             found.into_iter().map(|target| target.data).collect::<Vec<_>>(),

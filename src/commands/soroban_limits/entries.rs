@@ -99,7 +99,8 @@ pub(super) const ENTRIES: [(u32, Name, &[Field]); 10] = [
     ]),
 ];
 
-/// Constraints `(high, low, gap)` that require `high >= low + gap`. stellar-core enforces them in
+/// Constraints `(high, low, gap)` between two fields, which require `high >= low + gap`. For example, a ledger must
+/// allow at least as many instructions as one transaction. stellar-core enforces them in
 /// `SorobanNetworkConfig::isValidConfigSettingEntry`.
 pub(super) const ORDER_CONSTRAINTS: [(Name, Name, i64); 8] = [
     ("ledger_max_instructions", "tx_max_instructions", 0),

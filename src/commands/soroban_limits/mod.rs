@@ -3,11 +3,12 @@
 //! Validators vote on settings that a contract has written to the ledger (see `docs/software/soroban-settings.md` in
 //! stellar-core). The command therefore:
 //!
-//! 1. Submits the transactions that store the proposed settings under a key.
-//! 2. Sets that key as `upgrades.sorobanSettingsKey` on every validator, which starts the vote.
-//! 3. Waits for the new limits, and removes the key again.
+//! 1. Submits the transactions that store the proposed settings on the ledger. A *settings key* identifies that entry.
+//! 2. Sets `upgrades.sorobanSettingsKey` to that key on every validator, which starts the vote.
+//! 3. Waits for the new limits, and removes the field again.
 //!
-//! The command keeps no state. After an interruption, it proposes whatever is still too low and removes its old key.
+//! The command keeps no state. If it is run again after an interruption, it proposes whatever is still too low, and
+//! removes the settings key that the earlier run left in the specs.
 
 mod container;
 mod entries;
@@ -45,7 +46,8 @@ use target::{FileError, Target};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How many sequence numbers are tried. An account's number cannot be looked up without a Horizon or RPC node.
+/// How many sequence numbers are tried for the paying account. Without a Horizon or RPC node to look up the account's
+/// current number, the command has to guess.
 const MAX_SEQUENCE_GUESSES: i64 = 50;
 
 /// Arguments of `soroban-limits`.
@@ -167,7 +169,7 @@ impl SorobanLimitsArgs {
 
         // Do not replace a vote that the user has configured.
         for validator in &group.validators {
-            if settings_key(validator).is_some_and(|key| !settings.is_own_key(&key)) {
+            if settings_key(validator).is_some_and(|key| !settings.is_key_from_this_command(&key)) {
                 return Err(LimitsError::OtherKey(validator.name_any()));
             }
         }
@@ -210,7 +212,8 @@ fn meets_target(soroban_info: &str, target: &Target) -> bool {
     Settings::parse(soroban_info, target).is_some_and(|settings| settings.upgrade().is_none())
 }
 
-/// Returns the validator's `upgrades` field. An invalid field counts as empty, so that it is never removed.
+/// Returns the validator's `upgrades` field. An invalid field is returned as empty rather than as `None`, which would
+/// make [`key_removal_patch`] delete the whole field.
 fn configured_upgrades(validator: &CompleteNode) -> Option<Upgrades> {
     let upgrades = validator.added.spec.validator_config.upgrades.as_ref()?;
     Some(upgrades.read().unwrap_or_default())
@@ -222,7 +225,8 @@ fn settings_key(validator: &CompleteNode) -> Option<String> {
 
 /// Returns the merge patch that removes the key from `upgrades`, given that field's value when the command started.
 ///
-/// If the field exists only for the key, the whole field is removed. That returns control of the votes to the user.
+/// If `upgrades` was absent or contained only the key, the patch is `null`, which removes the whole field. An empty
+/// `upgrades` would leave the operator, rather than the user, in control of the validator's upgrade votes.
 fn key_removal_patch(original: Option<Upgrades>) -> Value {
     let Some(mut upgrades) = original else {
         return Value::Null;
@@ -325,6 +329,7 @@ impl Group {
             }
         }
 
+        // Wait until stellar-core can read the proposed settings from the ledger.
         let command = format!("dumpproposedsettings?blob={}", encode_query_value(&key));
         self.poll_until(&command, |response| response.contains("ConfigSettingsEntries"))
             .await?;
@@ -398,7 +403,7 @@ impl Group {
     /// Removes the keys that an interrupted run of this command left behind.
     async fn remove_leftover_keys(&self, settings: &Settings, out: &mut dyn Write) -> Result<(), LimitsError> {
         for validator in &self.validators {
-            if settings_key(validator).is_some_and(|key| settings.is_own_key(&key)) {
+            if settings_key(validator).is_some_and(|key| settings.is_key_from_this_command(&key)) {
                 self.remove_key(validator).await?;
                 writeln!(out, "Removed the key of an earlier run from {}.", validator.name_any())?;
             }

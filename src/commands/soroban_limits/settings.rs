@@ -1,6 +1,9 @@
 //! Compares a network's Soroban settings with the desired limits, and encodes the upgrade that raises them.
 //!
 //! A limit is never lowered, and the upgrade contains only the entries in which some limit is too low.
+//!
+//! [`ENTRIES`] describes the XDR layout of the settings, and [`Target`] holds the desired values. The current values
+//! come from the JSON response to stellar-core's `sorobaninfo` command, in which a [`Pointer`] locates each field.
 
 use std::fmt;
 
@@ -59,8 +62,10 @@ impl Entry {
                     }
                     current.max(desired)
                 }
+                // The field is not a limit, so it keeps its current value.
                 Kept(pointer) => soroban_info.pointer(pointer)?.as_i64()?,
-                Unreported(name, testnet) => *target.values.get(name).unwrap_or(&testnet),
+                // `sorobaninfo` omits the field, so its current value is unknown and cannot be kept.
+                Unreported(name, testnet_value) => *target.values.get(name).unwrap_or(&testnet_value),
             };
 
             match width {
@@ -104,7 +109,7 @@ impl Settings {
     }
 
     /// Returns `true` if a `sorobanSettingsKey` refers to this command's upgrade, whether or not the vote has passed.
-    pub(super) fn is_own_key(&self, key: &str) -> bool {
+    pub(super) fn is_key_from_this_command(&self, key: &str) -> bool {
         // The key is a 32-byte contract ID, followed by the hash of the upgrade.
         let key = STANDARD.decode(key).unwrap_or_default();
         let hash = key.get(32..).unwrap_or_default();
@@ -112,7 +117,8 @@ impl Settings {
             return true;
         }
 
-        // After the vote there is no way to tell which entries were too low, so try every non-empty subset.
+        // An earlier run proposed only the entries that were too low. After the vote there is no way to tell which
+        // those were, so try every non-empty subset. Ten entries have 1,023 of them.
         let subset_count = 1_u32 << self.0.len();
         (1..subset_count).any(|mask| self.hash_subset(mask).as_slice() == hash)
     }
@@ -222,8 +228,11 @@ mod tests {
             let hash = digest::sha256(&STANDARD.decode(before.upgrade().unwrap()).unwrap());
             let own = STANDARD.encode([[7; 32], hash].concat());
             for settings in [before, after] {
-                assert!(settings.is_own_key(&own) && settings.is_own_key(RECORDED_KEY));
-                assert!(!settings.is_own_key(&STANDARD.encode([7; 64])) && !settings.is_own_key(""));
+                assert!(settings.is_key_from_this_command(&own) && settings.is_key_from_this_command(RECORDED_KEY));
+                assert!(
+                    !settings.is_key_from_this_command(&STANDARD.encode([7; 64]))
+                        && !settings.is_key_from_this_command("")
+                );
             }
         }
     }

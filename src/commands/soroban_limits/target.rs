@@ -1,6 +1,9 @@
 //! Loads the limits that `soroban-limits` should reach: testnet's values, or those in the user's settings file.
 //!
 //! A settings file is a `ConfigUpgradeSet` in JSON. It is validated here, before any transaction is submitted.
+//!
+//! Settings are grouped into *entries*, such as `contract_compute_v0`, each with numeric *fields*. [`ENTRIES`] lists
+//! the entries that the command can change, as `(ID, name, fields)`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -24,10 +27,10 @@ pub(crate) enum FileError {
     Format(usize),
     #[error("the file contains {0} twice: remove one of the entries")]
     Duplicate(Name),
-    #[error("{0} needs a whole number from {1} to {2}")]
-    Number(Name, i64, i64),
-    #[error("{0} is too low for {1}, and stellar-core would refuse that: raise it")]
-    Order(Name, Name),
+    #[error("{field} needs a whole number from {min} to {max}")]
+    Number { field: Name, min: i64, max: i64 },
+    #[error("{high_name} is too low for {low_name}, and stellar-core would refuse that: raise it")]
+    Order { high_name: Name, low_name: Name },
     #[error("the file has no entry with a limit, such as contract_compute_v0")]
     NoLimit,
 }
@@ -37,6 +40,7 @@ struct UpgradeSet {
     updated_entry: Vec<BTreeMap<String, Value>>,
 }
 
+/// The limits that the network should reach.
 #[derive(Debug, Default)]
 pub(super) struct Target {
     /// The desired value of each field.
@@ -62,7 +66,8 @@ impl Target {
             return Err(FileError::TooLarge);
         }
 
-        // Report only the line number. The parser's message may quote the file, which could be the seed file by mistake.
+        // Report only the line number. The parser's message may quote the file, which could be the seed file by
+        // mistake.
         let (text, _, _) = encoding_rs::UTF_8.decode(&bytes);
         let set: UpgradeSet = serde_json::from_str(&text).map_err(|error| FileError::Format(error.line()))?;
 
@@ -76,12 +81,13 @@ impl Target {
     }
 
     fn validate(&self) -> Result<(), FileError> {
+        // Some limits must cover others: a ledger must allow at least as much as one transaction, for example.
         for (high_name, low_name, min_gap) in ORDER_CONSTRAINTS {
             if let Some(high) = self.values.get(high_name)
                 && let Some(low) = self.values.get(low_name)
                 && high - low < min_gap
             {
-                return Err(FileError::Order(high_name, low_name));
+                return Err(FileError::Order { high_name, low_name });
             }
         }
 
@@ -91,9 +97,9 @@ impl Target {
         Ok(())
     }
 
-    fn add_entry(&mut self, name: &str, entry: &Value) -> Result<(), FileError> {
-        let Some(&(_, name, fields)) = ENTRIES.iter().find(|(_, known, _)| *known == name) else {
-            self.skipped.push(truncate(plain(name), 64));
+    fn add_entry(&mut self, name_in_file: &str, entry: &Value) -> Result<(), FileError> {
+        let Some(&(_, name, fields)) = ENTRIES.iter().find(|(_, known, _)| *known == name_in_file) else {
+            self.skipped.push(truncate(plain(name_in_file), 64));
             return Ok(());
         };
 
@@ -113,7 +119,7 @@ impl Target {
             let value = if field == name { entry } else { &entry[field] };
             let number = parse_integer(value)
                 .filter(|number| (min..=max).contains(number))
-                .ok_or(FileError::Number(field, min, max))?;
+                .ok_or(FileError::Number { field, min, max })?;
             if self.values.insert(field, number).is_some() {
                 return Err(FileError::Duplicate(name));
             }

@@ -78,6 +78,7 @@ impl WaitArgs {
         let mut objects = read_namespace(&client, &namespace).await?;
         let components = objects.components();
 
+        // These are the selected peer lists that have user-managed nodes.
         let mut peer_lists = joined_peer_lists(&client, &namespace, out).await?;
         peer_lists.retain(|peer_list| self.network.includes(peer_list, &components));
 
@@ -98,6 +99,8 @@ impl WaitArgs {
             if group_has_no_stellar_nodes || namespace_has_no_stellar_nodes {
                 return Ok(ExitCode::SUCCESS);
             }
+
+            // The wait may have been long, so read the objects again.
             objects = read_namespace(&client, &namespace).await?;
         }
 
@@ -134,7 +137,8 @@ impl WaitArgs {
 
 /// Returns the peer lists that user-managed nodes have joined.
 ///
-/// A missing permission causes only a warning, because waiting for StellarNodes must not require access to StatefulSets.
+/// A missing permission causes only a warning, because waiting for StellarNodes must not require access to
+/// StatefulSets.
 async fn joined_peer_lists(
     client: &Client,
     namespace: &str,

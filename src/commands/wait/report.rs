@@ -1,7 +1,9 @@
 //! Decides what `wait` prints after each poll.
 //!
-//! A quick start prints one line per completed stage. If a stage takes longer, the report explains what blocks it, and
-//! eventually suggests a log to read. All times are measured from the start of the command.
+//! Start-up consists of ordered [`Stage`]s. Each has a [`Goal`] and, until that is reached, a [`Blocker`].
+//!
+//! If all goes well, one line is printed per completed stage. If a stage takes longer, the report explains what blocks
+//! it, and eventually suggests a log to read. All times are measured from the start of the command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -46,7 +48,8 @@ impl Report {
             };
             self.completed.remove(goal);
 
-            // Later stages normally wait for the first blocked stage, so only their own faults need explaining.
+            // Explain the first blocked stage. Later stages normally just wait for it, so explain those only if they
+            // have a fault, which would persist even after the earlier stages complete.
             if !is_blocked || blocker.is_fault {
                 lines.extend(self.explain(*goal, blocker, now, is_last));
             }

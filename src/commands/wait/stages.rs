@@ -201,6 +201,8 @@ fn check_consensus(validators: &[&CompleteNode], pods: &[Pod]) -> Option<Blocker
     check_any_node(validators, pods, |node| is_true(node, ConditionType::Voting.as_str()))
 }
 
+/// Returns `true` if the validator has upgrades in its spec or an `Upgraded` condition, so that its status shows
+/// whether the network has been upgraded.
 fn reports_protocol(node: &CompleteNode) -> bool {
     node.added.spec.validator_config.upgrades.is_some() || find_condition(node, upgrade_votes::CONDITION).is_some()
 }
@@ -229,7 +231,8 @@ fn is_serving(node: &CompleteNode) -> bool {
     ready_replicas.unwrap_or(0) > 0 && is_true(node, ConditionType::Ready.as_str())
 }
 
-/// Checks that at least one node is done. When choosing a blocker, this prefers active nodes, and among those a fault.
+/// Checks that at least one node is done. If none is, this returns the blocker of one node, preferring a node that is
+/// not suspended, and then a node with a fault.
 fn check_any_node(nodes: &[&CompleteNode], pods: &[Pod], is_done: impl Fn(&CompleteNode) -> bool) -> Option<Blocker> {
     if nodes.iter().any(|node| is_done(node)) {
         return None;
@@ -254,8 +257,12 @@ fn diagnose_node(node: &CompleteNode, pods: &[Pod]) -> Blocker {
     }
 
     if let Some(condition) = most_relevant_condition(node) {
-        // The reason of `Stalled` is the type of another condition, which has the details.
-        let message = find_condition(node, condition.reason).map_or(condition.message, |cause| &cause.message);
+        // `Stalled` only summarises another condition, and names that condition's type as its reason, for example
+        // `ConfigInvalid`. If the reason names a condition, show that condition's message.
+        let message = match find_condition(node, condition.reason) {
+            Some(cause) => cause.message.as_str(),
+            None => condition.message,
+        };
         return Blocker {
             is_fault: condition.severity == Severity::NeedsUser,
             ..Blocker::pending(&name, message)
@@ -276,7 +283,10 @@ fn diagnose_node(node: &CompleteNode, pods: &[Pod]) -> Blocker {
     }
 }
 
-/// Returns the most severe condition that explains more than the pod's status does.
+/// Returns the most severe condition that explains why a node is not up.
+///
+/// Of the conditions that merely report a wait, only `PodBlocked` and `Ledger` say more than the pod's status does. At
+/// equal severity, an unreachable machine comes first, then `Stalled`, then `PodBlocked`.
 fn most_relevant_condition(node: &CompleteNode) -> Option<Condition<'_>> {
     Condition::stored(&node.base)
         .map(|(condition, _)| condition)

@@ -1,7 +1,7 @@
 //! Waits until every user-managed node runs its newest pod template and is in sync with the network.
 //!
-//! A StatefulSet's status does not show this, so the command runs the operator's planning code locally, as `peers` does.
-//! Pods are replaced one at a time, so the timeout restarts whenever a node begins or finishes its restart.
+//! A StatefulSet's status does not show this, so the command runs the operator's planning code locally, as `peers`
+//! does. Pods are replaced one at a time, so the timeout restarts whenever a node begins or finishes its restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -18,7 +18,8 @@ use crate::controller::model::severity::Severity;
 use crate::controller::user_managed::condition::NOT_IN_SYNC;
 use crate::run::connection::Connection;
 
-/// How long a failure must persist to end the wait. Kubernetes and the operator may not have seen a rollback yet.
+/// How long a failure must persist to end the wait. If the user has just rolled back a bad change, the old failure
+/// stays visible until Kubernetes and the operator notice the rollback.
 const FAILURE_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// The state of one user-managed node.
@@ -87,11 +88,12 @@ fn node_states(plans: &[(OperatorState, Plan)], peer_lists: &BTreeSet<String>) -
                 message: condition.message.clone(),
             };
 
-            // Right after a change, the old pod is still healthy.
-            let is_spec_observed = validator.workload.as_ref().is_some_and(|workload| workload.observed);
-            let is_current =
-                is_spec_observed && !validator.is_outdated() && node.stateful_set.requested_restart.is_none();
-            if state.severity == Severity::Healthy && validator.is_wanted() && !is_current {
+            // Right after a change or a restart request, the old pod is still healthy. Keep waiting for its successor.
+            let has_kubernetes_seen_spec = validator.workload.as_ref().is_some_and(|workload| workload.observed);
+            let is_pod_current =
+                has_kubernetes_seen_spec && !validator.is_outdated() && node.stateful_set.requested_restart.is_none();
+            let should_run = validator.is_wanted();
+            if state.severity == Severity::Healthy && should_run && !is_pod_current {
                 state.severity = Severity::Waiting;
                 state.message = "waiting for the pod to be replaced".to_owned();
             }
@@ -144,7 +146,7 @@ impl Progress {
         let rolling = states.iter().find(|state| state.is_rolling());
 
         let failing = states.iter().find(|state| {
-            // In a halted network, the pod that is being replaced may restore the quorum.
+            // Being out of sync is no failure while a pod is being replaced, as the new pod may restore the quorum.
             let may_recover = rolling.is_some() && state.reason == NOT_IN_SYNC;
             state.severity == Severity::NeedsUser && !may_recover
         });

@@ -160,7 +160,7 @@ pub struct StatefulSetStatus {
     pub update_revision: Option<String>,
 }
 
-/// Treats `null` as an absent field, as k8s-openapi does. A single object that fails to parse would end the watch.
+/// Treats `null` as an absent field, as k8s-openapi does. Otherwise, one object with a `null` would end the watch.
 fn or_default<'de, D, T>(from: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -173,7 +173,7 @@ where
 pub(crate) fn metadata<'de, D: Deserializer<'de>>(from: D) -> Result<ObjectMeta, D::Error> {
     #[derive(Default, Deserialize)]
     #[serde(default, rename_all = "camelCase")]
-    struct Read {
+    struct ReducedMetadata {
         annotations: Option<BTreeMap<String, String>>,
         creation_timestamp: Option<Time>,
         deletion_timestamp: Option<Time>,
@@ -186,18 +186,18 @@ pub(crate) fn metadata<'de, D: Deserializer<'de>>(from: D) -> Result<ObjectMeta,
         uid: Option<String>,
     }
 
-    let read: Read = or_default(from)?;
+    let reduced: ReducedMetadata = or_default(from)?;
     Ok(ObjectMeta {
-        annotations: read.annotations,
-        creation_timestamp: read.creation_timestamp,
-        deletion_timestamp: read.deletion_timestamp,
-        generation: read.generation,
-        labels: read.labels,
-        name: read.name,
-        namespace: read.namespace,
-        owner_references: read.owner_references,
-        resource_version: read.resource_version,
-        uid: read.uid,
+        annotations: reduced.annotations,
+        creation_timestamp: reduced.creation_timestamp,
+        deletion_timestamp: reduced.deletion_timestamp,
+        generation: reduced.generation,
+        labels: reduced.labels,
+        name: reduced.name,
+        namespace: reduced.namespace,
+        owner_references: reduced.owner_references,
+        resource_version: reduced.resource_version,
+        uid: reduced.uid,
         ..ObjectMeta::default()
     })
 }

@@ -120,7 +120,7 @@ impl Table {
             return None;
         }
 
-        // In a tie, the connecting client gives way.
+        // If the connecting client is tied for the most connections, close one of its own.
         counts
             .into_iter()
             .max_by_key(|(client, count)| (*count, *client == new_client))
