@@ -157,7 +157,8 @@ pub async fn trigger_rolling_update(client: &Client, namespace: &str) -> Result<
                 uid,
                 resource_version,
             } => apply::delete_pod(client, &node.namespace, name, uid, resource_version).await?,
-            // This slot belongs to an operator.
+            // `GiveBack` returns a slot unused. This function never grants a slot for a spec change, so such a slot is
+            // left to the operator that granted it.
             Step::GiveBack(slot) if slot.cause == Cause::SpecChanged => {}
             Step::GiveBack(slot) => apply::give_back(client, &observed.snapshot, slot).await?,
             Step::ApplyTemplate(_) => {}
@@ -220,6 +221,7 @@ async fn read_namespace(client: &Client, namespace: &str) -> Result<Observed, Ap
         .map(into_arcs)
         .concat(),
         lists: into_arcs(deadline(config_maps.list(&lists_and_slots)).await?),
+        // These show whether somebody else's ConfigMap already has the name of a peer list.
         foreign: into_arcs(deadline(config_maps.list_metadata(&all)).await?),
         budgets: into_arcs(deadline(budgets.list(&group_budgets)).await?),
         leases: into_arcs(deadline(leases.list(&lists_and_slots)).await?),

@@ -104,6 +104,9 @@ async fn reconcile_cached(cached: &CachedNode, context: &Context) -> Result<Acti
     Box::pin(reconcile_node(node, is_stopped_by_recovery, context)).await
 }
 
+/// Reads, decides and writes for up to [`MAX_PASSES`] passes, and then reports the status.
+///
+/// `complete` pairs the released StellarNode type (`base`) with the spec fields that were added later.
 async fn reconcile_node(
     complete: Node<'_>,
     is_stopped_by_recovery: bool,
@@ -112,6 +115,7 @@ async fn reconcile_node(
     let node = complete.base;
     let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
 
+    // The upstream is the set of validators that the operator chooses for a Horizon or RPC node to follow.
     let upstream = context.reader.upstream(node);
     let built = match &upstream {
         Some(Ok(upstream)) => {
@@ -135,7 +139,8 @@ async fn reconcile_node(
             }
         }
 
-        // The guard is held during the writes, so that no other validator starts with the same seed meanwhile.
+        // `start_guard` locks the seed and the database of a validator that is about to start. It is held during the
+        // writes, so that no other validator starts with them meanwhile. `claim` records this node as their user.
         if decision.starts
             && let Some(guard) = &start_guard
         {

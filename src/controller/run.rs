@@ -110,6 +110,7 @@ async fn reconcile_nodes(
     settings: &BuildSettings,
     options: &Options,
 ) {
+    // Wait until the StellarNode cache is filled and up to date, so that a new leader does not act on stale specs.
     wait_for_stores(std::slice::from_ref(nodes)).await;
     Cache::new(nodes, part).catch_up(client, IfForbidden::Wait).await;
 
@@ -139,7 +140,8 @@ async fn reconcile_nodes(
         .debounce(options.settle)
         .concurrency(MAX_CONCURRENT_RECONCILES);
 
-    // The caches watch StellarNodes and StatefulSets. The other kinds are watched here, by their metadata alone.
+    // The shared caches already watch StellarNodes and StatefulSets, so the controller gets an empty stream of its own
+    // and is triggered by them. The other kinds are watched here, by their metadata alone.
     let controller = Controller::for_stream(stream::pending(), nodes.clone())
         .with_config(config)
         .reconcile_on(caches.triggers(nodes.clone()))

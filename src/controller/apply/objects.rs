@@ -94,7 +94,8 @@ pub(crate) async fn annotate_stateful_set(
 pub(crate) async fn ensure_config_map(api: &Api<ConfigMap>, desired: &Value) -> Result<(), ApplyError> {
     let name = desired["metadata"]["name"].as_str().unwrap_or_default();
     let existing = deadline(api.get_opt(name)).await?;
-    if !resources::lacks(existing.as_ref(), desired)? {
+    let needs_write = resources::lacks(existing.as_ref(), desired)?;
+    if !needs_write {
         return Ok(());
     }
 

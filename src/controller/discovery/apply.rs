@@ -6,6 +6,9 @@
 //!
 //! Annotations, peer lists and slots are written as merge patches with a `resourceVersion`. A server-side apply of a
 //! single annotation would remove all other fields of the same field manager.
+//!
+//! Several functions have released names that only say what they write, such as [`record`], [`list`] and [`slots`].
+//! A validator's `workload` is its StatefulSet.
 
 use std::collections::BTreeMap;
 
@@ -88,8 +91,9 @@ pub async fn list(
         return Ok(());
     };
 
-    // The cache drops data that is too large to be a peer list, so the keys to remove may be unknown.
-    if seen.list.is_none() && seen.data.is_empty() {
+    // The cache drops data that is too large to be a peer list. A merge patch cannot remove keys that it does not name.
+    let may_have_unknown_keys = seen.list.is_none() && seen.data.is_empty();
+    if may_have_unknown_keys {
         return replace_list_data(&api, write, seen, &labels).await;
     }
 
@@ -188,7 +192,8 @@ pub(super) async fn write_budget_with(
 
 /// Sets the optional fields that `budget` omits to `null`, so that a merge patch removes their old values.
 fn nullify_unset_budget_fields(budget: &mut Value) {
-    // Mutable indexing inserts `null` for a missing key. These two fields are mutually exclusive.
+    // A budget may have only one of these limits. Each assignment keeps a value that is present, and turns a missing
+    // key into `null`.
     for limit in ["minAvailable", "maxUnavailable"] {
         budget["spec"][limit] = budget["spec"][limit].take();
     }
@@ -212,7 +217,7 @@ pub async fn slots(
     write_slots_with_record(client, operator_namespace, network, seen, planned, None).await
 }
 
-/// Like [`slots`], but also writes the rollout record. If `record` is `None`, the stored record is kept.
+/// Like [`slots`], but also writes `record`, the history of the current rollout. `None` keeps the stored history.
 pub(super) async fn write_slots_with_record(
     client: &Client,
     operator_namespace: &str,
@@ -241,7 +246,11 @@ pub(crate) fn lease_body(
     planned: &PlannedSlots,
     record: Option<&RolloutRecord>,
 ) -> Result<Value, serde_json::Error> {
-    let PlannedSlots { slots, served, joined } = planned;
+    let PlannedSlots {
+        slots,
+        served: last_slot_by_namespace,
+        joined: joined_peer_lists,
+    } = planned;
     let name = labels::slots_lease_name(network);
     let holders: Vec<String> = slots.iter().map(|slot| slot.node.to_string()).collect();
     let mut body = json!({
@@ -260,11 +269,11 @@ pub(crate) fn lease_body(
         annotations[labels::SLOTS_SERVED] = Value::Null;
         annotations[labels::JOINED_LISTS] = Value::Null;
     }
-    if !served.is_empty() {
-        annotations[labels::SLOTS_SERVED] = json_annotation(Some(served))?;
+    if !last_slot_by_namespace.is_empty() {
+        annotations[labels::SLOTS_SERVED] = json_annotation(Some(last_slot_by_namespace))?;
     }
-    if !joined.is_empty() {
-        annotations[labels::JOINED_LISTS] = json_annotation(Some(joined))?;
+    if !joined_peer_lists.is_empty() {
+        annotations[labels::JOINED_LISTS] = json_annotation(Some(joined_peer_lists))?;
     }
     if record.is_some() {
         annotations[labels::ROLLOUT] = json_annotation(record)?;
@@ -295,8 +304,9 @@ pub(crate) fn restart_patch(snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Re
     };
 
     let mut annotations = json!({ labels::RESTARTS: slot.since.to_string() });
-    if let Some(volume) = plan.recovery.lagging.get(&slot.node) {
-        annotations[labels::VOLUME] = json!(volume);
+    // For a validator that is stuck on an old ledger, a new volume name marks the volume as unverified.
+    if let Some(volume_name) = plan.recovery.lagging.get(&slot.node) {
+        annotations[labels::VOLUME] = json!(volume_name);
     }
 
     Ok(json!({
@@ -322,6 +332,7 @@ pub(super) async fn patch_user_managed(client: &Client, write: &UserManagedWrite
 
     match change {
         Change::Records => annotate_stateful_set(client, namespace, object, labels::MANAGER_ROLLOUT, patch).await?,
+        // These change the spec: `Restart` the pod template, and `Release` (the end of protection) the update strategy.
         Change::Restart | Change::Release => {
             let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
             deadline(sets.patch_metadata(object, &params, &Patch::Merge(patch))).await?;
@@ -348,7 +359,8 @@ pub(super) async fn patch_user_managed(client: &Client, write: &UserManagedWrite
     Ok(())
 }
 
-/// Marks a slot as returned unused. This changes the StatefulSet, so a replica with a stale cache cannot use the slot.
+/// Marks a slot as returned unused. The annotation changes the StatefulSet's resource version, so an operator replica
+/// with a stale cache can no longer restart the validator.
 pub async fn give_back(client: &Client, snapshot: &Snapshot, slot: &Slot) -> Result<(), ApplyError> {
     let workload = holder_workload(snapshot, slot)?;
     let patch = json!({ "metadata": {
@@ -377,14 +389,18 @@ pub(crate) async fn roll_out(
     let api: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
     let stored = deadline(api.get(&workload.name)).await?;
 
-    if slot.spec_hash != Some(template::wanted(node.base, &node.spec_hash(), Some(&stored))) {
+    let desired_template = template::wanted(node.base, &node.spec_hash(), Some(&stored));
+    if slot.spec_hash != Some(desired_template) {
         return Err(ApplyError::Outdated);
     }
 
     apply_template(client, workload, &stored, node, None, settings).await
 }
 
-/// Applies the node's new pod template. Fails if the slot is for a spec with fields that [`StellarNode`] cannot hold.
+/// Applies the node's new pod template, for callers of the public API.
+///
+/// [`StellarNode`] lacks the spec fields that later releases added. If the template depends on such a field, the spec
+/// hash does not match the slot's, and this function fails with [`ApplyError::Outdated`].
 pub async fn template(
     client: &Client,
     snapshot: &Snapshot,
@@ -395,7 +411,7 @@ pub async fn template(
     roll_out(client, snapshot, slot, Node::from_base(node), settings).await
 }
 
-/// Applies the base config and the StatefulSet built from the node's spec.
+/// Applies the ConfigMap with stellar-core's config and the StatefulSet, both built from the node's spec.
 ///
 /// `volume` is a new volume name for the pod template, which makes the next pod report its ledger before it starts.
 async fn apply_template(
@@ -414,7 +430,8 @@ async fn apply_template(
     if let Some(volume) = volume {
         resources::set_volume_name(&mut objects.stateful_set, volume);
     }
-    // Never scale down here. A suspended validator is only restarted while its quorum set still needs it.
+    // Keep a running pod even if the spec asks for none. A suspended validator is restarted only while a generated
+    // quorum set still needs its vote.
     objects.stateful_set["spec"]["replicas"] = json!(objects.replicas.max(workload.replicas.min(1)));
 
     let seen = Preconditions {
@@ -468,7 +485,8 @@ pub(super) async fn stop_for_inspection(
     }
 
     let is_workload_unchanged = stored.metadata.resource_version.as_ref() == Some(&workload.resource_version);
-    if is_workload_unchanged && workload.is_outdated(pod) && !workload.waits_for_person {
+    let has_manual_update_strategy = workload.waits_for_person;
+    if is_workload_unchanged && workload.is_outdated(pod) && !has_manual_update_strategy {
         delete_pod(client, namespace, &pod.name, &pod.uid, &pod.resource_version).await?;
     }
     Ok(false)

@@ -90,10 +90,10 @@ pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem>
 }
 
 fn describe_damaged_file(node: &NodeId, path: &str, is_restoring: bool) -> String {
-    let detail = if is_restoring {
-        "the restore will continue once the file is repaired"
+    let problem = if is_restoring {
+        format!("{path} is missing or damaged in the backup, and the restore will continue once the file is repaired")
     } else {
-        "in this validator's archive"
+        format!("{path} is missing or damaged in the backup, and in this validator's archive")
     };
     let advice = if !is_restoring && let Some(command) = packing_command(node, path) {
         format!("Rebuild it from the data volume with `{command}`")
@@ -101,15 +101,14 @@ fn describe_damaged_file(node: &NodeId, path: &str, is_restoring: bool) -> Strin
         "Run `stellar-operator backup verify` to see what can be restored".to_owned()
     };
 
-    format!(
-        "{path} is missing or damaged in the backup, and {detail}. {advice}; see docs/backup.md, \"A damaged file\""
-    )
+    format!("{problem}. {advice}; see docs/backup.md, \"A damaged file\"")
 }
 
 /// Returns a command that recreates a lost bucket file in the validator's archive, or `None` for any other file.
 ///
-/// stellar-core never publishes a bucket twice (`StateSnapshot.cpp`), but keeps an uncompressed copy of each current
-/// bucket. `path` comes from the pod and is untrusted, so only a validated hash goes into the command.
+/// A bucket is a file of ledger entries, named by its hash. stellar-core never publishes a bucket twice
+/// (`StateSnapshot.cpp`), but keeps an uncompressed copy of each current bucket, which the command compresses again.
+/// `path` comes from the pod and is untrusted, so only a validated hash goes into the command.
 fn packing_command(node: &NodeId, path: &str) -> Option<String> {
     let (_, hash) = path.strip_suffix(".xdr.gz")?.rsplit_once("/bucket-")?;
     if hash.len() != 64 || !hash.bytes().all(|digit| digit.is_ascii_hexdigit()) {

@@ -3,6 +3,9 @@
 //! Planning is a pure function: it calls no API, reads no clock and keeps no state between cycles (rule R1). The rules
 //! themselves live in `peering`, `recovery`, `rollout`, `organisation`, `upgrades` and `status::peers`. This module
 //! calls them in the right order and combines their results.
+//!
+//! Here, a *report* is discovery's part of a node's status, a *finding* is one condition in a report, and a *need* is a
+//! reason to restart a validator. A validator's `workload` is its StatefulSet.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,6 +122,7 @@ pub struct ListRemoval {
 
 /// Builds the plan for one discovery cycle.
 pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
+    // The pattern lists every field, so that a new input fails to compile until it is considered here.
     let Observed {
         snapshot,
         roster,
@@ -139,7 +143,11 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         spacing: _,
     } = observed;
 
-    let (mut plan, group_decisions, quorum_blockers) = plan_groups(observed, options);
+    let PlannedGroups {
+        mut plan,
+        group_decisions,
+        quorum_blockers,
+    } = plan_groups(observed, options);
     plan.upgrades = upgrades::plan(snapshot, roster, node_versions);
 
     // Add what the pods have reported to each node's status.
@@ -183,36 +191,33 @@ pub(crate) fn pvc_namespaces<'a>(observed: &'a Observed, options: &Options) -> B
     namespaces
 }
 
+/// The result of [`plan_groups`].
+struct PlannedGroups {
+    plan: Plan,
+    /// The input for planning the writes to user-managed nodes.
+    group_decisions: GroupDecisions,
+    /// The input for explaining why a validator is not voting.
+    quorum_blockers: QuorumBlockers,
+}
+
+/// The reasons why each validator needs a restart.
+type RestartNeeds = BTreeMap<NodeId, Vec<Need>>;
+
 /// Plans the peer lists, recoveries, restarts and quorum sets of all groups.
-///
-/// Also returns the intermediate results that [`make_plan`] needs for user-managed nodes and the `Voting` condition.
-fn plan_groups(observed: &Observed, options: &Options) -> (Plan, GroupDecisions, QuorumBlockers) {
+fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
     let Observed {
-        snapshot,
         roster,
         volumes,
         consumers,
         ..
     } = observed;
 
-    // A suspended validator that a generated quorum set still needs is treated as running.
-    let departing = DepartingValidators::new(snapshot, roster);
-    let snapshot = &*departing.still_running_in(snapshot);
+    // A departing validator is suspended, but must keep running while a generated quorum set needs its vote. It counts
+    // as running in `snapshot`, which is why the planners below receive `snapshot` in addition to `observed`.
+    let departing = DepartingValidators::new(&observed.snapshot, roster);
+    let snapshot = &*departing.still_running_in(&observed.snapshot);
     let groups = groups::form_with(snapshot, roster, options);
-
-    // Plan membership and peer lists, and collect the reasons why each validator needs a restart.
-    let mut plan = Plan::default();
-    let mut needs: BTreeMap<NodeId, Vec<Need>> = BTreeMap::new();
-    for group in &groups {
-        needs.extend(needs::for_stellar_nodes(snapshot, roster, options, group));
-        user_managed::restarts::add_template_needs(snapshot, roster, options, group, &mut needs);
-        for validator in group.validators.iter().chain(&group.other_network) {
-            plan.records
-                .extend(record_update(snapshot, roster, options, group, validator));
-        }
-        plan.lists.extend(list_update(group));
-    }
-    plan.removals = list_removals(snapshot);
+    let mut plan = plan_peer_lists(snapshot, roster, options, &groups);
 
     // The membership of a user-managed node is written together with its other annotations.
     let user_managed_members = plan
@@ -222,11 +227,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, GroupDecisions,
         .collect();
 
     let gate = Gate::new(observed, snapshot, options, &groups);
-    needs.extend(user_managed::restarts::pod_replacement_needs(
-        snapshot,
-        options,
-        &gate.user_managed,
-    ));
+    let mut needs = find_restart_needs(snapshot, roster, options, &groups, &gate);
 
     // Recovery changes which restarts are needed, so it is planned before any slot is granted.
     let input = Input {
@@ -238,6 +239,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, GroupDecisions,
     };
     let recovery = recovery::plan(input, &groups);
     restarts::adjust(input, &groups, &recovery, &mut needs);
+    // A validator that has left the quorum set is about to stop, so restarting it would be pointless.
     needs.retain(|node, _| !departing.has_left_the_set(node));
 
     let rollouts = RolloutPlanner {
@@ -249,35 +251,14 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, GroupDecisions,
     };
     rollouts.plan_slots(&recovery, &needs, &mut plan);
     let drains = rollouts.plan_budgets(&mut plan);
+    plan.add_reports_and_metrics(snapshot, options, &groups, &gate, &needs);
 
-    let mut reports = Vec::with_capacity(snapshot.validators.len());
-    for group in &groups {
-        let metrics = group_metrics::of_group(snapshot, group, &needs, &plan.slots, &gate.quorums);
-        reports.extend(peers::group_reports(
-            snapshot,
-            options,
-            group,
-            &needs,
-            &plan.slots,
-            &plan.rollout.holds,
-            metrics.connected,
-        ));
-        plan.group_metrics.push(metrics);
-    }
-    // The reports are nearly sorted, so building the map at once is faster than inserting them one by one.
-    plan.reports = reports.into_iter().collect();
-
+    // A generated quorum set reaches its validators through their status.
     let generator = Generator::new(snapshot, volumes, &departing, &recovery.compared, options);
     let mut quorum_blockers = QuorumBlockers::new();
     for group in &groups {
         let outcome = generator.generate(group);
-        report_quorum(
-            group,
-            outcome.as_ref(),
-            &departing,
-            &mut plan.reports,
-            &mut quorum_blockers,
-        );
+        quorum_blockers.extend(report_quorum(group, outcome.as_ref(), &departing, &mut plan.reports));
     }
     report_followers(&recovery, observed, &mut plan.reports);
 
@@ -288,12 +269,51 @@ fn plan_groups(observed: &Observed, options: &Options) -> (Plan, GroupDecisions,
     plan.organisations = gate.into_organisation_plan();
     plan.views = groups.into_iter().map(|group| (group.id, group.views)).collect();
 
-    let decisions = GroupDecisions {
+    let group_decisions = GroupDecisions {
         members: user_managed_members,
         restart_statuses,
         drains,
     };
-    (plan, decisions, quorum_blockers)
+    PlannedGroups {
+        plan,
+        group_decisions,
+        quorum_blockers,
+    }
+}
+
+/// Starts a plan with the changes to membership annotations and peer lists.
+fn plan_peer_lists(snapshot: &Snapshot, roster: &Roster, options: &Options, groups: &[Group<'_>]) -> Plan {
+    let mut plan = Plan::default();
+    for group in groups {
+        // The validators in `other_network` name this group's peer list, but have a different network passphrase.
+        for validator in group.validators.iter().chain(&group.other_network) {
+            plan.records
+                .extend(record_update(snapshot, roster, options, group, validator));
+        }
+        plan.lists.extend(list_update(group));
+    }
+    plan.removals = list_removals(snapshot);
+    plan
+}
+
+fn find_restart_needs(
+    snapshot: &Snapshot,
+    roster: &Roster,
+    options: &Options,
+    groups: &[Group<'_>],
+    gate: &Gate<'_>,
+) -> RestartNeeds {
+    let mut needs = RestartNeeds::new();
+    for group in groups {
+        needs.extend(needs::for_stellar_nodes(snapshot, roster, options, group));
+        user_managed::restarts::add_template_needs(snapshot, roster, options, group, &mut needs);
+    }
+    needs.extend(user_managed::restarts::pod_replacement_needs(
+        snapshot,
+        options,
+        &gate.user_managed,
+    ));
+    needs
 }
 
 fn list_update(group: &Group<'_>) -> Option<ListWrite> {
@@ -322,6 +342,34 @@ fn list_removals(snapshot: &Snapshot) -> Vec<ListRemoval> {
 }
 
 impl Plan {
+    /// Fills in `reports` and `group_metrics`. Both describe the restart slots, which must already be planned.
+    fn add_reports_and_metrics(
+        &mut self,
+        snapshot: &Snapshot,
+        options: &Options,
+        groups: &[Group<'_>],
+        gate: &Gate<'_>,
+        needs: &RestartNeeds,
+    ) {
+        let mut reports = Vec::with_capacity(snapshot.validators.len());
+        for group in groups {
+            let metrics = group_metrics::of_group(snapshot, group, needs, &self.slots, &gate.quorums);
+            reports.extend(peers::group_reports(
+                snapshot,
+                options,
+                group,
+                needs,
+                &self.slots,
+                &self.rollout.holds,
+                metrics.connected,
+            ));
+            self.group_metrics.push(metrics);
+        }
+
+        // The reports are nearly sorted, so building the map at once is faster than inserting them one by one.
+        self.reports = reports.into_iter().collect();
+    }
+
     /// Extends an entry of `reports` with the rest of the node's status, such as its recovery, upgrades and backup.
     pub(crate) fn complete_report(
         &self,
@@ -331,11 +379,16 @@ impl Plan {
         observed: &Observed,
     ) -> Report {
         let upgrades = self.upgrades.statuses.get(node).cloned().unwrap_or_default();
+
+        // A pod that this operator did not build may be Ready without voting, and the status should say so. But if
+        // another operator manages all StellarNodes (`--no-node-controller`), that operator's probes are trusted.
+        let manages_stellar_nodes = base.tells_progress;
+        let has_foreign_probe = manages_stellar_nodes && validator.is_some_and(Validator::has_foreign_pod);
+
         Report {
             is_pod_being_replaced: validator
                 .is_some_and(|validator| !validator.is_wanted() || !pod_matches_spec(validator, &base.conditions)),
-            // If another operator manages the StellarNodes, the readiness probes are its responsibility.
-            has_foreign_probe: base.tells_progress && validator.is_some_and(Validator::has_foreign_pod),
+            has_foreign_probe,
             base,
             ledger: self.recovery.conditions.get(node).cloned(),
             upgraded: upgrades.condition,
@@ -410,7 +463,8 @@ pub(super) fn lists_with_outdated_settings<'a>(
 
     let mut outdated = Vec::new();
     for (id, list) in &snapshot.lists {
-        if !list.ours || list.list.is_none() || list.settings.as_deref() == Some(settings) {
+        let is_valid_operator_list = list.ours && list.list.is_some();
+        if !is_valid_operator_list || list.settings.as_deref() == Some(settings) {
             continue;
         }
 
@@ -429,15 +483,19 @@ fn operator_namespace(annotation: &str) -> Option<String> {
 }
 
 /// Adds the group's generated quorum set, or the reason why there is none yet, to each validator that requests one.
+///
+/// Returns the validators whose next set is blocked until the user acts.
 fn report_quorum(
     group: &Group<'_>,
     outcome: Option<&Result<GeneratedSet, String>>,
     departing: &DepartingValidators,
     reports: &mut BTreeMap<NodeId, PeersReport>,
-    blockers: &mut QuorumBlockers,
-) {
+) -> QuorumBlockers {
+    let mut blockers = QuorumBlockers::new();
+
     for validator in group.validators.iter().chain(&group.other_network) {
-        let Some(requested) = &validator.made_quorum else {
+        // `made_quorum` is `None` unless the spec requests a generated set.
+        let Some(current_set) = validator.made_quorum.as_ref().map(|quorum| &quorum.present) else {
             continue;
         };
         let Some(report) = reports.get_mut(&validator.id) else {
@@ -445,19 +503,21 @@ fn report_quorum(
         };
 
         // The validator keeps its current set unless a new one is assigned below.
-        report.peers.quorum.clone_from(&requested.present);
+        report.peers.quorum.clone_from(current_set);
         if validator.network != group.network {
             continue;
         }
 
         match outcome {
             Some(Ok(generated)) => {
-                // The others still need a departing validator. Giving it a set that excludes it would only restart it.
+                // A departing validator does not get a set from which it has been removed. The new set would restart
+                // the validator while the others still need its vote.
                 let is_departing = departing.contains(&validator.id);
                 if !is_departing || is_in_set(validator, &generated.set) {
                     report.peers.quorum = Some(generated.set.clone());
                 }
 
+                // `quorum_held` tells the user what a change of the set is waiting for.
                 report.peers.quorum_held = if is_departing {
                     Some(departing::status_message(validator))
                 } else {
@@ -479,12 +539,15 @@ fn report_quorum(
             None => {}
         }
     }
+
+    blockers
 }
 
 /// Explains the pending restart of each follower with the message of its `Ledger` condition.
 fn report_followers(recovery: &Recovery, observed: &Observed, reports: &mut BTreeMap<NodeId, PeersReport>) {
     for (node, condition) in &recovery.conditions {
-        // If the restart may be waiting for the organisation, keep the original message, which names a command to run.
+        // The restart of an organisation's validator may also be waiting for the other members. Its original message
+        // is kept, because that message names a command to run.
         if condition.reason != LedgerReason::Following || observed.roster.get(node).organisation.is_some() {
             continue;
         }
@@ -514,7 +577,8 @@ fn record_update(
         // A validator on a different network is not a member of this group, but keeps its record.
         None => groups::membership_with(validator, roster, snapshot.now, options).map(Cow::Owned),
     };
-    let assumed = if workload.reports || roster.is_user_managed(validator) {
+    let pod_reports_loaded_peers = workload.reports;
+    let assumed = if pod_reports_loaded_peers || roster.is_user_managed(validator) {
         None
     } else {
         assumed_load(snapshot, options, group, validator)
@@ -558,7 +622,9 @@ fn assumed_load(
     let view = group.views.get(&validator.id)?;
     let peer_list = snapshot.list(&group.id).and_then(|published| published.list.as_ref());
     let started_after_change = peer_list.is_some_and(|list| {
-        times::is_past(list.version, options.propagation, started) && list.view_of(&validator.id) == *view
+        // A peer list's version is the time of its last change.
+        let was_delivered_before_start = times::is_past(list.version, options.propagation, started);
+        was_delivered_before_start && list.view_of(&validator.id) == *view
     });
     let was_restarted_for_view = workload
         .last_restart

@@ -11,7 +11,7 @@ use crate::ledger::diagnostics::{Capacity, Diagnostics, PATH};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(15);
 
-/// How many failed polls the last response outlives, so that a brief outage does not make a condition flap.
+/// The last response is kept for this many failed polls, so that a brief outage does not make a condition flap.
 const MAX_MISSED_POLLS: u32 = 4;
 
 /// The UID of a pod and the address of its sidecar.
@@ -97,7 +97,8 @@ async fn poll(address: SidecarAddress, mut state: PollState) -> PollState {
     if state.missed_polls > MAX_MISSED_POLLS {
         state.diagnostics = None;
     } else if let Some(diagnostics) = &mut state.diagnostics {
-        // The container that reported this startup step has exited.
+        // Unlike the other fields, the startup step is dropped at once: the container that reported the step has
+        // probably finished it and exited.
         diagnostics.starting = None;
     }
 

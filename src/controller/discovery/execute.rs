@@ -50,6 +50,7 @@ pub struct Executor {
     pub(super) client: Client,
     pub(super) caches: Arc<Caches>,
     pub(super) config: ControllerConfig,
+    /// The number of ledgers between spec rollouts to two validators of an organisation.
     pub(super) spacing: Spacing,
     pub(super) probe_results: Arc<ProbeResults>,
     /// The serialised settings that are published as an annotation on each peer list.
@@ -128,6 +129,7 @@ impl Execution<'_> {
         );
     }
 
+    /// Performs one write. [`Write`] has released variant names; the method in each arm says what the variant does.
     fn dispatch<'w>(&'w self, write: Write<'w>) -> BoxFuture<'w, ()> {
         match write {
             Write::Record(record) => self.write_record(record).boxed(),
@@ -224,7 +226,8 @@ impl Execution<'_> {
                     );
                 }
             }
-            // This is not a failure: a user-supplied budget with the same name also protects the validators.
+            // This is not a failure. Either the next cycle sees the changed budget, or the user has created a budget
+            // with this name, which also protects the validators.
             Err(error) if error.is_conflict() => {
                 let error = &error as &dyn Error;
                 tracing::debug!(
@@ -258,6 +261,7 @@ impl Execution<'_> {
         }
     }
 
+    /// Sets or clears a pod's veto annotation, which says why quorum reports block the pod's restart.
     async fn write_veto(&self, VetoWrite { node, pod, veto }: &VetoWrite) {
         let annotations = serde_json::json!({ labels::VETO: veto.as_ref().map(to_text) });
         if let Err(error) = apply::annotate_pod(&self.executor.client, &node.namespace, pod, annotations).await {
@@ -352,6 +356,8 @@ impl Execution<'_> {
         let Executor {
             client, caches, config, ..
         } = self.executor;
+
+        // A group can span namespaces, and the pods of all of them are read again.
         let groups = groups::form(&self.observed.snapshot, &config.options);
         let namespaces = groups
             .iter()
@@ -367,10 +373,13 @@ impl Execution<'_> {
         let mut fresh = self.observed.with_objects_from(objects);
         fresh.quorum_reports = Some(quorum_reports.into());
         self.executor.probe_results.mark_reachable_pods(&mut fresh.snapshot);
+
+        // User-managed nodes must still be in the state that was recorded for them.
         if !identity_reports::confirm_recorded_statuses(&fresh, slot, &namespaces).await {
             return Err(ApplyError::Outdated);
         }
 
+        // The holder's maintenance report shows whether its organisation's validators in other clusters are voting.
         let requested_at = Instant::now();
         let has_maintenance_report = maintenance::refresh_report(&mut fresh, &slot.uid).await;
         let fresh_plan = make_plan(&fresh, &config.options);
@@ -382,8 +391,10 @@ impl Execution<'_> {
             return self.delete_user_managed_pod(&fresh, slot).await;
         }
 
+        // If the plan relies on that report, the restart is abandoned once the report is too old.
         let write = Box::pin(self.restart(slot));
-        let depends_on_report = has_maintenance_report && fresh_plan.organisations.reporters.contains(&slot.node);
+        let has_remote_org_members = fresh_plan.organisations.reporters.contains(&slot.node);
+        let depends_on_report = has_maintenance_report && has_remote_org_members;
         if !depends_on_report {
             return write.await;
         }

@@ -30,6 +30,7 @@ pub fn of_group(
         }
     }
 
+    // The validators in `other_network` name this group's peer list, but have a different network passphrase.
     let all_validators = group.validators.iter().chain(&group.other_network);
     let mut blocked = BTreeMap::new();
     for blocker in all_validators.clone().filter_map(|validator| validator.blocked()) {
@@ -52,7 +53,7 @@ pub fn of_group(
             .own_members()
             .filter(|member| member.validator.is_voting())
             .count(),
-        // Unlike the two counts above, these include members in joined namespaces.
+        // A group can span namespaces. The two counts above cover this namespace, and these cover the whole group.
         group_members: group.members.len(),
         group_voting: group
             .members
@@ -62,6 +63,7 @@ pub fn of_group(
         tolerated: guard.tolerated(&group.id),
         shared_seeds: 0,
         unreachable: None,
+        // Whether somebody else's ConfigMap has the name of the peer list.
         not_ours: group.action == ListAction::NotOurs,
         connected: group.links.is_connected(),
         stalled: is_lease_unreadable || has_stalled_restart,

@@ -50,8 +50,11 @@ pub(super) fn targets(observed: &Observed) -> Vec<Target> {
 
 /// Polls the nodes that the restart in `slot` relies on. Returns `true` if all still match their recorded status.
 ///
-/// A recorded status may date from the previous leader, so it is checked again just before a restart. The check covers
-/// the slot's holder, and each node that is recorded as up and shares its peer list or, within `namespaces`, its network.
+/// A recorded status may date from the previous leader, so it is checked again just before a restart. The check covers:
+///
+/// - The slot's holder.
+/// - The nodes recorded as up that use the holder's peer list.
+/// - The nodes recorded as up that are on the holder's network and in one of `namespaces`.
 pub(super) async fn confirm_recorded_statuses(observed: &Observed, slot: &Slot, namespaces: &BTreeSet<&str>) -> bool {
     let validators = &observed.snapshot.validators;
     let holder = validators.iter().find(|validator| validator.uid == slot.uid);
@@ -72,6 +75,7 @@ pub(super) async fn confirm_recorded_statuses(observed: &Observed, slot: &Slot, 
         {
             checks.push(async move {
                 let (_, report) = fetch_report(target).await;
+                // The default report stands for an unreachable pod.
                 recorded.agrees_with(&report.unwrap_or_default())
             });
         }

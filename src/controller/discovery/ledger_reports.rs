@@ -5,6 +5,9 @@
 //!
 //! A fork shows up as two different hashes for the same ledger number. Pods are rarely at the same ledger, so each
 //! request also asks for the hashes at the lowest ledger numbers that the pod's group reported in the previous round.
+//!
+//! A *full poll* of all pods runs every [`POLL_INTERVAL`]. While a recovery or an upgrade is waiting for some pod's
+//! report, faster rounds run in between. They skip the other validators, whose last reports are reused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,8 +39,8 @@ type WaitingPods = Arc<BTreeSet<String>>;
 /// Identifies the pods whose ledgers are compared with each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct GroupKey {
-    /// The namespace of a validator, or the full name of a Horizon or RPC node. Reports are untrusted, so the ledger
-    /// numbers from one scope are never requested from another.
+    /// The namespace of a validator, or the full name of a Horizon or RPC node. Reports are untrusted, so a pod's
+    /// report must not influence which ledgers are requested from pods outside its scope.
     scope: String,
     network: String,
 }
@@ -114,6 +117,7 @@ fn waiting_pods_by_group(observed: &Observed) -> BTreeMap<GroupKey, WaitingPods>
     groups
 }
 
+/// Returns `true` if the pod has reported the ledger on its volume, and has neither received a permit nor started.
 fn is_waiting_for_permit(start: &StartState) -> bool {
     start.report.is_some() && start.permit.is_none() && start.started.is_none()
 }
@@ -123,9 +127,10 @@ fn validator_target(
     details: &Details,
     groups: &BTreeMap<GroupKey, WaitingPods>,
 ) -> Option<Target> {
+    // `details.has_sidecar` covers only StellarNodes.
     let has_sidecar = details.has_sidecar || details.user_managed.as_ref().is_some_and(|node| !node.lacks_sidecar);
-    let affects_recovery =
-        (details.user_managed.is_some() && validator.network.is_private()) || details.volume.start.is_some();
+    let uses_start_permits = details.volume.start.is_some();
+    let affects_recovery = (details.user_managed.is_some() && validator.network.is_private()) || uses_start_permits;
     let needs_report = affects_recovery || details.upgrades.desired.is_some();
     if !has_sidecar || !needs_report {
         return None;
@@ -223,7 +228,8 @@ impl Poller for LedgerPoller {
             }
         }
 
-        // Horizon and RPC pods are never skipped. They may stop along with their validators, without `is_stopping`.
+        // Horizon and RPC pods are never skipped. They may stop along with their validators, but are never marked as
+        // `is_stopping`, so any report could be their last.
         self.skippable_pods = targets
             .iter()
             .filter(|target| !target.is_consumer() && !Self::is_awaited(target))
@@ -247,6 +253,7 @@ impl LedgerPoller {
 /// Returns `true` if the new results could affect the plan. A new ledger alone matters only for an urgent target.
 fn has_relevant_change(targets: &[Target], previous: &LiveLedgers, current: &LiveLedgers) -> bool {
     let has_relevant_report = current.reports.iter().any(|(pod_uid, new)| {
+        // `heard` is the network's newest ledger, which a pod reports only while it is missing earlier ledgers.
         let is_behind_network = new.heard.is_some();
         let old = previous.reports.get(pod_uid);
         is_behind_network || old.is_none_or(|old| old.protocol != new.protocol || old.upgrades != new.upgrades)

@@ -191,6 +191,7 @@ async fn run_cycles(executor: &Executor, background: &Background) {
         let now = clock::now();
         let span = tracing::info_span!("discovery");
         let started_at = Instant::now();
+        // `survive` catches a panic, and then returns `None`.
         let outcome = survive(run_cycle(executor, now, &mut volumes, &mut logged, background))
             .instrument(span)
             .await;

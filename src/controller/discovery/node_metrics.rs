@@ -1,4 +1,6 @@
 //! Computes the Prometheus metrics about nodes: how many have each status condition, and which PVCs they use.
+//!
+//! A [`GuardedNode`] wraps the result of parsing a StellarNode, so that one malformed node cannot break the watch.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -25,7 +25,10 @@ const MAX_CONCURRENT_WRITES: usize = 16;
 /// One write of a plan.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-#[expect(private_interfaces, reason = "only this crate makes plans with ledgers")]
+#[expect(
+    private_interfaces,
+    reason = "only this crate creates the variants with private payloads"
+)]
 pub enum Write<'a> {
     /// Updates the membership annotations on a validator's StatefulSet.
     Record(&'a RecordWrite),
@@ -57,6 +60,7 @@ pub type Writer<'a, 'w> = &'w (dyn Fn(Write<'a>) -> BoxFuture<'w, ()> + Sync);
 /// Performs the writes of a plan. The membership records have a head start until `records_timeout` completes.
 pub async fn execute<'a, 'w>(plan: &'a Plan, records_timeout: BoxFuture<'w, ()>, write: Writer<'a, 'w>) {
     let mut records = to_futures(&plan.records, Write::Record, write);
+    // The patches for user-managed nodes contain their membership records.
     records.extend(to_futures(&plan.user_managed.writes, Write::Guest, write));
     let records = run_concurrently(records).boxed();
     let unfinished_records = match future::select(records, records_timeout).await {

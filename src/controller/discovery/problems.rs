@@ -84,7 +84,8 @@ fn diagnose(target: &DiagnosticsTarget, polled: &DiagnosticsByPod, network_proto
     // Keep the stored problems until the pod has been polled, for example after a change of leader.
     if problems.is_empty() && target.sidecar.is_some() && !polled.contains_key(&target.pod_uid) {
         for stored in &target.stored_problems {
-            let is_disproved = target.is_ready && stored.reason.not_ready_cause().is_some();
+            let would_prevent_readiness = stored.reason.not_ready_cause().is_some();
+            let is_disproved = target.is_ready && would_prevent_readiness;
             if !is_disproved {
                 problems.push(stored.clone());
             }
@@ -186,6 +187,7 @@ fn protocol_problem(
         return None;
     }
 
+    // If the pod does not report which protocol it supports, use the protocol that its `spec.version` implies.
     let supported = protocols
         .map(|reported| reported.supported)
         .or(target.release_protocol)?;

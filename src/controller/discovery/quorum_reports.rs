@@ -45,7 +45,8 @@ pub(super) fn targets(observed: &Observed, plan: &Plan) -> Vec<Target> {
         targets.extend(pods.iter().cloned().map(|pod| Target { pod, is_urgent }));
     }
 
-    // Joined peer lists share their pods. Urgent entries sort first, so that they survive deduplication.
+    // A group that spans namespaces has several peer lists, so a pod can appear more than once. Urgent entries sort
+    // first, so that they survive deduplication.
     targets.sort_by(|a, b| a.pod.uid.cmp(&b.pod.uid).then(b.is_urgent.cmp(&a.is_urgent)));
     targets.dedup_by(|a, b| a.pod == b.pod);
     targets
@@ -86,6 +87,7 @@ impl Poller for QuorumReportPoller {
         POLL_INTERVAL
     }
 
+    /// Every new target is polled at once, without waiting for the next round.
     fn is_awaited(_: &Target) -> bool {
         true
     }

@@ -2,6 +2,9 @@
 //!
 //! A validator can be taken down by the operator, which needs a slot, or by an eviction, which the budget must allow.
 //! Both are decided by the same [`Gate`], so that a node drain follows the same safety rules as a rollout.
+//!
+//! Each network's slots are stored in a Lease. If quorum reports block a restart, the cause is also recorded in an
+//! annotation on the pod, called a *veto*.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,10 +42,12 @@ impl RolloutPlanner<'_, '_> {
 
         for key in self.lease_keys() {
             let stored = self.snapshot.slots.get(key).unwrap_or(&empty_lease);
+            // A slot ends when its holder votes again, so it would be stuck while a halted network is being recovered.
             let lease = restarts::without_stuck_slots(stored, self.groups, recovery);
             let mut slot_plan = slots::plan_with_gate(self.gate, key, &lease, needs, &mut plan.rollout);
 
-            // An owned Lease had stuck slots removed, so it must be written even if nothing else changed.
+            // `Cow::Owned` means that stuck slots were removed, so the Lease must be written even if nothing else
+            // changed.
             if let Cow::Owned(lease) = lease {
                 slot_plan.write.get_or_insert(PlannedSlots {
                     slots: lease.slots,
@@ -53,14 +58,16 @@ impl RolloutPlanner<'_, '_> {
             plan.slots.insert(key.to_owned(), slot_plan);
         }
 
-        // Only the leader polls pods. Other callers have no reports, and rely on the vetoes that the leader recorded.
+        // Only the leader polls pods. Other callers, such as `stellar-operator peers`, have no quorum reports and rely
+        // on the recorded vetoes.
         if self.observed.quorum_reports.is_some() {
             plan.rollout.poll_targets = self.gate.poll_targets();
             plan.rollout.vetoes = self.veto_updates(plan);
         }
     }
 
-    /// Returns the Leases to plan: those of networks and user-managed nodes, and any that still record a rollout.
+    /// Returns the keys of the Leases to plan: the Lease of each network, the Leases that user-managed nodes use, and
+    /// any other existing Lease that still has the history of a rollout.
     fn lease_keys(&self) -> BTreeSet<&str> {
         let mut keys = groups::networks(self.snapshot, self.groups);
         keys.extend(self.gate.user_managed.lists.values().map(|list| list.lease.as_str()));
@@ -75,7 +82,7 @@ impl RolloutPlanner<'_, '_> {
         keys
     }
 
-    /// Returns a write for each pod whose veto annotation is outdated. A veto says why quorum reports block a restart.
+    /// Returns a write for each pod whose veto is outdated.
     fn veto_updates(&self, plan: &Plan) -> Vec<VetoWrite> {
         let roster = &self.observed.roster;
         let listed = self
@@ -83,6 +90,7 @@ impl RolloutPlanner<'_, '_> {
             .validators
             .iter()
             .map(|validator| (validator, roster.get(&validator.id)));
+        // User-managed watchers, and nodes whose network is still unknown, are not in the snapshot.
         let unlisted = roster
             .unlisted
             .iter()
@@ -92,6 +100,7 @@ impl RolloutPlanner<'_, '_> {
         for (validator, details) in listed.chain(unlisted) {
             let hold = plan.rollout.holds.get(&validator.id);
             let veto = hold.and_then(|hold| hold.veto.as_ref());
+            // A hold that lasts only seconds is not the gate's final decision, so it leaves the stored veto unchanged.
             let is_undecided = hold.is_some_and(|hold| hold.remedy == Remedy::WaitBriefly);
             if is_undecided || veto == details.veto.as_deref() {
                 continue;
@@ -129,6 +138,8 @@ impl RolloutPlanner<'_, '_> {
             })
         };
 
+        // Groups with user-managed nodes get their budgets from `drains`, and the remaining groups from `budgets`.
+        // A strict budget also protects pods that are not Ready.
         let drains = drains::plan(
             self.snapshot,
             self.options,

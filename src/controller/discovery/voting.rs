@@ -52,11 +52,17 @@ pub(super) fn explain(
             .and_then(ledger_cause)
             .or(quorum_blockers.get(node));
         let has_specific_reason = voting.reason != Voting::PodNotReady.into();
-        let message = match (startup_messages.get(node), cause) {
-            (Some(step), Some(cause)) => format!("{step}; {cause}"),
-            (Some(step), None) if has_specific_reason => format!("{step}; {}", voting.message),
-            (Some(message), None) | (None, Some(message)) => message.clone(),
-            (None, None) => continue,
+        let message = if let Some(step) = startup_messages.get(node) {
+            match cause {
+                Some(cause) => format!("{step}; {cause}"),
+                // Keep a message that says more than that the pod is not Ready.
+                None if has_specific_reason => format!("{step}; {}", voting.message),
+                None => step.clone(),
+            }
+        } else if let Some(cause) = cause {
+            cause.clone()
+        } else {
+            continue;
         };
         voting.message = message.into();
     }
@@ -72,6 +78,7 @@ fn not_voting_condition(report: &mut PeersReport) -> Option<&mut Finding> {
 /// Returns the message of a `Ledger` condition if it explains why this particular validator is not voting.
 fn ledger_cause(condition: &LedgerCondition) -> Option<&String> {
     match condition.reason {
+        // A halt describes the whole network, and neither following nor a new seed keeps a validator from voting.
         LedgerReason::Following | LedgerReason::Halted | LedgerReason::NewSeed => None,
         _ => Some(&condition.message),
     }

@@ -41,7 +41,7 @@ pub(crate) fn covers(validator: &Validator) -> bool {
     budget_label(validator).is_some()
 }
 
-/// Returns the label value of the validator's pod, or of its next pod if it has none.
+/// Returns the value of the `PEERS` label on the validator's pod, or on its next pod if it has none.
 ///
 /// Returns `None` if the validator should have no pod, or if its pods do not have the label.
 fn budget_label(validator: &Validator) -> Option<Cow<'_, str>> {
@@ -59,9 +59,10 @@ fn budget_label(validator: &Validator) -> Option<Cow<'_, str>> {
     }
 
     let expects_labelled_pod = match &validator.workload {
-        // `reports` means that the pod template has the operator's containers.
+        // `reports` means that the pod template has the operator's containers, and so also the label.
         Some(workload) => workload.reports,
-        // Without a StatefulSet, a validator counts only if its status shows that it was a member.
+        // Without a StatefulSet, a validator counts only if it was a member. `mirror` is the copy of its membership
+        // record in the node's status.
         None => validator.mirror.is_some(),
     };
     if !expects_labelled_pod {

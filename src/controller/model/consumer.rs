@@ -1,7 +1,7 @@
 //! The state of a *consumer*: a Horizon or RPC node that ingests the ledgers of a private network.
 //!
-//! A recovery may discard ledgers that a consumer has already ingested. It uses this state to decide which consumers to
-//! stop, and which of them need their data reset before they start again.
+//! A recovery may discard ledgers that a consumer has already ingested. The recovery planner uses this state to decide
+//! which consumers to stop, and which of them need their data reset before they start again.
 
 use crate::crd::{RecoveryStatus, ServerHold};
 use crate::ledger::Ledger;

@@ -29,8 +29,11 @@ pub(crate) enum LedgerReason {
     Halted,
     /// Two validators have different ledgers with the same number.
     Forked,
+    /// An external archive or the backup has newer ledgers than the volumes, and cannot be restored.
     ArchiveAhead,
+    /// The plan may lose ledgers, and an external archive or the backup cannot be read.
     ArchiveUnreadable,
+    /// The validator's archive is ahead of the running network, or the backup has a different history than the volumes.
     ForeignArchive,
     /// The pod started with a new seed.
     NewSeed,

@@ -36,7 +36,8 @@ impl MadeQuorum {
 /// A declared key saves starting a pod just to learn the key. Once the set exists, only the key that the pod reports
 /// counts, because the annotation would be wrong after a change of seed.
 pub(crate) fn declared_key(node: &StellarNode) -> Option<&str> {
-    if MadeQuorum::of(node)?.present.is_some() {
+    let has_generated_set = MadeQuorum::of(node)?.present.is_some();
+    if has_generated_set {
         return None;
     }
 

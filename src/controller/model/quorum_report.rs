@@ -42,7 +42,8 @@ impl TrackedQuorumReport {
     /// Combines the result of a poll with the previous state. An invalid response is treated as no response.
     pub(crate) fn after_poll(previous: Option<&Self>, response: Option<QuorumReport>, now: Timestamp) -> Option<Self> {
         let Some((quorum_set, missing)) = response.and_then(validate) else {
-            // A report of missing votes stays in force until the pod says otherwise. Any other report expires.
+            // A report of missing votes stays in force, so that a pod cannot unblock a restart by becoming
+            // unresponsive. Any other report expires.
             let previous = previous.filter(|previous| !previous.missing.is_empty())?;
             return Some(Self {
                 is_stale: true,
@@ -85,7 +86,8 @@ fn validate(QuorumReport { set, missing }: QuorumReport) -> Option<(QuorumSet, B
     }
 
     let mut set = to_quorum_set(set);
-    if set.sanity_problem(false).is_some() {
+    let require_majority = false;
+    if set.sanity_problem(require_majority).is_some() {
         return None;
     }
 

@@ -1,7 +1,8 @@
 //! The history of a rollout, which is stored in the network's Lease next to its restart slots.
 //!
-//! If a change breaks one validator, it must not reach the rest of the group (rule R18). A slot ends or disappears with
-//! its validator, so the Lease separately records which validators received a change and which were deleted.
+//! If a change breaks one validator, the change must not reach the rest of the group (rule R18). The slots cannot
+//! enforce that alone, because a slot is removed when the restart ends or its validator is deleted. So the Lease also
+//! records which validators received a change, and which were deleted.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -40,8 +41,8 @@ pub(crate) struct ChangedValidator {
     pub(crate) key: Option<String>,
     /// The hash or revision of the previous template. Going back to that template counts as a revert.
     pub(crate) earlier: Option<String>,
-    /// Whether the validator has since voted in another group, or with a template that ends its protection. It may then
-    /// still be running even though the operator no longer sees it.
+    /// Whether the validator left the group in working order: it has since voted in another group, or as a user-managed
+    /// node that is no longer protected. Such a validator may still be running when the operator no longer sees it.
     #[serde(default, rename = "hasLeft")]
     pub(crate) has_left: bool,
 }
@@ -56,7 +57,7 @@ pub(crate) struct DeletedValidator {
 
 /// The old and new spec hashes of a StellarNode whose pod template is waiting to be rolled out.
 ///
-/// The hashes exclude the peers and the quorum set, so they are equal if nothing else changes.
+/// The hashes exclude the peers and the quorum set. If only those change, `from` equals `to`.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingUpdate {
     /// `None` if the current template was built by an older release.

@@ -54,7 +54,8 @@ pub(crate) struct Details {
     pub(crate) upgrades: Shared<UpgradeState>,
     /// `None` unless the spec or the pod names a validator with the same home domain.
     pub(crate) organisation: Option<OrgMembership>,
-    /// The value of the [`RESTART_ANYWAY`](crate::labels::RESTART_ANYWAY) annotation.
+    /// The value of the [`RESTART_ANYWAY`](crate::labels::RESTART_ANYWAY) annotation, with which the user overrides a
+    /// blocked restart.
     pub(crate) restart_anyway: Option<String>,
     /// The reason, as recorded on the pod, why quorum reports block its restart.
     pub(crate) veto: Option<Arc<Veto>>,

@@ -3,6 +3,9 @@
 //! The conditions are defined by several unrelated enums. This module converts them all to a single [`Condition`] type
 //! with a [`Severity`]. The `Stalled` condition and the `peers` and `wait` commands all use this rating, so they agree on
 //! when the user has to act.
+//!
+//! Most conditions arrive as a [`Finding`]. The `Ledger` and `Upgraded` conditions and each [`Problem`] have their own
+//! types.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

@@ -2,6 +2,12 @@
 //!
 //! These types are plain data, reduced to the fields that decisions need. `observe` fills them from the reflector
 //! caches, and tests build them directly.
+//!
+//! Three terms recur:
+//!
+//! - A `spec_hash` identifies a pod template: the hash of the spec that it was built from, plus any restart request.
+//! - Peer lists in different namespaces are *joined* if they form one group.
+//! - A timestamp is *credible* unless it lies too far in the future, as with a wrong clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -96,7 +102,7 @@ pub struct Validator {
     pub approved: Option<String>,
     /// When any part of the node other than its status last changed, if known.
     pub changed: Option<Timestamp>,
-    /// The [identity](super::template) of the desired pod template, or `None` if the spec is invalid.
+    /// Identifies the desired pod template. `None` if the spec is invalid.
     pub spec_hash: Option<String>,
     /// The name of another validator's pod or StatefulSet that still uses the seed in this validator's new spec.
     pub seed_held_by: Option<String>,
@@ -138,11 +144,12 @@ impl Validator {
             .is_some_and(|pod| !pod.deleting && pod.voting_since.is_some())
     }
 
-    /// Returns `true` if the StatefulSet was neither built by the operator nor handed over to it.
+    /// Returns `true` if the StatefulSet has neither the operator's label nor the operator's containers.
     pub(crate) fn has_foreign_pod(&self) -> bool {
-        self.workload
-            .as_ref()
-            .is_some_and(|workload| !workload.ours && !workload.reports)
+        self.workload.as_ref().is_some_and(|workload| {
+            let has_operator_containers = workload.reports;
+            !workload.ours && !has_operator_containers
+        })
     }
 
     /// Returns `true` if the pod is voting, but Kubernetes may replace it at any moment.
@@ -154,7 +161,8 @@ impl Validator {
         };
 
         let is_update_pending = !workload.observed || workload.is_outdated(pod);
-        self.is_wanted() && self.is_voting() && is_update_pending && !workload.waits_for_person
+        let is_replaced_automatically = !workload.waits_for_person;
+        self.is_wanted() && self.is_voting() && is_update_pending && is_replaced_automatically
     }
 
     /// Returns what prevents the pod from being created or from running, if anything is known to.
@@ -169,8 +177,8 @@ impl Validator {
         let workload = self.workload.as_ref()?;
         let (refused_at, blocked) = workload.refused.as_ref()?;
 
-        // The rejection comes from an Event, which outlives its cause. Ignore it if it predates the loss of a member's
-        // last pod. Event timestamps have a resolution of one second.
+        // The API server's refusal to create the pod is read from an Event, which outlives its cause. If the validator
+        // has had a running pod since, the refusal is obsolete. Event timestamps have a resolution of one second.
         if let Some(member) = &workload.member {
             let pod_lost_at = member.lost?;
             if refused_at.as_second() < pod_lost_at.as_second() {
@@ -228,7 +236,7 @@ pub struct Workload {
     pub reports: bool,
     /// The port on which the pods serve their history archive.
     pub history: Option<u16>,
-    /// The [identity](super::template) of the stored pod template.
+    /// Identifies the stored pod template.
     pub spec_hash: Option<String>,
     /// The changes that another program made to the pod template.
     pub drift: Option<Drift>,

@@ -1,8 +1,9 @@
 //! The inputs for deciding whether a validator of a private network may start.
 //!
-//! The pod template gives the volume a *name*, which a pod saves in a marker file on the volume when it starts. If the
-//! marker does not match, the volume is unverified: the pod reports its last ledger and waits for a [`StartPermit`]. So
-//! the operator can force that check by putting a new name in the template.
+//! The pod template contains a token called the *volume name*, which is unrelated to the name of the Kubernetes volume.
+//! A pod saves the token in a marker file on the volume when it starts. If a pod finds that the marker does not match
+//! its own token, the volume is unverified: the pod reports its last ledger and waits for a [`StartPermit`]. So the
+//! operator can force that check by putting a new volume name in the template.
 //!
 //! Whether the permit is granted depends on the ledgers of the running pods ([`LiveLedgers`]) and on any request from
 //! the user ([`ComparisonRequest`]). All of this is untrusted input (rule R10).
@@ -37,7 +38,8 @@ pub(crate) enum LedgerProgress {
     Stalled,
     /// The ledger number changed recently, or the pod has not been observed for long enough to call it stalled.
     Advancing,
-    /// The pod has closed ledgers since the last of its group's waiting pods began to wait for a start permit.
+    /// The pod has closed ledgers while all the pods of its group that now wait for a start permit were already
+    /// waiting. This shows that the network runs without those pods.
     AdvancedSinceWait,
 }
 
@@ -63,9 +65,9 @@ impl StartState {
     }
 }
 
-/// Derives a volume name from text that uniquely identifies an event, such as a resume.
+/// Derives a volume name from `occasion`, a text that is unique to one event, such as resuming a suspended validator.
 ///
-/// No marker matches the name until a pod has started after that event.
+/// The name is new, so the first pod after that event treats its volume as unverified.
 pub(crate) fn volume_name(occasion: &str) -> String {
     digest::short_hex(occasion.as_bytes(), DIGEST_LENGTH)
 }

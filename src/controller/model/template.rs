@@ -43,7 +43,8 @@ pub fn of_stored(stored: &impl StoredStatefulSet) -> Option<String> {
         .annotations
         .as_ref()
         .and_then(|annotations| annotations.get(labels::RESTART));
-    Some(identity(built_from(stored)?, restart.map(String::as_str)))
+    let spec_hash = built_from(stored)?;
+    Some(identity(spec_hash, restart.map(String::as_str)))
 }
 
 /// Returns the identity that the StatefulSet's template should have.
@@ -101,6 +102,7 @@ pub fn reason(validator: &Validator) -> String {
         );
     }
 
+    // Despite their name, both `spec_hash` fields hold a whole identity. Check whether only the restart digest differs.
     if let Some(stored) = workload.and_then(|workload| workload.spec_hash.as_ref())
         && let Some(desired) = &validator.spec_hash
         && stored != desired

@@ -15,8 +15,10 @@ use crate::crd::{Network, NodeType, Publish, StellarNode, StellarNodeSpec, Valid
 use crate::labels;
 use crate::peers::{NodeId, PeerRecord};
 
-/// A consumer's threshold if the user wrote the validators' quorum sets. A quorum must also satisfy the sets of its
-/// members, so a simple majority is as safe and as live as those sets are.
+/// A consumer's threshold if the user wrote the validators' quorum sets.
+///
+/// stellar-core accepts validators as a quorum only if they also satisfy each other's quorum sets. The user's
+/// thresholds therefore still apply, and a simple majority here is as safe and as live as those sets are.
 const MAJORITY_PERCENT: u8 = 51;
 
 /// The configuration that a consumer derives from its validators.
@@ -47,9 +49,11 @@ impl CaptiveQuorumSet {
         let removed = old_keys.difference(&new_keys).count();
         let added = new_keys.difference(&old_keys).count();
 
-        // Any validators that satisfy the new set also satisfy this one, even if they include all the added keys.
+        // The consumer keeps up with the network: a quorum of the new set still reaches the old threshold after
+        // discounting the added validators, which the consumer does not know.
         let is_live = newer.threshold() >= self.threshold() + added;
-        // Any validators that satisfy this set are a majority of the new one, even if they include all the removed keys.
+        // The consumer cannot follow a minority: a quorum of the old set is still a majority of the new set after
+        // discounting the removed validators.
         let is_safe = 2 * self.threshold().saturating_sub(removed) > new_keys.len();
         let has_duplicates = old_keys.len() != self.validators.len();
 
@@ -79,7 +83,8 @@ pub(crate) enum NoUpstream {
     NotYet,
 }
 
-/// Returns `true` if the node ingests a private network, and its spec omits the validators or the archives.
+/// Returns `true` if the operator must derive an [`Upstream`] for the node: the node ingests a private network, and its
+/// spec omits the validators or the archives.
 pub(crate) fn is_consumer(spec: &StellarNodeSpec) -> bool {
     let (captive_config, archives) = match (spec.node_type, &spec.horizon_config, &spec.soroban_config) {
         (NodeType::Horizon, Some(config), _) if config.enable_ingest => {

@@ -4,8 +4,9 @@
 //! key and sync state. The operator saves that report on the StatefulSet as the node's [`RecordedStatus`].
 //!
 //! The user can also have the StatefulSet *protected*. Its update strategy is then set to `OnDelete`, and the operator
-//! rolls out changes by deleting one pod at a time. It remembers the revision and the [`Role`] with which each node was
-//! last up (its [`ProvenState`]), so that it notices when a change breaks the node or gives it a different key.
+//! rolls out changes by deleting one pod at a time. A node is *up* while it votes or, as a watcher, follows the ledger.
+//! The operator remembers the revision and the [`Role`] (network and key) with which each node was last up. With this
+//! [`ProvenState`], it notices when a change breaks the node or gives it a different key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +32,8 @@ pub(crate) struct UserManagedStatefulSet {
     pub(crate) injected: Option<AdmissionRecord>,
     /// Whether the template and update strategy are what the webhook would produce for the current label and annotations.
     pub(crate) is_admitted: bool,
-    /// A StellarNode that has the same name or is named by the labels. If set, that StellarNode represents the workload.
+    /// The name of a StellarNode that has this StatefulSet's name or is named by its labels. If there is one, the pods
+    /// count as that StellarNode's and not as user-managed validators.
     pub(crate) claimed_by: Option<String>,
     pub(crate) protection: Option<Protection>,
     /// The `partition` of the user's original update strategy.
@@ -101,7 +103,8 @@ pub(crate) enum Availability {
     /// The node has been working since this time.
     Up(Timestamp),
     Down,
-    /// The node may be voting, but other restarts must not rely on that.
+    /// The node's state is uncertain, for example because its sidecar does not respond. The node may be voting, but
+    /// other restarts must not rely on that.
     Unverified,
     /// The sidecar has not been polled yet.
     NotPolled,
@@ -132,7 +135,9 @@ impl UserManagedNode {
     /// Returns `true` if other validators rely on this node's vote. A changed role counts only once the user approves it.
     pub(crate) fn is_expected_to_vote(&self) -> bool {
         match self.proven_role() {
+            // Only a validator's role has a key.
             Some(role) => role.key.is_some(),
+            // A node that is a watcher now may have been a validator before it got the sidecar.
             None => !self.is_watcher() || self.had_unknown_role(),
         }
     }
@@ -172,6 +177,7 @@ impl UserManagedNode {
     ///
     /// In that case only the user can tell whether the new pod has the same key and role as the old pod.
     pub(crate) fn had_unknown_role(&self) -> bool {
+        // Only the sidecar reports a role, so a proven revision without a role comes from a pod that had no sidecar.
         let was_up_without_sidecar = self
             .proven
             .as_ref()
@@ -218,6 +224,7 @@ impl UserManagedNode {
         let is_role_known = self.identity().is_some_and(|identity| identity.is_validator.is_some());
         match status.state {
             State::InSync if is_role_known && self.changed_role(pod).is_none() => Availability::Up(status.since),
+            // In both states, stellar-core responds but closes no ledgers.
             State::Behind | State::Undelivered => Availability::Down,
             _ => Availability::Unverified,
         }
@@ -270,11 +277,13 @@ impl RecordedStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ProvenState {
-    /// The revision of the pod.
+    /// The revision (`controller-revision-hash`) of the pod that was last up.
     pub(crate) revision: Option<String>,
-    /// The previous revision with which the node was up.
+    /// The value that `revision` had before it last changed.
     pub(crate) earlier: Option<String>,
-    /// The StatefulSet's revision at that time. Any other revision came after the node went down, so it may be a repair.
+    /// The revision of the StatefulSet's template when the node was last up. It differs from `revision` if an update
+    /// was pending. If the template has another revision now, it was changed after the node went down, perhaps as a
+    /// repair.
     pub(crate) template: Option<String>,
     pub(crate) role: Option<Role>,
 }

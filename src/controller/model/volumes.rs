@@ -104,7 +104,8 @@ impl Volume {
 
     /// Returns `true` if the validator has voted with this very PVC, and not only with a PVC that it was restored from.
     pub(crate) fn has_voted(&self) -> bool {
-        // The operator never writes a record on an unlabelled PVC, so it assumes that the validator has voted.
+        // The operator never writes a record on an unlabelled PVC, so a missing record proves nothing. Assuming a vote
+        // avoids mistaking an existing network for a new one.
         if !self.is_labelled {
             return true;
         }

@@ -71,7 +71,8 @@ impl Writer {
                 apply_object(&api, object, manager, Some(&preconditions)).await?;
             }
             // StatefulSet annotations go through the status subresource, where webhooks cannot alter the pod template.
-            // An adoption also changes labels and owners, which admission must see, so it takes the next arm.
+            // A patch with labels adopts the StatefulSet for its StellarNode. Admission webhooks must see the new
+            // labels and owner, so that patch goes to the main resource in the next arm.
             Change::Metadata(patch, manager)
                 if write.resource.kind == "StatefulSet" && patch["metadata"]["labels"].is_null() =>
             {
@@ -100,6 +101,7 @@ impl Writer {
             );
         }
 
+        // This write scaled back a validator that somebody had scaled to several pods.
         if let Some(warning) = &write.second_pods {
             tracing::warn!(node = node.name, namespace = node.namespace, "{warning}");
             let reason = EventReason::SecondPod.as_str();

@@ -6,6 +6,9 @@
 //!
 //! A reconcile never changes the pod template of a running validator, because that would restart it. Discovery applies
 //! such a change once the validator has a restart slot.
+//!
+//! In the released field names, `claim` is the node's PVC, and `contest` describes the other validators that compete
+//! for this validator's seed or database.
 
 use std::time::Duration;
 
@@ -151,7 +154,8 @@ pub fn decide(node: &StellarNode, built: &Built, stored: &Stored, settings: &Set
         retention = retention.map(Retention::retained);
     }
 
-    // Losing a volume cannot be undone, so a retained PVC is released first, even if the node is being deleted.
+    // Kubernetes deletes a PVC together with its owner, and that cannot be undone. So a PVC that must be retained is
+    // released (loses its owner reference) before anything else, even if the node is being deleted.
     let release = retention.as_ref().and_then(|retention| retention.release(pvc, &uid));
     let is_deleting = node.metadata.deletion_timestamp.is_some();
     if release.is_some() || is_deleting {
@@ -305,7 +309,9 @@ fn add_validator_writes(
             decision.again = true;
             return Ok(());
         }
-        if objects.replicas == 0 && !awaits_release(node) {
+        // A suspended validator keeps running while a generated quorum set may still need its vote.
+        let should_stop = objects.replicas == 0 && !awaits_release(node);
+        if should_stop {
             // Scale down before any write that can fail, so that the user can always stop a validator.
             decision.writes.extend(scale(stateful_set, 0));
         }
@@ -322,18 +328,20 @@ fn add_validator_writes(
         decision.next = Action::requeue(RETRY);
         return Ok(());
     }
-    if let Some(found) = stored.contest.in_use(node, stateful_set) {
-        decision.report = Some(in_use(&found));
+    if let Some(conflict) = stored.contest.in_use(node, stateful_set) {
+        decision.report = Some(in_use(&conflict));
         decision.next = Action::requeue(IN_USE_RETRY_DELAY);
         return Ok(());
     }
 
     if stateful_set.is_none() && declared_key(node).is_some() {
-        // The key is known without a pod, so wait for the generated quorum set. Its status update triggers a reconcile.
+        // A generated quorum set needs each validator's public key, which a first pod normally reports. The user has
+        // declared this key, so no pod is needed until the set appears in the status, which triggers a reconcile.
         return Ok(());
     }
 
-    decision.starts = !stored.contest.kinds.is_empty();
+    let acquires_seed_or_database = !stored.contest.kinds.is_empty();
+    decision.starts = acquires_seed_or_database;
     let Some(stateful_set) = stateful_set else {
         return create_stateful_set(node, objects, stored, decision);
     };
@@ -363,6 +371,8 @@ fn add_validator_writes(
     Ok(())
 }
 
+/// Returns the write for an existing StatefulSet, if any. `part` says how much can change without restarting a
+/// validator.
 fn update_stateful_set(
     node: &StellarNode,
     objects: &ValidatorObjects,
@@ -383,6 +393,7 @@ fn update_stateful_set(
 
     match part {
         Part::Whole => Some(reapply_stateful_set(objects, stateful_set, None)),
+        // Once the replica count is right, record any changes that another program made to the pod template.
         Part::Replicas(replicas) => scale(stateful_set, replicas)
             .or_else(|| drift::record(stateful_set, &objects.stateful_set, &settings.operator_image)),
         Part::Nothing => None,
@@ -413,11 +424,13 @@ fn update_pvc(
     let node_uid = node.uid().unwrap_or_default();
 
     let update = volume::ensure(pvc, desired, &node_uid, PvcCreator::StatefulSet)?;
-    if update.as_ref().is_some_and(|write| !write.may_fail) {
+    let is_ordinary_update = update.as_ref().is_some_and(|write| !write.may_fail);
+    if is_ordinary_update {
         return Ok(update);
     }
 
-    // The ledger record goes before an expansion, which the storage class may reject forever.
+    // Any update that remains is an expansion, which the storage class may reject forever. It must not hold up the
+    // annotation that records that the validator has voted with this volume.
     let ledger_record = pvc.and_then(|pvc| ledger::record(node, &objects.spec_hash, stateful_set, pvc));
     Ok(ledger_record.or(update))
 }
@@ -430,7 +443,8 @@ fn create_stateful_set(
     decision: &mut Decision,
 ) -> Result<(), Obstacle> {
     let mut desired = objects.stateful_set.clone();
-    // A validator with a PVC has run before, perhaps on a machine that is too small for the default requests.
+    // Only a new validator gets the default resource requests. A validator with a PVC has run before, perhaps on a
+    // machine that is too small for them.
     if stored.claim.is_none() {
         resources::request_defaults(&mut desired, &Network::parse(&node.spec.network));
     }
@@ -448,7 +462,8 @@ fn create_stateful_set(
         None => "StatefulSet created",
     };
 
-    // The base config must match the template. If an older template is reused, both change in the validator's slot.
+    // The ConfigMap must match the pod template. If an older template is reused, discovery updates both later, in the
+    // validator's restart slot.
     if template_spec_hash(&desired) == template_spec_hash(&objects.stateful_set) {
         let config = ensure(stored.config_map.as_ref(), &objects.config_map)?;
         decision.writes.extend(config);

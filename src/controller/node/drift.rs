@@ -59,7 +59,9 @@ pub(super) fn record(existing: &StatefulSet, built: &Value, operator_image: &str
 
 fn find_drift(existing: &StatefulSet, built_template: &Value, operator_image: &str) -> Option<Drift> {
     // A template from an older spec is going to be replaced anyway.
-    if stored::built_from(existing) != built_from(built_template) {
+    let stored_spec_hash = stored::built_from(existing);
+    let desired_spec_hash = built_from(built_template);
+    if stored_spec_hash != desired_spec_hash {
         return None;
     }
 
@@ -85,7 +87,8 @@ fn find_drift(existing: &StatefulSet, built_template: &Value, operator_image: &s
         drifted.extend(paths.into_iter().map(|path| DriftedField { path, manager }));
     }
 
-    let is_from_other_version = program_of(existing) != Some(operator_image);
+    let stored_operator_image = program_of(existing);
+    let is_from_other_version = stored_operator_image != Some(operator_image);
     if is_from_other_version {
         drifted.retain(DriftedField::is_always_set);
     }
@@ -131,7 +134,11 @@ fn template_fields(entry: &ManagedFieldsEntry) -> Option<&Value> {
     entry.fields_v1.as_ref()?.0.get("f:spec")?.get("f:template")
 }
 
-/// Walks the field tree `theirs`, and collects each leaf that is in none of `ours` and differs from the built value.
+/// Adds the path of each drifted field below `cursor` to `paths`.
+///
+/// `theirs` is the tree of fields that another manager owns, and `ours` are the trees of the operator's managers. A
+/// leaf of `theirs` has drifted if the operator does not own it too, and the stored value does not contain the built
+/// value.
 fn collect_changed_paths(cursor: &Cursor<'_>, theirs: &Value, ours: &[&Value], paths: &mut Vec<String>) {
     for (key, their_subtree) in theirs.as_object().into_iter().flatten() {
         let Some(child) = cursor.descend(key) else {

@@ -58,6 +58,7 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
     report.endpoint = Some(horizon_rpc::endpoint(&node.name_any(), &namespace));
     let mut decision = Decision::report(report);
 
+    // The Deployment's labels, owner and replica count can be built even from an invalid spec.
     if node.spec.suspended
         && let Some(deployment) = deployment
         && let Ok(without_template) = horizon_rpc::kept(node)
@@ -71,7 +72,8 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
 
 /// Adjusts the status of a node whose objects cannot be built because it has no validators to follow.
 ///
-/// `report` blames the spec at first. That is withdrawn if the validators are only still starting, or all suspended.
+/// On entry, `report` says that the spec is invalid. If the user has to change the spec, `cause` is appended to those
+/// messages. If the validators are only still starting or are all suspended, ordinary conditions replace them.
 pub(crate) fn report_missing_upstream(node: Node<'_>, cause: &NoUpstream, stored: &Stored, report: &mut NodeReport) {
     let is_spec_at_fault = *cause != NoUpstream::NotYet || resources::check_node(node).is_err();
     if is_spec_at_fault {
@@ -103,7 +105,8 @@ pub(crate) fn report_missing_upstream(node: Node<'_>, cause: &NoUpstream, stored
     };
 }
 
-/// Adjusts the status of a node that a recovery has stopped. It is reconciled as if suspended, but must not say so.
+/// Adjusts the status of a node that a recovery has stopped. The node is reconciled as if it were suspended, so the
+/// status would otherwise report a suspension that the user never requested.
 pub(crate) fn report_recovery_hold(report: &mut NodeReport) {
     for finding in &mut report.conditions {
         if finding.reason == Ready::Suspended.into() {
@@ -147,7 +150,7 @@ fn add_writes(
         claim,
         service,
         deployment,
-        deployment_kept,
+        deployment_kept: without_template,
         disruption_budget,
         replicas: _,
         endpoint: _,
@@ -173,7 +176,7 @@ fn add_writes(
     });
 
     let mut deployment = deployment.clone();
-    let mut without_template = deployment_kept.clone();
+    let mut without_template = without_template.clone();
     if must_start_with_one_pod(node, stored) {
         for object in [&mut deployment, &mut without_template] {
             object["spec"]["replicas"] = objects.replicas.min(1).into();
@@ -245,6 +248,6 @@ fn is_up_to_date(existing: &Deployment, desired: &Value) -> bool {
     let desired_template = &desired["spec"]["template"];
     let desired_upstream = desired_template["metadata"]["annotations"][labels::UPSTREAM].as_str();
 
-    metadata.and_then(stored::template_from) == resources::built_from(desired_template)
-        && upstream.map(String::as_str) == desired_upstream
+    let has_same_spec_hash = metadata.and_then(stored::template_from) == resources::built_from(desired_template);
+    has_same_spec_hash && upstream.map(String::as_str) == desired_upstream
 }

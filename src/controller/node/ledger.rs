@@ -4,8 +4,9 @@
 //!
 //! - Once the validator has voted, a [`LedgerRecord`] on its PVC stores the network, public key and quorum set. The
 //!   record survives the deletion of the StellarNode.
-//! - The pod template gives the volume a *name*, which a pod saves in a marker file on the volume. If the two differ,
-//!   the volume is unverified, and the pod reports its ledger and waits for a start permit.
+//! - The pod template contains a token, the *volume name*, which a pod saves in a marker file on the volume. If the
+//!   marker differs from the template's token, the volume is unverified: the pod reports its ledger and waits for a
+//!   start permit.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -40,6 +41,7 @@ pub(super) fn record(
     }
 
     let public_key = node.status.as_ref()?.peers.as_ref()?.public_key.clone()?;
+    // `MadeQuorum` exists if the spec requests a generated set. No record is written until that set is present.
     let (generated_set, written_set) = match MadeQuorum::of(node) {
         Some(generated) => (Some(generated.present?), None),
         None => (None, QuorumSet::of_validator(&node.spec, &public_key)),

@@ -2,6 +2,9 @@
 //!
 //! They come straight from the API server. A cache may lag, and a decision based on a stale object could start two
 //! validators with the same seed.
+//!
+//! Before a validator starts, the reader also collects a [`Contest`]: the *rivals* (other StellarNodes that name the
+//! same seed or database), and the StatefulSets and pods that may already be using them ([`Present`]).
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -32,7 +35,8 @@ use crate::util::single_flight::SingleFlight;
 
 pub(crate) struct Reader {
     client: Client,
-    /// The cache that triggers the reconciles. It therefore contains every node older than the one being reconciled.
+    /// The cache that triggers the reconciles. Even if it lags, it contains every node that was created before the node
+    /// being reconciled, so no older rival is missed.
     nodes: Store<CachedNode>,
     /// The ongoing calls of [`Self::list_workloads`], keyed by namespace.
     listings: Mutex<HashMap<String, Arc<SingleFlight<Present>>>>,
@@ -49,8 +53,9 @@ impl Reader {
 
     /// Reads the objects of a node.
     ///
-    /// If a validator is about to start using a seed or a database, this also returns a [`Start`] guard. Until the guard
-    /// is dropped, no other reconcile starts a validator with the same seed or database.
+    /// If a validator is about to start using a seed or a database, this locks them in `claims` and also returns the
+    /// [`Start`] guard. Until the guard is dropped, no other reconcile starts a validator with the same seed or
+    /// database.
     pub(crate) async fn read<'a>(
         &self,
         node: &StellarNode,
@@ -62,7 +67,7 @@ impl Reader {
         let spec = serde_json::to_value(&node.spec).unwrap_or_default();
         let mut stored = Stored::default();
 
-        // For a node that is being deleted, only the PVC matters.
+        // `Retention` has the PVC's name. The PVC is read first, because nothing else matters for a node being deleted.
         if let Some(retention) = Retention::asked(&name, &spec) {
             stored.claim = self.pvc(&namespace, &retention).await?;
         }
@@ -92,6 +97,7 @@ impl Reader {
             stored.orphan = self.orphan(&namespace, &name).await?;
         }
 
+        // Find out whether this reconcile would make the validator begin to use its seed, its database or both.
         let exclusive_resources = exclusivity::taken_into_use(objects.replicas > 0, stored.stateful_set.as_ref());
         if exclusive_resources.is_empty() {
             return Ok((stored, None));
@@ -167,7 +173,7 @@ impl Reader {
 
     /// Reads everything that may compete with `node` for its seed or database.
     async fn contest(&self, node: &StellarNode, namespace: &str, start: &Start<'_>) -> Result<Contest, ApiError> {
-        // Listing can be slow, so everything else is read afterwards.
+        // Listing can be slow, so it goes first. Anything read before it could be stale by the time it ends.
         let present = self.list_workloads(namespace).await?;
         self.check_spec_unchanged(node, namespace)?;
 
@@ -201,7 +207,8 @@ impl Reader {
 
     /// Lists the StatefulSets and pods of a namespace that use a seed or a database.
     ///
-    /// Validators that start at the same time share one listing, which begins after each has taken its [`Start`] guard.
+    /// Validators that start at the same time share one listing. A caller never joins a listing that is already
+    /// running, so the result is always newer than the caller's [`Start`] guard.
     async fn list_workloads(&self, namespace: &str) -> Result<Arc<Present>, ApiError> {
         let listing = {
             let mut listings = self.listings.lock().unwrap_or_else(PoisonError::into_inner);
@@ -221,6 +228,7 @@ impl Reader {
         };
 
         let present = Box::pin(listing.read(read)).await;
+        // If a shared listing fails, only the caller that ran it receives the error. The others get `None`.
         present.map_err(|error| error.unwrap_or(ApiError::List))
     }
 }

@@ -157,24 +157,26 @@ pub(super) fn ensure(
     node_uid: &str,
     creator: PvcCreator,
 ) -> Result<Option<Write>, Obstacle> {
-    let (pvc, is_expansion) = match (existing, creator) {
-        (Some(existing), _) if is_ours(existing.labels()) => match ClaimStep::of(existing, desired, node_uid) {
+    let write = match existing {
+        Some(current) if is_ours(current.labels()) => match ClaimStep::of(current, desired, node_uid) {
             ClaimStep::None => return Ok(None),
-            ClaimStep::Update(pvc) => (pvc, false),
-            ClaimStep::Grow(pvc) => (pvc, true),
+            ClaimStep::Update(updated) => Write::apply(updated, labels::MANAGER, existing),
+            // The storage class may not allow expansion, and that must not block the node's other writes.
+            ClaimStep::Grow(expanded) => Write {
+                may_fail: true,
+                ..Write::apply(expanded, labels::MANAGER, existing)
+            },
         },
-        (_, PvcCreator::StatefulSet) => return Ok(None),
-        (None, PvcCreator::Operator) => (desired.clone(), false),
-        (Some(_), PvcCreator::Operator) => {
+        // Kubernetes creates a missing PVC, and a PVC without the operator's label is left alone.
+        _ if creator == PvcCreator::StatefulSet => return Ok(None),
+        None => Write::apply(desired.clone(), labels::MANAGER, existing),
+        Some(_) => {
             let name = desired["metadata"]["name"].as_str().unwrap_or_default();
             return Err(Obstacle::NotOurs(format!("PersistentVolumeClaim {name}")));
         }
     };
 
-    // The storage class may not allow expansion, and that must not block the node's other writes.
-    let mut write = Write::apply(pvc, labels::MANAGER, existing).with_log("PVC written");
-    write.may_fail = is_expansion;
-    Ok(Some(write))
+    Ok(Some(write.with_log("PVC written")))
 }
 
 #[cfg(test)]

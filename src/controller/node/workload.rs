@@ -24,9 +24,11 @@ pub(crate) struct DesiredWorkload<'a> {
     pub(crate) operator_image: &'a str,
 }
 
+/// What a reconcile may write without restarting a running validator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WorkloadStep {
-    /// Whether the base config may be updated now. It must match the pod template, so otherwise it also waits for a slot.
+    /// Whether the ConfigMap with stellar-core's config may be updated now. The config must match the pod template, so
+    /// it waits whenever a new spec is waiting for a restart slot.
     pub(crate) may_update_config: bool,
     pub(crate) part: Part,
 }
@@ -45,8 +47,9 @@ impl WorkloadStep {
         let is_stopped = !runs(stored) || only_reports_key(stored);
         let has_current_spec = built_from(stored) == Some(desired.spec_hash);
         let has_current_template = template::of_stored(stored).as_deref() == Some(desired.template);
+        let has_current_operator_image = program_of(stored) == Some(desired.operator_image);
 
-        let part = if is_stopped && (!has_current_template || program_of(stored) != Some(desired.operator_image)) {
+        let part = if is_stopped && (!has_current_template || !has_current_operator_image) {
             Part::Whole
         } else if desired.replicas > 0 {
             Part::Replicas(desired.replicas)

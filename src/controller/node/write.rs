@@ -91,7 +91,8 @@ pub(super) fn ensure<K: Resource<DynamicType = ()> + Serialize>(
     existing: Option<&K>,
     desired: &Value,
 ) -> Result<Option<Write>, Obstacle> {
-    if !resources::lacks(existing, desired)? {
+    let needs_write = resources::lacks(existing, desired)?;
+    if !needs_write {
         return Ok(None);
     }
 
