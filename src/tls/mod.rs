@@ -1,4 +1,4 @@
-//! The webhook's certificates: issued, shared by all replicas, rotated, reloaded, and announced in `caBundle`.
+//! Issues and rotates the webhook's certificates, shares them between replicas, and publishes the CA in `caBundle`.
 //!
 //! | module | what it is for |
 //! |---|---|
@@ -13,10 +13,12 @@
 //!
 //! # Rotating the CA without downtime
 //!
-//! A replica may serve a leaf until it expires, however late it reads the Secret. So a CA is trusted *before* it signs
-//! and *until* it expires. At two thirds of the current CA's lifetime, the next one is issued and added to the bundle.
-//! It signs only after the API server has had that bundle for a while. The former CA no longer signs (its key is
-//! discarded), and stays in the bundle until it expires. No leaf outlives its CA.
+//! A replica that is slow to read the Secret may serve an old leaf certificate until that leaf expires. The API server
+//! must therefore trust each CA from before its first signature until its expiry. No leaf outlives its CA.
+//!
+//! 1. At two thirds of the current CA's lifetime, the next CA is issued and added to `caBundle`.
+//! 2. Once the API server has had that bundle for a while, the next CA signs a new leaf.
+//! 3. The former CA's key is discarded. Its certificate stays in the bundle until it expires.
 
 mod backoff;
 pub mod ca_bundle;

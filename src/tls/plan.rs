@@ -2,6 +2,9 @@
 //!
 //! A CA is replaced in stages, so that no webhook call fails. The next CA is first added to `caBundle`, and signs only
 //! once every API server trusts it. The former CA stays in the bundle until it expires.
+//!
+//! The *leaf* is the certificate that the webhook serves. A certificate is *early* before it becomes valid, *old* after
+//! two thirds of its lifetime, and *good* until it expires.
 
 use std::collections::BTreeSet;
 

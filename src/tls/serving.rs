@@ -1,6 +1,6 @@
-//! The served certificate, replaced while connections continue.
+//! Holds the certificate that the webhook serves, and allows replacing it while the server runs.
 //!
-//! Each handshake reads the current certificate. An open connection keeps its own, so a replacement drops nothing.
+//! Each TLS handshake reads the current certificate, so a replacement does not affect open connections.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -24,28 +24,29 @@ pub enum ServingError {
     Config(#[source] rustls::Error),
 }
 
-/// The served certificate. Clones share it. Handshakes fail while there is none.
+/// A handle to the served certificate, which all clones share. Handshakes fail until a certificate has been offered.
 #[derive(Clone, Debug)]
 pub struct Serving {
-    slot: Arc<Slot>,
+    current: Arc<CurrentCertificate>,
     provider: Arc<CryptoProvider>,
 }
 
 #[derive(Debug)]
-struct Slot(RwLock<Option<Arc<CertifiedKey>>>);
+struct CurrentCertificate(RwLock<Option<Arc<CertifiedKey>>>);
 
 impl Default for Serving {
     fn default() -> Self {
         Self {
-            slot: Arc::new(Slot(RwLock::new(None))),
+            current: Arc::new(CurrentCertificate(RwLock::new(None))),
             provider: Arc::new(rustls::crypto::ring::default_provider()),
         }
     }
 }
 
 impl Serving {
-    /// Serves this certificate chain from now on. Returns whether it is a new one. Fails if the chain or key is
-    /// invalid; the previous certificate stays.
+    /// Serves this certificate chain from now on. Returns `true` if it differs from the previous chain.
+    ///
+    /// If the chain or the key is invalid, returns an error and keeps serving the previous certificate.
     pub fn offer(&self, chain: &str, key: &str) -> Result<bool, ServingError> {
         let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(chain.as_bytes())
             .collect::<Result<_, _>>()
@@ -53,38 +54,40 @@ impl Serving {
         if chain.is_empty() {
             return Err(ServingError::Empty);
         }
-        if self.slot.get().is_some_and(|present| present.cert == chain) {
+        if self.current.get().is_some_and(|served| served.cert == chain) {
             return Ok(false);
         }
+
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(ServingError::Key)?;
         let pair = CertifiedKey::from_der(chain, key, &self.provider).map_err(ServingError::Pair)?;
-        *self.slot.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(pair));
+        *self.current.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(pair));
         Ok(true)
     }
 
     pub fn is_ready(&self) -> bool {
-        self.slot.get().is_some()
+        self.current.get().is_some()
     }
 
-    /// TLS 1.2 and 1.3 without client certificates, HTTP/1.1 only: the protocols that API servers use for webhooks.
+    /// Builds a server config for what API servers use to call webhooks: HTTP/1.1 over TLS 1.2 or 1.3, without client
+    /// certificates.
     pub fn server_config(&self) -> Result<ServerConfig, ServingError> {
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
             .map_err(ServingError::Config)?
             .with_no_client_auth()
-            .with_cert_resolver(Arc::clone(&self.slot) as Arc<dyn ResolvesServerCert>);
+            .with_cert_resolver(Arc::clone(&self.current) as Arc<dyn ResolvesServerCert>);
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(config)
     }
 }
 
-impl Slot {
+impl CurrentCertificate {
     fn get(&self) -> Option<Arc<CertifiedKey>> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-impl ResolvesServerCert for Slot {
+impl ResolvesServerCert for CurrentCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.get()
     }

@@ -1,8 +1,8 @@
 //! Reads and writes the Secret in which all replicas share the webhook's certificates.
 //!
 //! RBAC limits the operator to this one Secret by name. That rules out creating it with a POST, whose path has no name,
-//! so the store uses server-side apply. It needs the verbs `get`, `list`, `watch`, `patch` and `create`; the API server
-//! checks the last when an apply creates the object.
+//! so the store uses server-side apply. The store needs the verbs `get`, `list`, `watch` and `patch`, and also
+//! `create`, which the API server checks when an apply creates the object.
 //!
 //! Replicas that start together must not overwrite each other. Each store applies without force and under its own field
 //! manager, so the second creation gets a conflict. Later writes carry the `resourceVersion` that was read.
@@ -74,12 +74,13 @@ impl Clone for Store {
     }
 }
 
+/// Returns a field manager name that is unique across hosts, processes and stores.
 fn new_manager() -> String {
     static COUNT: AtomicU64 = AtomicU64::new(0);
-    let keeper = COUNT.fetch_add(1, Ordering::Relaxed);
+    let store_number = COUNT.fetch_add(1, Ordering::Relaxed);
     let process = format!("{} {}", std::process::id(), clock::now());
     let host = std::env::var("HOSTNAME").unwrap_or_default();
-    let id = digest::short_hex(format!("{host} {process} {keeper}").as_bytes(), 12);
+    let id = digest::short_hex(format!("{host} {process} {store_number}").as_bytes(), 12);
     format!("{}-certificate-{id}", labels::MANAGER)
 }
 
@@ -127,7 +128,7 @@ impl Store {
         })
     }
 
-    /// Stores `material`. Fails with [`StoreError::Conflict`] if another replica has written since `read` was read.
+    /// Stores `material`. Fails with [`StoreError::Conflict`] if the Secret is no longer at the version in `read`.
     pub async fn write(&self, read: &Stored, material: &Material) -> Result<(), StoreError> {
         match &read.version {
             None => self.create(material).await,

@@ -7,7 +7,8 @@
 //! may use a different webhook configuration or certificate source, and it keeps leading until the new replica is
 //! ready. Concurrent keepers are safe, because every write has a precondition and the loser reads again.
 //!
-//! Both loops sleep until an object or a file changes, or the next rotation step is due.
+//! Both loops sleep until an object or a file changes, or the next rotation step is due, but for at most
+//! `LONGEST_REST`.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -319,6 +320,7 @@ impl Keeper {
         let (bundle, material) = match &self.source {
             Source::Secret(store) => match self.advance(store, state).await? {
                 Some(material) => (material.bundle(), Some(material)),
+                // Another replica wrote first, so read the Secret again without waiting for a change.
                 None => return Ok(Duration::ZERO),
             },
             Source::Files { ca: Some(path), .. } => (read_bundle(path).await?, None),
@@ -332,6 +334,7 @@ impl Keeper {
         })?;
         state.remember(self.configurations.name(), bundle, &found);
 
+        // A bundle that has just been written must be read back in the next round.
         let Some((_, since)) = &state.trusted else {
             return Ok(Duration::ZERO);
         };

@@ -3,8 +3,8 @@
 //! A change made *after* the validator stopped is a repair, and is applied at once. A change made *before* keeps
 //! waiting: the same change may have broken another organisation member, and so cost this validator its quorum.
 //!
-//! Kubernetes dates only the last write to a StellarNode, which may have changed just a label. The status therefore
-//! stores the hash of the spec that was already waiting.
+//! Kubernetes records only the time of the last write to a StellarNode, so a later edit of a label would make an old
+//! change look like a repair. The status therefore stores the hash of the spec that was already waiting.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<
         return false;
     }
 
-    // On a private network, only remote members require spacing.
+    // On a private network, restarts are spaced only if a member runs elsewhere, such as in another cluster.
     let needs_spacing = org_members
         .iter()
         .any(|member| member.is_remote() || !validator.network.is_private());
@@ -44,7 +44,7 @@ pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<
 pub(super) fn waiting_spec<'a>(validator: &'a Validator, membership: &'a OrgMembership) -> Option<&'a str> {
     let recorded = membership.stored_status.waiting_spec.as_deref();
     let Some(desired) = validator.spec_hash.as_deref().map(spec_hash_part) else {
-        // An invalid spec repairs nothing.
+        // The spec is invalid, so it cannot be a repair. Keep the stored hash.
         return recorded;
     };
 
@@ -76,6 +76,7 @@ pub(super) fn check(validator: &Validator, membership: &OrgMembership, now: Time
 fn describe_lasting_problem(validator: &Validator, now: Timestamp) -> Option<String> {
     let stopped_at = stopped_at(validator);
 
+    // `passes` marks a problem that is usually transient, such as the wait for a new volume.
     let is_permanently_blocked = validator.blocked().is_some_and(|blocked| !blocked.passes);
     if is_permanently_blocked && stopped_at.is_none_or(|time| is_past(time, BLOCKED_POD_TIMEOUT, now)) {
         return Some("its pod cannot run: see the condition PodBlocked".to_owned());

@@ -71,12 +71,13 @@ impl OrgMember<'_> {
             return Some(true);
         }
 
+        // The pod's status and the report can each be unavailable. If there are both, both must show the member voting.
         let by_pod = self.node().map(|node| node.is_wanted() && node.is_voting());
         let by_report = self.reported.map(|presence| presence != Presence::Missing);
-        match (by_pod, by_report) {
-            (Some(by_pod), Some(by_report)) => Some(by_pod && by_report),
-            _ => by_pod.or(by_report),
+        if by_pod == Some(false) || by_report == Some(false) {
+            return Some(false);
         }
+        by_pod.or(by_report)
     }
 }
 
@@ -86,7 +87,8 @@ pub(super) struct Directory<'a> {
     snapshot: &'a Snapshot,
     /// The StellarNodes by network and public key.
     nodes: BTreeMap<(&'a Network, &'a str), Vec<&'a Validator>>,
-    /// The network, namespace and key of each member that a stored status lists as local. This reveals deleted members.
+    /// The network, namespace and key of each member that some validator's stored status lists as local. A key that is
+    /// listed here but has no StellarNode belongs to a deleted member, not to a member in another cluster.
     hosted: BTreeSet<(&'a Network, &'a str, &'a str)>,
 }
 
@@ -120,8 +122,8 @@ impl<'a> Directory<'a> {
 
     /// Returns the other members of the validator's organisation, sorted by key.
     ///
-    /// These are the members that the running pod knows, plus any remote members that the spec adds. A new local member
-    /// counts only once the validator has restarted.
+    /// These are the members that the running pod reports on (`monitored_keys`), plus any remote members that only the
+    /// spec names (`desired_members`). A new local member counts only once the validator has restarted.
     pub(super) fn org_members(
         &self,
         validator: &Validator,

@@ -3,6 +3,8 @@
 //! The rest of a network typically needs two of an organisation's three validators, so only one may be down at a time.
 //! These validators often run in different clusters, under operators that cannot talk to each other. Each operator
 //! therefore polls its own pods for a maintenance report, which says which of the other members are in consensus.
+//! A member is *local* if it is a StellarNode in the validator's namespace or group, and otherwise *remote*. On a
+//! private network, a local member that was suspended or deleted is *retired*, and nothing waits for it.
 //!
 //! - [`members`] finds the other validators of a home domain, wherever they run.
 //! - [`window`] gives each member its own range of ledgers in which to begin a restart.
@@ -39,7 +41,8 @@ pub(crate) struct OrganisationPlan {
     pub(crate) statuses: BTreeMap<NodeId, OrganisationStatus>,
     /// The validators to poll, because only their reports show the state of a remote member.
     pub(crate) reporters: BTreeSet<NodeId>,
-    /// The peer lists that contain organisation members. Their budgets are strict, and allow at most one eviction.
+    /// The peer lists that contain organisation members. Their PodDisruptionBudgets allow at most one eviction, and
+    /// also protect pods that are not Ready.
     pub(crate) lists: BTreeSet<ListId>,
 }
 
@@ -86,6 +89,7 @@ impl<'a> OrganisationGuard<'a> {
     pub(crate) fn check_members(&self, validator: &Validator, cause: Cause, slots: &[&Slot]) -> Option<Blocker> {
         let org = self.organisation(validator)?;
 
+        // Restarting a validator that is not voting costs no vote, but could still spread a bad version.
         if !org.is_validator_voting() {
             if !interrupted::is_rollout_spaced(validator, &org.members, self.spacing_for(cause)) {
                 return None;
@@ -248,7 +252,10 @@ impl Organisation<'_> {
         Some(Blocker::new(Severity::Waiting, message))
     }
 
-    /// Blocks a restart that adds or removes members. Windows are assigned by rank, so two clusters could then overlap.
+    /// Blocks a restart that adds or removes members.
+    ///
+    /// Windows are assigned by position in the member list, so two clusters with different lists could use the same
+    /// window.
     fn check_membership_change(&self) -> Option<Blocker> {
         let needs_window = self
             .members
@@ -314,6 +321,7 @@ impl Organisation<'_> {
             ..OrganisationStatus::default()
         };
 
+        // Store the local members' keys, so that a member that is later deleted is not mistaken for a remote member.
         if self.validator.network.is_private() {
             let local_members = self.members.iter().filter(|member| !member.is_remote());
             status.hosted = local_members.map(|member| member.key.to_owned()).collect();
@@ -343,6 +351,7 @@ impl Organisation<'_> {
             .collect()
     }
 
+    /// Returns `true` if the pod is running, unless both its status and its report show that it is not voting.
     fn eviction_may_cost_a_vote(&self) -> bool {
         let is_running = self
             .validator

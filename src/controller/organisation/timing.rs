@@ -1,9 +1,10 @@
 //! Decides when a validator may restart, relative to the other members of its organisation.
 //!
 //! A bad version can fail minutes after it starts. A new template therefore waits until every other member has been in
-//! consensus for [`Spacing`] ledgers. This also catches a member that crashes intermittently, or that was updated
-//! outside its window. Both functions return a status message while the validator has to wait, and `None` once it may
-//! restart.
+//! consensus for [`Spacing`] ledgers. If some members are *remote*, for example in another cluster, the validator also
+//! waits for its *window*: a range of ledgers in which no other member begins a restart.
+//!
+//! Both functions return a status message while the validator has to wait, and `None` once it may restart.
 
 use jiff::Timestamp;
 
@@ -39,7 +40,8 @@ pub(super) fn wait_for_window(
         );
     };
 
-    // The spacing counts from the last ledger at which any member was missing.
+    // The spacing counts from the last ledger at which any member was missing. This also catches a member that crashes
+    // intermittently, or was updated outside its window. Retired members were suspended or deleted on purpose.
     let last_absence = org_members
         .iter()
         .filter(|member| !member.is_retired())

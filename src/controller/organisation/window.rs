@@ -5,8 +5,9 @@
 //! other members notice its absence before their windows open. With three members, the first may begin in ledgers 0 to
 //! 3, the second in 12 to 15, the third in 24 to 27, and the first again in 36 to 39.
 //!
-//! Template changes use only every n-th window. This spaces them out even if no member notices another's restart, and
-//! is compatible with an operator that uses every window.
+//! Template changes must be [`Spacing`] ledgers apart, so they use only every n-th window, where n is the [`stride`].
+//! This works even if no member notices another's restart. Each window keeps its owner, so an operator that uses every
+//! window cannot collide with an operator that skips some.
 //!
 //! Operators of different releases must agree on the constants below, so they must never change.
 
@@ -33,6 +34,7 @@ pub(super) fn next(ledger: u32, rank: usize, members: usize, spacing: Spacing) -
     let members = members.max(1) as u64;
     let stride = stride(spacing, members);
 
+    // This is the current window if `ledger` is among its first `open` ledgers, and otherwise the next window.
     let first_unclosed_window = (u64::from(ledger) + length - open) / length;
     let mut window = first_unclosed_window.next_multiple_of(stride);
     while window % members != rank as u64 % members {

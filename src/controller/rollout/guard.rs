@@ -68,7 +68,8 @@ impl<'a> Guard<'a> {
 
     /// Checks whether a voting validator may stop while the holders of the slots in `others` are down.
     pub(crate) fn check_restart(&self, validator: &Validator, cause: Cause, others: &[&Slot]) -> Verdict {
-        if self.options.quorum_guard != QuorumGuard::Hold || !validator.is_voting() {
+        let is_enforced = self.options.quorum_guard == QuorumGuard::Hold;
+        if !is_enforced || !validator.is_voting() {
             return Verdict::Unknown;
         }
         let Some(group) = self.group(&validator.list) else {
@@ -95,7 +96,8 @@ impl<'a> Guard<'a> {
 
     /// Returns the slot's holder and a warning, if the network halts while that holder is down.
     pub(crate) fn halt_warning(&self, slot: &Slot, all_slots: &[Slot]) -> Option<(NodeId, String)> {
-        if self.options.quorum_guard == QuorumGuard::Off || !slot.voting {
+        let holder_was_voting = slot.voting;
+        if self.options.quorum_guard == QuorumGuard::Off || !holder_was_voting {
             return None;
         }
 
@@ -103,6 +105,7 @@ impl<'a> Guard<'a> {
         let holder = group.validators.iter().find(|holder| holder.uid == slot.uid)?;
         let others: Vec<&Slot> = all_slots.iter().filter(|other| other.uid != slot.uid).collect();
 
+        // While a new quorum set is rolling out, either the new sets or those that the pods still run can cause a halt.
         let is_changing_sets = group
             .validators
             .iter()
@@ -148,7 +151,9 @@ impl<'a> Guard<'a> {
     /// The time depends only on the validator's own group, so another tenant cannot extend it.
     fn other_groups_block_until(&self, group: &Group<'_>, validator: &Validator, cause: Cause) -> Option<Timestamp> {
         let requested_at = match cause {
+            // The last edit of the StellarNode, or the last change of its generated quorum set.
             Cause::SpecChanged => validator.asked()?,
+            // A peer list's version is the time of its last change.
             Cause::PeersChanged | Cause::NotLinked => group.list.version,
         };
         pending_until(requested_at, self.options.rollout_deadline, self.snapshot.now)

@@ -8,6 +8,10 @@
 //!
 //! A need may carry a [`Wait`], which batches related changes into one restart and prevents restart loops. Whether the
 //! network can spare the validator is decided later, when slots are granted.
+//!
+//! A [`Workload`] is a StatefulSet. `Workload::reports` says whether its pods report the view that they loaded, and
+//! `Pod::rendered` is the time at which a pod read the peer list. A peer list's `version` is the time of its last
+//! change.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -149,13 +153,15 @@ impl<'a> Context<'a> {
     /// Returns the disconnected members in the order in which they should restart.
     fn members_to_link(&self) -> Vec<&'a Validator> {
         let mut disconnected = Vec::new();
-        for &index in &self.group.links.needy {
+        let disconnected_indices = &self.group.links.needy;
+        for &index in disconnected_indices {
             let validator = self.group.members[index].validator;
             let Some((workload, pod)) = restartable(validator) else {
                 continue;
             };
-            let has_reported = workload.reports && pod.report.is_some();
-            if has_reported && !pod.mounts_another(&validator.list) {
+            let has_reported_view = workload.reports && pod.report.is_some();
+            let mounts_wrong_list = pod.mounts_another(&validator.list);
+            if has_reported_view && !mounts_wrong_list {
                 disconnected.push(validator);
             }
         }
@@ -303,7 +309,8 @@ impl<'a> Context<'a> {
     /// Returns a need if the spec has changed, or someone else has edited the pod template (*drift*).
     fn spec_need(&self, validator: &Validator) -> Option<Need> {
         let workload = validator.workload.as_ref()?;
-        if self.options.no_node_controller || !workload.ours || !validator.is_wanted() {
+        let is_managed_by_operator = workload.ours;
+        if self.options.no_node_controller || !is_managed_by_operator || !validator.is_wanted() {
             return None;
         }
 
@@ -379,7 +386,7 @@ impl<'a> Context<'a> {
         Some(Wait::For(LIST_NOT_WRITTEN.into()))
     }
 
-    /// Prevents a second restart for the same view within `--restart-fuse`.
+    /// Prevents a second restart for the same view until the minimum interval, `--restart-fuse`, has passed.
     fn limit_repeated_restarts(&self, validator: &Validator, workload: &Workload) -> Option<Wait> {
         let view = self.group.views.get(&validator.id)?;
         let last_restart = workload.last_restart.as_ref().filter(|last| last.view == *view)?;

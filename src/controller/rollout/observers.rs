@@ -18,8 +18,7 @@ use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
 use crate::core_config::QuorumSet;
 
-/// The maximum number of voting observers per peer list, and of non-voting ones. A tenant can create any number of
-/// pods.
+/// The limit on a peer list's voting observers, and separately on its other observers. Tenants control the pod count.
 const MAX_OBSERVERS: usize = 32;
 
 /// A pod whose quorum report the next planning cycle needs.
@@ -132,7 +131,7 @@ impl<'a> Observers<'a> {
             observers.add(observed, node, true);
         }
 
-        if !observers.miss_nobody()
+        if !observers.know_of_no_absence()
             && let Some(group) = group
         {
             observers.replaced = replaced_keys(observed, group);
@@ -184,7 +183,7 @@ impl<'a> Observers<'a> {
     }
 
     /// Returns `true` if there are no observers, or no key is known to be absent.
-    pub(super) fn miss_nobody(&self) -> bool {
+    pub(super) fn know_of_no_absence(&self) -> bool {
         let mut reports = self.all.iter().filter_map(|observer| observer.report);
         self.all.is_empty() || (self.down.is_empty() && reports.all(|report| report.missing.is_empty()))
     }
@@ -312,8 +311,15 @@ impl Observer<'_> {
         let waiting_ends_a_halt = self.set.is_blocked_by(absent) && !self.set.is_blocked_by(excused);
 
         match key {
-            Some(key) => !needed_now.contains(key) || (needed_after_waiting.contains(key) && !waiting_ends_a_halt),
-            None => needed_now.is_empty() || (needed_now.is_subset(&needed_after_waiting) && !waiting_ends_a_halt),
+            Some(key) => {
+                let waiting_helps = !needed_after_waiting.contains(key) || waiting_ends_a_halt;
+                !needed_now.contains(key) || !waiting_helps
+            }
+            // The pod's key is unknown, so it could be any of the needed keys.
+            None => {
+                let waiting_helps = !needed_now.is_subset(&needed_after_waiting) || waiting_ends_a_halt;
+                needed_now.is_empty() || !waiting_helps
+            }
         }
     }
 }
@@ -324,6 +330,7 @@ impl Observer<'_> {
 fn replaced_keys<'a>(observed: &'a Observed, group: &Group<'_>) -> BTreeSet<&'a str> {
     let mut keys = BTreeSet::new();
     for voter in group.validators.iter().filter(|validator| validator.is_voting()) {
+        // When a pod starts, it reports the keys that its validator used earlier.
         if let Some(start) = &observed.roster.get(&voter.id).volume.start
             && let Some((started, _)) = &start.started
         {
@@ -338,6 +345,7 @@ fn replaced_keys<'a>(observed: &'a Observed, group: &Group<'_>) -> BTreeSet<&'a 
     keys
 }
 
+/// Returns `true` if the validator is voting, and is not being suspended, scaled to 0 or deleted.
 fn stays_voting(validator: &Validator) -> bool {
     validator.is_voting() && validator.is_wanted()
 }

@@ -16,7 +16,10 @@ pub(crate) fn namespaces<'a>(snapshot: &'a Snapshot, options: &Options) -> impl 
     snapshot
         .validators
         .iter()
-        .filter(move |validator| validator.made_quorum.is_some() && has_older_set(snapshot, options, validator))
+        .filter(move |validator| {
+            let has_generated_set = validator.made_quorum.is_some();
+            has_generated_set && has_older_set(snapshot, options, validator)
+        })
         .map(|validator| validator.id.namespace.as_str())
 }
 
@@ -33,7 +36,7 @@ pub(super) fn halt_warning(voting: &[&Validator], volumes: &[Volume]) -> Option<
     }
 
     // A validator without a quorum stops voting, which may cost others their quorum. Remove such validators one by
-    // one. If all that remain have a quorum, the network keeps running and there is no warning.
+    // one. If all that remain have a quorum, the network keeps running, and the `?` below returns without a warning.
     let mut first_stopped = None;
     while !remaining.is_empty() {
         let voters: Vec<&Validator> = remaining.iter().map(|(validator, _)| *validator).collect();

@@ -3,6 +3,9 @@
 //! The Lease does not store progress. It is read from the holder's StatefulSet and pod, so a new leader can continue
 //! any restart. A restart is first *triggered* by a write, then the pod is *replaced*, and finally the restart is
 //! *done* when the new pod works as well as the old pod did.
+//!
+//! A [`Workload`] is a StatefulSet. `Pod::ready` means only that the peer port is open, whereas `Pod::voting_since` is
+//! set while the pod votes. `Slot::voting` says whether the holder voted before its restart.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,8 +31,9 @@ pub(crate) fn is_triggered(slot: &Slot, validator: &Validator) -> bool {
     };
     match slot.cause {
         Cause::SpecChanged => {
-            // If the operator has applied the template during this slot, any drift is a newer manual edit, which is
-            // corrected later. The times in `managedFields` are in whole seconds.
+            // *Drift* is another program's edit of the template, which leaves the spec hash unchanged. With drift, the
+            // hash is therefore not enough: the operator's last write (`drift.applied`) must fall within this slot.
+            // Kubernetes records that time in whole seconds.
             let drift = workload.drift.as_ref();
             let is_written = drift.is_none_or(|drift| drift.applied.as_second() >= slot.since.as_second());
             workload.spec_hash == slot.spec_hash && is_written
@@ -49,7 +53,8 @@ fn workload_and_pod(validator: &Validator) -> Option<(&Workload, &Pod)> {
 /// The user then decides when the pod stops, so the slot is no longer needed.
 pub(crate) fn awaits_manual_restart(slot: &Slot, validator: &Validator, now: Timestamp, options: &Options) -> bool {
     workload_and_pod(validator).is_some_and(|(workload, pod)| {
-        workload.waits_for_person && workload.is_outdated(pod) && works_as_before(slot, pod, now, options)
+        let has_manual_strategy = workload.waits_for_person;
+        has_manual_strategy && workload.is_outdated(pod) && works_as_before(slot, pod, now, options)
     })
 }
 
@@ -64,7 +69,8 @@ pub(crate) fn is_done(slot: &Slot, validator: &Validator, now: Timestamp, option
 /// A spec change does not require a new UID. If the change was reverted before Kubernetes observed it, the running pod
 /// already has the right revision and stays.
 pub(crate) fn is_replaced(slot: &Slot, workload: &Workload, pod: &Pod) -> bool {
-    workload.observed
+    let controller_has_seen_spec = workload.observed;
+    controller_has_seen_spec
         && workload.update_revision.is_some()
         && pod.revision == workload.update_revision
         && !pod.deleting

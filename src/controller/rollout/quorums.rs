@@ -3,8 +3,9 @@
 //! Each set is evaluated twice: as things are now, and as they will be once temporarily absent validators are back.
 //! Comparing the two shows whether a restart would halt the network, and whether waiting would avoid that.
 //!
-//! A key that no StellarNode has is *external*: its validator runs outside the cluster, or was deleted. External keys
-//! count as voting only if the set cannot be met without them. Otherwise there is no evidence that they are running.
+//! A key that no StellarNode has is *external*: its validator runs outside the cluster, or was deleted. The operator
+//! cannot see whether such a validator runs, and assumes that it is down. The exception is a set that local voters
+//! alone cannot meet: its owner can only be voting with the help of external validators, so these count as voting.
 //!
 //! A pod loads the quorum set in its spec only when it starts. While a voter still has an older set, the analysis is
 //! unavailable and callers count voting members instead.
@@ -39,7 +40,7 @@ pub(crate) enum Effect {
     Halts(String),
 }
 
-/// Whether a validator is voting. If several validators share a key, the earliest variant applies to that key.
+/// Whether a validator is voting, ordered from best to worst. A key that several validators share gets the best value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Presence {
     Votes,
@@ -135,8 +136,9 @@ impl<'a> KeyIndex<'a> {
 
     /// Returns the presence to assume for the external keys of `set`.
     fn external_presence(&self, set: &QuorumSet, keys: &[&'a str]) -> Presence {
-        let all_but_local_voters = self.down_keys(keys, Presence::Returns, Presence::Gone);
-        if set.is_blocked_by(&all_but_local_voters) {
+        let down_without_external_votes = self.down_keys(keys, Presence::Returns, Presence::Gone);
+        let needs_external_votes = set.is_blocked_by(&down_without_external_votes);
+        if needs_external_votes {
             Presence::Votes
         } else if self.without_key.is_some() {
             Presence::Returns
@@ -409,13 +411,12 @@ fn lacks_key_or_set(member: &Member<'_>) -> bool {
 
 /// Returns `true` if the validator is voting with a quorum set that differs from its spec.
 ///
-/// This applies only for `--rollout-deadline` after the change. The new set may drop a broken validator, which the
-/// rollout would otherwise wait for indefinitely.
+/// The result is `false` again once `--rollout-deadline` has passed since the change. Until then, callers wait for
+/// every member to vote, which would never end if the purpose of the new set is to drop a broken validator.
 pub(super) fn has_older_set(snapshot: &Snapshot, options: &Options, validator: &Validator) -> bool {
     let is_older = validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
-    let end = validator
-        .asked()
-        .map(|changed| later(changed, options.rollout_deadline));
+    let changed_at = validator.asked();
+    let end = changed_at.map(|time| later(time, options.rollout_deadline));
     is_older && validator.is_voting() && end.is_some_and(|end| end > snapshot.now)
 }
 

@@ -130,6 +130,7 @@ fn running_template<'a>(gate: &Gate<'a>, validator: &'a Validator) -> Option<&'a
         return validator.pod.as_ref()?.revision.as_deref();
     }
 
+    // Prefer the hash that leaves out the peers and the quorum set. Templates from older releases lack that hash.
     let without_quorum = details
         .pending_update
         .as_ref()
@@ -138,7 +139,7 @@ fn running_template<'a>(gate: &Gate<'a>, validator: &'a Validator) -> Option<&'a
 }
 
 /// Returns `true` if `slots` contains the slot in which the validator received its change.
-pub(super) fn is_in_slot(changed: &ChangedValidator, slots: &[&Slot]) -> bool {
+pub(super) fn was_changed_in(changed: &ChangedValidator, slots: &[&Slot]) -> bool {
     slots
         .iter()
         .any(|slot| slot.node == changed.node && slot.began() == changed.since)
@@ -152,7 +153,7 @@ pub(super) fn approval_hash(changed: &ChangedValidator) -> String {
 /// Determines whether a changed validator has resumed voting.
 pub(super) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
     let active: Vec<&Validator> = successors(gate, changed)
-        .filter(|validator| validator.is_wanted() && !has_unverified_key(gate, changed, validator))
+        .filter(|validator| validator.is_wanted() && !has_uncheckable_key(gate, changed, validator))
         .collect();
     if !active.is_empty() {
         let since = active
@@ -162,7 +163,8 @@ pub(super) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
         return since.map_or(Outcome::NotVoting, |since| outcome_for_voter(gate, since));
     }
 
-    // The operator no longer sees the validator, but its key may be voting somewhere else.
+    // The operator no longer sees the validator, but its key may be voting somewhere else. A validator that was voting
+    // when it left (see `has_left`) counts as voting unless the observers disagree. Any other needs their confirmation.
     let key = changed.key.as_deref();
     if changed.has_left {
         return match gate.vote_status(&changed.group, key) {
@@ -183,10 +185,10 @@ fn outcome_for_voter(gate: &Gate<'_>, voting_since: Timestamp) -> Outcome {
     }
 }
 
-/// Returns `true` if a user's StatefulSet was recreated before its first key was confirmed.
+/// Returns `true` if the user recreated the StatefulSet before the operator had learnt the validator's key.
 ///
-/// The new StatefulSet has no record to compare with, so it would accept a wrong key.
-fn has_unverified_key(gate: &Gate<'_>, changed: &ChangedValidator, successor: &Validator) -> bool {
+/// Neither the entry nor the new StatefulSet then says which key is right, so the new pod's votes prove nothing.
+fn has_uncheckable_key(gate: &Gate<'_>, changed: &ChangedValidator, successor: &Validator) -> bool {
     let node = gate.details(successor).user_managed.as_ref();
     let was_recreated = changed.uid.as_ref().is_some_and(|uid| *uid != successor.uid);
     changed.key.is_none() && was_recreated && node.is_some_and(|node| !node.lacks_sidecar)
@@ -209,11 +211,12 @@ fn all_nodes<'a>(gate: &Gate<'a>) -> impl Iterator<Item = &'a Validator> + use<'
 /// Returns when the validator began voting with the expected key, according to both its pod and the observers.
 fn voting_since(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> Option<Timestamp> {
     let since = match &gate.details(validator).user_managed {
+        // There is no key to compare, so it is enough for the user-managed pod to be up.
         Some(node) if changed.key.is_none() || node.lacks_sidecar => {
             node.availability(validator.pod.as_ref()).up_since()?
         }
-        // A user-managed pod's new key may be a config mistake. A StellarNode's is intended, as its spec names the
-        // seed.
+        // A user-managed pod's new key may be a mistake in its config. A StellarNode's new key is intended, because the
+        // spec names the seed.
         Some(_) if validator.public_key != changed.key => return None,
         _ => validator.pod.as_ref()?.voting_since?,
     };
@@ -260,8 +263,8 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
 
     for slot in stored_slots(gate, lease) {
         if ended_unused(gate, slot) {
-            changed.retain(|entry| !is_in_slot(entry, &[slot]));
-        } else if changed.iter().any(|entry| is_in_slot(entry, &[slot])) {
+            changed.retain(|entry| !was_changed_in(entry, &[slot]));
+        } else if changed.iter().any(|entry| was_changed_in(entry, &[slot])) {
             // Approving a new key or role can end the slot in this cycle, and the entry must still be updated.
             update_entry(gate, slot, &mut changed);
         }
@@ -272,11 +275,11 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
 
     let slots: Vec<&Slot> = slots.iter().collect();
     for entry in &mut changed {
-        entry.has_left = !is_in_slot(entry, &slots) && has_left(gate, entry);
+        entry.has_left = !was_changed_in(entry, &slots) && has_left(gate, entry);
     }
 
     changed.retain(|entry| {
-        is_in_slot(entry, &slots) || may_be_incomplete(gate, &entry.group) || !is_resolved(gate, entry, needs)
+        was_changed_in(entry, &slots) || may_be_incomplete(gate, &entry.group) || !is_resolved(gate, entry, needs)
     });
     enforce_entry_limit(gate, &mut changed);
 
@@ -287,13 +290,17 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
     }
 }
 
-/// Returns `true` if the validator was voting when it moved elsewhere or gave up its protection.
+/// Returns `true` if the validator was voting when the operator stopped managing its restarts.
 ///
-/// The result is stored. Otherwise each later restart would change the peer list and put the validator in doubt again.
+/// That happens when the validator moves elsewhere, or the user ends its protection. The result is stored in the entry,
+/// because [`voting_elsewhere_since`] cannot confirm the votes for a while after each change to the peer list.
 fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
     let is_still_managed = successors(gate, entry).any(|validator| match gate.user_managed.get(validator) {
+        // A user-managed node that the operator restarts by deleting its pod.
         Some(pod) => !matches!(pod.node.stateful_set.protection, Some(Protection::Ending(_))),
+        // Any other user-managed node, such as a node whose protection has ended.
         None if gate.details(validator).user_managed.is_some() => validator.is_wanted() && !entry.has_left,
+        // A StellarNode, which is managed for as long as it should run.
         None => validator.is_wanted(),
     });
 
@@ -314,17 +321,24 @@ fn update_entry(gate: &Gate<'_>, slot: &Slot, changed: &mut Vec<ChangedValidator
     let Some(holder) = gate.holder(slot) else { return };
 
     let existing = changed.iter().position(|entry| entry.node == slot.node);
-    match (existing, entry_for_slot(gate, slot)) {
-        (None, Some(new)) if !is_triggered(slot, holder) => changed.push(new),
-        (Some(index), Some(new)) => {
-            changed[index].since = new.since;
-            changed[index].key = new.key;
+    let new_entry = entry_for_slot(gate, slot);
+
+    let Some(index) = existing else {
+        // An entry is added only before the restart, while the holder still has the template to revert to.
+        if let Some(new) = new_entry
+            && !is_triggered(slot, holder)
+        {
+            changed.push(new);
         }
+        return;
+    };
+
+    if let Some(new) = new_entry {
+        changed[index].since = new.since;
+        changed[index].key = new.key;
+    } else if slot.deletes_pod() && was_changed_in(&changed[index], &[slot]) {
         // The holder became a watcher during this slot, so it is no longer expected to vote.
-        (Some(index), None) if slot.deletes_pod() && is_in_slot(&changed[index], &[slot]) => {
-            changed.remove(index);
-        }
-        _ => {}
+        changed.remove(index);
     }
 }
 

@@ -8,6 +8,10 @@
 //! 3. It is *released* when the new pod works. If that pod is broken and a fix is waiting, the slot is *renewed* and
 //!    returns to stage 2.
 //!
+//! The validator that has a slot is its *holder*. A [`Need`] is a reason to restart, and a [`Workload`] is a
+//! StatefulSet. `Slot::voting` says whether the holder voted before its restart, and `Slot::began` is set only on a
+//! renewed slot.
+//!
 //! This module only plans these writes, and does no I/O.
 
 mod deletions;
@@ -140,8 +144,9 @@ fn joined_lists(network: &str, groups: &[Group<'_>]) -> BTreeSet<(ListId, ListId
         .collect()
 }
 
-/// Builds the plan for one network. Predicates that take `&mut self` also schedule a cycle for when their result
-/// changes.
+/// Builds the plan for one network.
+///
+/// Predicates that take `&mut self` also schedule a planning cycle for the time at which their result changes.
 struct Planner<'a, 'b> {
     gate: &'a Gate<'b>,
     snapshot: &'a Snapshot,
@@ -162,6 +167,8 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// Plans the rollout record that goes with `slots`. Returns `true` if it differs from the stored record.
+    ///
+    /// The record lists the validators that have received a changed template, and is stored in the same Lease.
     fn update_record(&mut self, slots: &[Slot]) -> bool {
         let next = record::next(self.gate, self.network, slots, self.needs);
         for changed in &next.changed {
@@ -174,6 +181,7 @@ impl<'a> Planner<'a, '_> {
             Some(Some(stored)) => *stored != next,
             // Callers of the public `plan` pass the slots without their record, so there is nothing to compare with.
             None if self.snapshot.slots.contains_key(self.network) => false,
+            // The Lease has no record yet, or does not exist.
             Some(None) | None => !next.is_empty(),
         };
         self.rollout.records.insert(self.network.to_owned(), next);
@@ -187,11 +195,13 @@ impl<'a> Planner<'a, '_> {
             self.watch_deadline(slot);
             return Some(slot.clone());
         }
+        // A holder that has been suspended or deleted loses its slot.
         let validator = self.gate.holder(slot).filter(|validator| validator.is_wanted())?;
         let Some(workload) = &validator.workload else {
             self.watch_deadline(slot);
             return Some(slot.clone());
         };
+        // An unused slot ends once the mark that `Step::GiveBack` wrote has been read back.
         if workload.given_back == Some(slot.since) {
             return None;
         }
@@ -221,10 +231,11 @@ impl<'a> Planner<'a, '_> {
         workload: &Workload,
         all_slots: &[Slot],
     ) -> Option<Slot> {
+        let is_managed_by_operator = workload.ours;
         let end = later(slot.since, UNUSED_TIMEOUT);
-        if end > self.snapshot.now && self.use_or_keep(slot, validator, all_slots) {
+        if end > self.snapshot.now && self.try_use_slot(slot, validator, all_slots) {
             self.wake_at(end);
-        } else if workload.ours {
+        } else if is_managed_by_operator {
             self.plan.steps.push(Step::GiveBack(slot.clone()));
         } else {
             return None;
@@ -239,11 +250,12 @@ impl<'a> Planner<'a, '_> {
         let is_back = is_done(slot, validator, self.snapshot.now, self.options)
             && self.are_votes_confirmed(slot, validator)
             && !self.waits_for_uploads(validator);
-        let should_release = !workload.ours
+        let is_managed_by_operator = workload.ours;
+        let should_release = !is_managed_by_operator
             || is_back
             || awaits_manual_restart(slot, validator, self.snapshot.now, self.options)
-            || self.waits_for_links(slot, validator)
-            || self.waits_for_templates(slot, validator);
+            || self.yields_to_reconnection(slot, validator)
+            || self.yields_to_template_change(slot, validator);
         if should_release {
             return None;
         }
@@ -264,9 +276,10 @@ impl<'a> Planner<'a, '_> {
         }
 
         // Kubernetes may never replace an outdated pod that is not Ready.
+        let has_manual_update_strategy = workload.waits_for_person;
         if let Some(pod) = pod
             && voting_since.is_none()
-            && !workload.waits_for_person
+            && !has_manual_update_strategy
             && workload.is_outdated(pod)
         {
             self.plan.steps.push(Step::DeletePod {
@@ -277,6 +290,7 @@ impl<'a> Planner<'a, '_> {
             });
         }
 
+        // `--min-ready` must pass both by the kubelet's timestamp and by this process's own timer, `voted_for`.
         if let Some(since) = voting_since {
             self.wake_at(later(since, self.options.min_ready));
             let voted_for = pod.and_then(|pod| pod.voted_for).unwrap_or_default();
@@ -291,8 +305,8 @@ impl<'a> Planner<'a, '_> {
 
     /// Returns `true` if the slot may be renewed to apply a changed template.
     ///
-    /// Restarts for peers or a generated quorum set pass the gate more easily, and no pod votes straight after a
-    /// restart. A pending template must not use that gap to bypass the gate.
+    /// A renewal is meant for a broken pod, but no pod votes straight after a restart. A voter that restarted only for
+    /// its peers therefore first gets time to reconnect. A template that is blocked by a failed change stays blocked.
     fn may_take_template(&mut self, slot: &Slot, holder: &Validator, need: &Need) -> bool {
         if slot.voting && slot.cause != Cause::SpecChanged {
             self.wake_at(later(slot.since, self.options.propagation));
@@ -316,7 +330,8 @@ impl<'a> Planner<'a, '_> {
         holder.is_voting() && self.gate.vote_status(&holder.list, holder.public_key.as_deref()) == VoteStatus::Missing
     }
 
-    /// Returns `true` unless the observers show that the holder's votes have not yet been arriving for `--min-ready`.
+    /// Returns `true` if the observers have received the holder's votes for `--min-ready`, or there is nothing to
+    /// confirm.
     fn are_votes_confirmed(&mut self, slot: &Slot, holder: &Validator) -> bool {
         if !slot.voting || !holder.is_voting() {
             return true;
@@ -340,7 +355,7 @@ impl<'a> Planner<'a, '_> {
     /// Returns `true` if the holder's new pod may be unable to vote until other members have been reconnected.
     ///
     /// Releasing the slot for them is safe. The holder still counts as not voting, so no voter is stopped meanwhile.
-    fn waits_for_links(&self, slot: &Slot, holder: &Validator) -> bool {
+    fn yields_to_reconnection(&self, slot: &Slot, holder: &Validator) -> bool {
         if !serves_without_voting(slot, holder) {
             return false;
         }
@@ -357,7 +372,7 @@ impl<'a> Planner<'a, '_> {
     /// halt.
     ///
     /// That template is either a new quorum set or the correction of a failed change.
-    fn waits_for_templates(&mut self, slot: &Slot, holder: &Validator) -> bool {
+    fn yields_to_template_change(&mut self, slot: &Slot, holder: &Validator) -> bool {
         let Some(group) = self.gate.group(&slot.group) else {
             return false;
         };
@@ -368,7 +383,7 @@ impl<'a> Planner<'a, '_> {
 
         // If this slot is the holder's first attempt at a change, that change is the likely cause of the halt.
         let holder_is_suspect = slot.began.is_none()
-            && record::changed_validators(self.gate).any(|changed| record::is_in_slot(&changed, &[slot]));
+            && record::changed_validators(self.gate).any(|changed| record::was_changed_in(&changed, &[slot]));
         // The record misses templates applied during a suspension, so after the deadline any validator may be the
         // cause.
         let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
@@ -401,7 +416,7 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// Plans the restart in an unused slot if the gate allows it. Returns `false` if the slot should be given back.
-    fn use_or_keep(&mut self, slot: &Slot, validator: &Validator, all_slots: &[Slot]) -> bool {
+    fn try_use_slot(&mut self, slot: &Slot, validator: &Validator, all_slots: &[Slot]) -> bool {
         let Some(need) = self.ready_need(validator, slot.cause) else {
             return false;
         };
@@ -409,12 +424,13 @@ impl<'a> Planner<'a, '_> {
             return false;
         }
 
-        // A user-managed pod that went down earlier in a renewed slot skips the gate: the other validators may be down
-        // because of it.
-        let has_stopped = slot.began.is_some()
+        // In a renewed slot, a user-managed pod that is already down skips the gate. The gate would wait for the other
+        // validators, which may be unable to vote until this pod is repaired.
+        let was_renewed = slot.began.is_some();
+        let has_stopped = was_renewed
             && self
                 .user_managed_pod(validator)
-                .is_some_and(|pod| !pod.availability.is_up() && !pod.may_vote_as_before());
+                .is_some_and(|pod| !pod.availability.is_up() && !pod.votes_with_unconfirmed_key());
         let others: Vec<&Slot> = all_slots.iter().filter(|other| other.uid != slot.uid).collect();
         if !has_stopped && let Some(hold) = self.gate.check_restart(validator, need, self.network, &others) {
             let keeps_slot = hold.remedy == Remedy::WaitBriefly;
@@ -462,7 +478,8 @@ impl<'a> Planner<'a, '_> {
             self.wake_for(&hold.wait);
             match &mut first_hold {
                 None => first_hold = Some(hold),
-                // Keep a later need's veto too. Without it, a program that does not poll pods would let that need pass.
+                // A veto is a quorum observer's objection, which is stored for programs that do not poll pods. Keep a
+                // later need's veto too, or such a program would conclude that this need may go ahead.
                 Some(first) if first.veto.is_none() => first.veto = hold.veto,
                 Some(_) => {}
             }

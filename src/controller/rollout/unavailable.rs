@@ -1,6 +1,8 @@
 //! Finds validators that are down, or about to stop, without holding an active slot.
 //!
 //! The gate counts them towards `--max-unavailable`, and names them in the status of a restart that has to wait.
+//!
+//! Slots are stored in the network's Lease. A slot is *active* until its deadline, and *stalled* afterwards.
 
 use jiff::Timestamp;
 
@@ -13,7 +15,7 @@ use crate::peers::NodeId;
 
 /// Describes each group member that is not voting, apart from `except` and the holders of the `active` slots.
 ///
-/// A member that has never voted counts only for `--join-wait`.
+/// A new member that has still not voted after `--join-wait` is left out, because the operator has given up on it.
 pub(crate) fn members_not_voting(
     snapshot: &Snapshot,
     options: &Options,
@@ -61,7 +63,7 @@ pub(crate) fn describe_absence(snapshot: &Snapshot, options: &Options, member: &
 
 /// Returns the other validators in the network that count as down because of a restart, each with an explanation.
 ///
-/// These are former voters whose slot is past its deadline, followed by validators whose pod is about to be replaced
+/// The result lists former voters whose slot has stalled, followed by voters whose pod Kubernetes is about to replace
 /// without a slot. `others` contains the other validators' slots.
 pub(crate) fn unavailable_others(
     snapshot: &Snapshot,
@@ -73,12 +75,14 @@ pub(crate) fn unavailable_others(
     let mut unavailable = Vec::new();
 
     for slot in others {
-        if !slot.voting || deadline(slot, snapshot, options) > snapshot.now {
+        let holder_was_voting = slot.voting;
+        if !holder_was_voting || deadline(slot, snapshot, options) > snapshot.now {
             continue;
         }
         let is_down = match snapshot.validators.iter().find(|holder| holder.uid == slot.uid) {
             Some(holder) => !holder.is_voting(),
-            // A tenant must not be able to block other namespaces by making its StellarNode unreadable.
+            // The holder is not in the snapshot, for example because its StellarNode cannot be parsed. A tenant can
+            // cause that, so the holder counts as down only within its own namespace.
             None => slot.node.namespace == validator.id.namespace,
         };
         if is_down {

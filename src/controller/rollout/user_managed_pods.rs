@@ -1,8 +1,13 @@
 //! Tracks the user-managed nodes that the operator restarts by deleting their pod.
 //!
 //! The main question for such a pod is whether its pending template is a normal update, which waits until the network
-//! can spare the pod, or a *repair* of a broken pod, which must not wait. The node's *proven* record decides this: it
-//! stores the revisions that the pod and its StatefulSet had when the pod was last up.
+//! can spare the pod, or a *repair* of a broken pod, which must not wait. A pod is *up* while it votes or, as a
+//! watcher, follows the ledger. The node's `proven` record, which is updated only while its pod is up, has three
+//! revisions:
+//!
+//! - `revision`: the revision that the pod was running when it was last up.
+//! - `template`: the StatefulSet's latest revision at that time, which differs if an update was pending.
+//! - `earlier`: the revision with which the node was up before `revision`.
 //!
 //! The pods are indexed by peer list rather than by group, because not all of them are group members. A pod may be a
 //! watcher, lack the sidecar, or have changed its role. All pods of a list take their slots from the same Lease.
@@ -40,15 +45,16 @@ impl UserManagedPod<'_> {
         Some(pending_hash(&pod.uid, workload.update_revision.as_ref()?))
     }
 
-    /// Returns `true` if the proven record matches both the running revision and the latest revision.
+    /// Returns `true` if the running and the latest revision are both the same as when the node was last up.
     ///
     /// For a pod that is down, this means that the latest template predates the failure, and so is not a repair.
-    pub(crate) fn is_recorded(&self) -> bool {
+    pub(crate) fn has_same_revisions_as_when_up(&self) -> bool {
         let Some(proven) = &self.node.proven else {
             return false;
         };
-        let proven_revisions = proven.revision.as_ref().zip(proven.template.as_ref());
-        proven_revisions == self.revisions()
+        let running_when_up = proven.revision.as_ref();
+        let latest_when_up = proven.template.as_ref();
+        running_when_up.zip(latest_when_up) == self.revisions()
     }
 
     /// Returns `true` if the pod is broken and the user has since reverted or corrected its template.
@@ -59,15 +65,17 @@ impl UserManagedPod<'_> {
 
         match self.availability {
             Availability::Up(_) | Availability::NotPolled => false,
-            Availability::Unverified => self.failed_with_its_template(),
-            Availability::Down => self.failed_with_its_template() || self.was_rolled_back() || self.never_came_up(),
+            // The operator cannot confirm whether this pod is voting, so only the strongest sign of a failure counts.
+            Availability::Unverified => self.runs_unproven_revision(),
+            Availability::Down => self.runs_unproven_revision() || self.was_rolled_back() || self.never_came_up(),
         }
     }
 
-    /// Returns `true` if the pod is voting with a key that cannot be verified, because the previous pod had no sidecar.
+    /// Returns `true` if the pod is in sync, but the user has yet to confirm that it has the previous pod's key.
     ///
-    /// The operator does not count on that vote, but the network may need it.
-    pub(super) fn may_vote_as_before(&self) -> bool {
+    /// The previous pod had no sidecar to report its key. The operator does not count on the new pod's vote, but the
+    /// network may need that vote.
+    pub(super) fn votes_with_unconfirmed_key(&self) -> bool {
         let status = self.node.recorded_status_for(self.validator.pod.as_ref());
         let is_in_sync = status.is_some_and(|status| status.state == State::InSync);
         is_in_sync && self.node.had_unknown_role() && !self.node.is_watcher()
@@ -83,21 +91,28 @@ impl UserManagedPod<'_> {
     }
 
     /// Returns `true` if the node was last up with a different revision than this pod runs.
-    fn failed_with_its_template(&self) -> bool {
-        match (self.proven_revision(), self.revisions()) {
-            (Some(proven), Some((running, _))) => proven != running,
-            _ => false,
-        }
+    fn runs_unproven_revision(&self) -> bool {
+        let Some((running, _)) = self.revisions() else {
+            return false;
+        };
+        self.proven_revision().is_some_and(|proven| proven != running)
     }
 
     /// Returns `true` if the user restored the previous working template after the pod went down.
     fn was_rolled_back(&self) -> bool {
-        match (&self.node.proven, self.revisions()) {
-            (Some(proven), Some((_, template))) => proven.earlier.as_ref() == Some(template) && !self.is_recorded(),
-            _ => false,
-        }
+        let Some(proven) = &self.node.proven else {
+            return false;
+        };
+        let Some((_, latest)) = self.revisions() else {
+            return false;
+        };
+
+        let restores_earlier_revision = proven.earlier.as_ref() == Some(latest);
+        let changed_after_failure = !self.has_same_revisions_as_when_up();
+        restores_earlier_revision && changed_after_failure
     }
 
+    /// Returns `true` if neither the `proven` record nor the membership record shows that the node has ever worked.
     fn never_came_up(&self) -> bool {
         let member = self
             .validator
@@ -176,7 +191,7 @@ impl<'a> UserManagedList<'a> {
     }
 }
 
-/// An index of the active user-managed nodes.
+/// An index of the user-managed nodes that are active, meaning neither scaled away nor being deleted.
 #[derive(Debug)]
 pub(crate) struct UserManagedPods<'a> {
     /// The nodes that restart by pod deletion.

@@ -88,7 +88,8 @@ pub(crate) fn wait_if_paused(snapshot: &Snapshot, validator: &Validator) -> Opti
 
 /// Blocks the restart if the StatefulSet's update strategy stops Kubernetes from replacing the pod.
 pub(crate) fn wait_if_manual_strategy(validator: &Validator) -> Option<Wait> {
-    if !validator.workload.as_ref()?.waits_for_person {
+    let has_manual_strategy = validator.workload.as_ref()?.waits_for_person;
+    if !has_manual_strategy {
         return None;
     }
 
@@ -96,7 +97,7 @@ pub(crate) fn wait_if_manual_strategy(validator: &Validator) -> Option<Wait> {
     Some(Wait::ForPerson(message.into()))
 }
 
-/// Returns the validator's StatefulSet and pod, if the operator may write the former and the latter is not terminating.
+/// Returns the validator's StatefulSet and pod, if the operator manages the StatefulSet and the pod is not terminating.
 pub(crate) fn restartable(validator: &Validator) -> Option<(&Workload, &Pod)> {
     let workload = validator.workload.as_ref().filter(|workload| workload.ours)?;
     let pod = validator.pod.as_ref().filter(|pod| !pod.deleting)?;
@@ -105,7 +106,8 @@ pub(crate) fn restartable(validator: &Validator) -> Option<(&Workload, &Pod)> {
 
 /// Blocks the restart while the pod's peer port is closed. A new pod would not connect either, and would keep its slot.
 pub(crate) fn wait_if_not_serving(validator: &Validator) -> Option<Wait> {
-    if validator.pod.as_ref().is_some_and(|pod| pod.ready) {
+    let serves_peer_port = validator.pod.as_ref().is_some_and(|pod| pod.ready);
+    if serves_peer_port {
         return None;
     }
     Some(Wait::For(
@@ -115,8 +117,9 @@ pub(crate) fn wait_if_not_serving(validator: &Validator) -> Option<Wait> {
 
 /// Blocks a switch to a generated quorum set until that set exists. The new pod could only report its key and wait.
 pub(crate) fn wait_for_generated_quorum(validator: &Validator) -> Option<Wait> {
-    let generated = validator.made_quorum.as_ref()?;
-    if generated.present.is_some() {
+    // `made_quorum` is set if the spec requests a generated set.
+    let generated_set = &validator.made_quorum.as_ref()?.present;
+    if generated_set.is_some() {
         return None;
     }
     Some(Wait::For("waiting for the group's quorum set to be generated".into()))

@@ -23,11 +23,13 @@ use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::peers::NodeId;
 
-/// The next `metadata.generation`. It is unique across all clones, so that they can share one conversion cache.
+/// The next `metadata.generation`.
+///
+/// All clones of the cluster share the cache in [`SHARED`], so two different specs must never get the same generation.
 static GENERATION: AtomicU64 = AtomicU64::new(1);
 
 thread_local! {
-/// Owns the operator's cache of converted objects.
+/// Owns the cache (`known`) in which the operator keeps what it has derived from each object.
     static SHARED: Objects = Objects::default();
 }
 
@@ -234,6 +236,7 @@ impl Api {
     /// Returns what the operator would observe if its caches were up to date with this state.
     pub(super) fn observe(&self, now: Timestamp) -> Observed {
         let nodes = self.nodes.cached();
+        // The operator watches only the pods of user-managed nodes (`JOINED`) and of StellarNodes (`INSTANCE`).
         let watched = self
             .pods
             .all

@@ -1,6 +1,9 @@
 //! Simulates stellar-core and its sidecar: which pods are connected, which close ledgers, and what they report.
 //!
 //! The quorum model shares no code with the operator, so that a bug there cannot hide itself.
+//!
+//! A [`Process`] is the true state of a pod. It `serves` once its peer port is open, and `follows` while it closes
+//! ledgers. Its `set` is its StatefulSet, and its `program` holds the settings from its pod template.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -129,6 +132,7 @@ impl QuorumModel {
             });
         }
 
+        // Without an explicit set, each home domain is one entry, and more than two thirds of the entries must agree.
         let mut domains = BTreeMap::from([(HOME_DOMAIN, Keys::single(node_key))]);
         for entry in config["VALIDATORS"].as_array().unwrap() {
             let key = parse_key(&entry["PUBLIC_KEY"]).unwrap_or(node_key);
@@ -211,6 +215,7 @@ impl World {
         let components = self.connect();
         let processes: Vec<&Process> = self.processes.values().collect();
 
+        // Each set of connected pods reaches consensus separately. `root` is the pod whose index identifies the set.
         let mut follows = vec![false; processes.len()];
         for root in (0..processes.len()).filter(|index| components[*index] == *index) {
             let indices = (0..processes.len()).filter(|index| components[*index] == root);
@@ -359,6 +364,7 @@ impl World {
             return Some(Keys::default());
         }
 
+        // A validator always receives its own vote, and a watcher casts none.
         let received = match process.program.version {
             Version::Watcher(_) => self.recent_voters().without(Keys::single(process.key)),
             _ => self.recent_voters().union(Keys::single(process.key)),

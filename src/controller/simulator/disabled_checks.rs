@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::controller::rollout::gate::CHECKS;
 use crate::controller::rollout::gate::disabled_checks::VARIABLE;
 
-/// A safeguard outside the gate that the search can disable too. Pods without a sidecar are then assumed to have a PVC.
+/// Names a safeguard outside the gate that tests can also disable: checking that a pod without a sidecar has a PVC.
 pub(super) const OWN_VOLUMES: &str = "own volumes";
 
 #[test]

@@ -1,6 +1,7 @@
 //! Defines what the search explores: the networks that it starts from, and the events that can interrupt a rollout.
 //!
-//! A *release* is one manifest that the user applies, either a StellarNode or a user-managed StatefulSet.
+//! A *release* is one manifest that the user applies, either a StellarNode or a user-managed StatefulSet. Its
+//! [`Values`] are its settings; `joins` says whether a StatefulSet has the join label.
 
 use serde_json::json;
 use strum::VariantArray;
@@ -34,6 +35,8 @@ pub(super) enum Layout {
 impl Layout {
     /// Builds the network, and runs it until it is idle.
     pub(super) fn world(self) -> World {
+        // The arguments are the replica count of each user-managed StatefulSet, the number of StellarNodes, and the
+        // number of validators outside the cluster.
         let mut world = match self {
             Self::Generated => World::new(&[], 4, 0, |values| values.quorum = Quorum::Generated),
             Self::Releases => World::new(&[1; 3], 0, 1, |_| {}),
@@ -52,6 +55,7 @@ impl Layout {
         };
         assert!(world.is_done(), "{self:?} does not start\n{}", world.describe());
 
+        // From now on, a sidecar notices a halt only after this many milliseconds.
         world.timing.sync_timeout = 33_000;
         world
     }
@@ -85,7 +89,7 @@ pub(super) enum Event {
     /// Resumes, scales up or recreates everything that was stopped or deleted.
     BringBack,
     AddValidator,
-    /// Deletes the StatefulSet but not its pods. A user-managed one is recreated with a PVC, the label and protection.
+    /// Deletes the StatefulSet but not its pods. A user-managed StatefulSet is recreated with a PVC and the join label.
     Recreate,
     RemoveLabel,
     AddLabel,
@@ -145,7 +149,8 @@ impl Event {
                 .is_some_and(|host| !host.broken && !host.no_machine && host.lags_since.is_none());
 
         match self {
-            // Without the join label, Kubernetes would roll the version out, not the operator.
+            // Skip an unchanged version. Also skip a StatefulSet without the join label, which Kubernetes rolls out
+            // itself.
             Self::Upgrade(version) if version == first.version || !first.joins => false,
             Self::Upgrade(Version::Watcher(_)) => last.kind == Kind::UserManaged,
             // With a generated set, a new seed makes the volume unverified. The recovery simulator covers that.

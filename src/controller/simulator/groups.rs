@@ -26,7 +26,9 @@ pub(super) fn minutes(count: i64) -> i64 {
     60 * count
 }
 
-/// Returns options with the quorum guard off. Validators then need a majority of their group instead of a quorum set.
+/// Returns options with the quorum guard off.
+///
+/// With these options, the simulator ignores quorum sets: a validator votes if it reaches a majority of its group.
 pub(super) fn options(restart: RestartMode) -> Options {
     Options {
         restart,
@@ -47,7 +49,7 @@ pub(super) fn network_of(count: usize, restart: RestartMode) -> World {
 
 /// Alternates validators between two namespaces, which form one group.
 pub(super) fn in_two_namespaces(values: &mut Values) {
-    // Each release has a block of eight keys.
+    // `seed` is the number of the validator's key, which is eight times the validator's index.
     let index = usize::from(values.seed / 8);
     NAMESPACES[index % 2].clone_into(&mut values.id.namespace);
     values.peer_group = &NAMESPACES;

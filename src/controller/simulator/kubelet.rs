@@ -2,6 +2,8 @@
 //!
 //! At fixed times after its creation, a pod renders its config, starts stellar-core and opens its peer port. A
 //! [`Process`] holds the pod's true state. The operator sees only the pod status and the sidecar's reports.
+//!
+//! A [`Version`] says how stellar-core behaves with a template, and a [`Host`] holds the faults that outlive a pod.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -197,13 +199,16 @@ impl Process {
     }
 
     fn is_ready(&self, now: Millis) -> bool {
-        match (self.has_sidecar, self.is_stellar_node) {
-            (true, true) => self.reports_in_sync(now),
-            // The probe in SDF's Helm chart passes even if no ledgers close.
-            (true, false) => self.serves,
-            // Without a sidecar, the operator has only the probe to go by, so it is assumed to be accurate.
-            (false, _) => self.can_vote() && self.program.version != Version::OtherKey,
+        // Without a sidecar, the operator has only the probe to go by, so the probe is assumed to be accurate.
+        if !self.has_sidecar {
+            return self.can_vote() && self.program.version != Version::OtherKey;
         }
+        if self.is_stellar_node {
+            return self.reports_in_sync(now);
+        }
+
+        // The probe in SDF's Helm chart passes even if no ledgers close.
+        self.serves
     }
 
     /// Builds the pod's `status` field.
@@ -216,6 +221,7 @@ impl Process {
         let mut containers = vec![json!({ "name": core, "ready": self.serves, "state": running_state(self.started) })];
         let mut init_containers = Vec::new();
 
+        // A user-managed pod shows its injected sidecar. A StellarNode's pod reports through its init containers.
         if self.has_sidecar && !self.is_stellar_node && inputs.is_running {
             let state = running_state(Some(self.created_at + START_DELAY));
             containers.push(json!({ "name": labels::HEALTH_CONTAINER, "state": state }));

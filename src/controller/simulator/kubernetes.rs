@@ -1,5 +1,7 @@
 //! Simulates the parts of Kubernetes that create and delete pods: the StatefulSet controller, the garbage collector and
 //! the eviction API.
+//!
+//! Each pod has an API object, a [`Process`] with its true state, and a *host* with the faults that outlive the pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -181,6 +183,8 @@ impl World {
             if self.processes[name].ordinal >= replicas(set) {
                 self.delete(name);
             } else if !is_updated && may_replace {
+                // A StellarNode's template is written in its slot. A joined user-managed pod must be deleted by the
+                // operator.
                 assert!(
                     self.processes[name].is_stellar_node || pod.label(labels::JOINED).is_none(),
                     "R3: Kubernetes replaces {name} without a slot"

@@ -74,7 +74,8 @@ struct Triggers {
     api_version: u64,
     /// Each pod's state and the keys that it reports as missing.
     sidecar_responses: Vec<(State, Option<Keys>)>,
-    /// A counter that changes whenever a window may open or close. `None` unless a restart is waiting for its window.
+    /// A counter that changes whenever an organisation's restart window, a range of ledgers, may open or close. `None`
+    /// unless a restart is waiting for its window.
     window_phase: Option<u32>,
 }
 
@@ -246,6 +247,7 @@ impl World {
         observed.spacing.ledgers = 10;
         observed.quorum_reports = Some(self.operator.quorum_reports.clone());
 
+        // A test can disable the check for a missing PVC, to prove that the check is needed.
         if is_disabled(OWN_VOLUMES) {
             for record in &mut observed.roster.unlisted {
                 if let Some(node) = &mut record.details.user_managed
@@ -320,6 +322,7 @@ impl World {
         self.operator.plan = Arc::clone(&plan);
 
         self.check_slots(&observed);
+        // The plan checks count voting members, so they apply only if the simulation uses majorities, not quorum sets.
         if self.consensus.needs_majority {
             plan_checks::check(&observed.snapshot, &plan, &self.operator.options);
         }
@@ -331,6 +334,7 @@ impl World {
                 self.write(*write, caches, &observed, &plan);
             }
         }
+        // Statuses are written last, so they are lost if the operator has crashed.
         if writes.len() < max_writes {
             self.write_statuses(&plan);
         }
@@ -416,6 +420,7 @@ impl World {
             }
             Write::Guest(write) => self.write_user_managed(write),
             Write::Step(step) => self.execute_step(step, caches, observed, plan),
+            // These writes belong to start permits and recovery, which this simulator does not cover.
             Write::Order(_) | Write::Reminder(_) | Write::Recall(_) => panic!("no volume is doubted: {write:?}"),
         }
     }
@@ -442,6 +447,7 @@ impl World {
 
         match &write.change {
             Change::Records => _ = self.api.sets.patch(&id, patch),
+            // A pod is labelled only if it belongs to the expected StatefulSet.
             Change::Watch(owner) if self.api.pods.get(&id).is_none_or(|pod| pod.owner() != Some(owner)) => {}
             Change::Pod | Change::Watch(_) => _ = self.api.pods.patch(&id, patch),
             Change::Release | Change::Restart => {
@@ -461,6 +467,7 @@ impl World {
                 .conditions
                 .iter()
                 .any(|finding| finding.condition() == ConditionType::Joined && finding.status);
+            // `Joined` is the only stored condition. An existing condition is kept, to preserve its transition time.
             let conditions = match &stored["status"]["conditions"] {
                 _ if !is_joined => json!([]),
                 stored if stored[0].is_object() => stored.clone(),

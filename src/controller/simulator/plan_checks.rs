@@ -52,7 +52,8 @@ fn no_member_is_dropped(snapshot: &Snapshot, plan: &Plan, groups: &[Group<'_>]) 
         for validator in group.validators.iter().chain(&group.remote_members) {
             let running = validator.pod.as_ref().and_then(|pod| pod.address(validator.spec_port));
             let workload = validator.workload.as_ref();
-            let joined = workload.is_some_and(|workload| workload.member.is_some()) || validator.mirror.is_some();
+            let has_record_in_status = validator.mirror.is_some();
+            let joined = workload.is_some_and(|workload| workload.member.is_some()) || has_record_in_status;
             if joined
                 && validator.is_wanted()
                 && let Some((address, _)) = running
@@ -105,11 +106,11 @@ fn restarts_stay_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups
         }
 
         let lease = &snapshot.slots[holder.network.short_hash()];
-        let others = lease.slots.iter().filter(|other| {
+        let other_active_slots = lease.slots.iter().filter(|other| {
             let overdue = times::is_past(other.began(), options.rollout_deadline, snapshot.now);
             other.uid != holder.uid && !overdue
         });
-        let others: Vec<&str> = others.map(|other| other.uid.as_str()).collect();
+        let others: Vec<&str> = other_active_slots.map(|other| other.uid.as_str()).collect();
 
         // A member that has never voted counts only for `--join-wait`.
         let not_voting: Vec<&NodeId> = group
@@ -233,6 +234,7 @@ pub(super) fn assert_converged(world: &World) {
         assert_group_converged(world, &group);
     }
 
+    // A release holds the values of a manifest that the user applied. `program` holds those that its pod really runs.
     for values in world.releases.iter().filter(|values| values.is_active()) {
         let set = &world.api.sets.all[&values.id];
         let program = &world.processes[&values.pod(0)].program;
@@ -278,7 +280,8 @@ fn assert_group_converged(world: &World, group: &Group<'_>) {
 
         let view = group.views.get(&validator.id);
         let workload = validator.workload.as_ref().unwrap();
-        if !workload.ours {
+        let is_managed_by_operator = workload.ours;
+        if !is_managed_by_operator {
             continue;
         }
         if restart == RestartMode::Changed {
@@ -290,9 +293,10 @@ fn assert_group_converged(world: &World, group: &Group<'_>) {
             panic!("{report:?}")
         };
 
-        // If a pod cannot report its view and is assumed to be up to date, it must really be so, unless kubelets lag.
-        // An empty view means that nothing is assumed.
-        if !workload.reports
+        // For a pod that cannot report its view, the operator assumes a view (an empty view means no assumption). If it
+        // assumes the current view, the pod must really have loaded that view. Lagging kubelets void this guarantee.
+        let can_report_view = workload.reports;
+        if !can_report_view
             && world.timing.kubelet_lag == 0
             && let Some(assumed) = loaded_view(validator)
             && *assumed != View::empty()

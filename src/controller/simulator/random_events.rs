@@ -2,6 +2,9 @@
 //!
 //! After a sequence of events, [`World::heal`] undoes the faults that only a user can fix, so that the test can check
 //! that the cluster converges.
+//!
+//! Each validator is a *release*: a manifest that [`World::upgrade`] edits and applies. Its *host* holds the faults
+//! that outlive its pods.
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -156,7 +159,7 @@ impl RandomEvent {
         match *self {
             NewVersion(target) | BadVersion(target) => target % count == index,
             Break(_) | Crash(..) | Refuse(_) | Flap(_) | Pause(_) | Unpause(_) | PauseAll | UnpauseAll => false,
-            // Several lost pods in a row may split the group.
+            // The other events may change the members or disconnect the group, which can restart any validator.
             _ => true,
         }
     }

@@ -81,6 +81,7 @@ fn build_objects(node: &Object<CachedNode>) -> Rc<Built> {
 /// Returns the fields of a StellarNode and its StatefulSet that can change the result of a reconcile.
 fn reconcile_inputs(node: &Object<CachedNode>, set: Option<&Object<StatefulSet>>) -> Value {
     let status = &node["status"];
+    // `Joined` is the only condition that the simulator stores.
     let has_joined = status["conditions"][0].is_object();
     let set = set.map(|set| json!([set.uid(), set.owner(), replicas(set), set["status"]["replicas"]]));
 
@@ -127,6 +128,7 @@ impl World {
     pub(super) fn reconcile(&mut self, id: &NodeId, fault: Fault) -> usize {
         let Some(object) = self.api.nodes.get(id) else { return 0 };
         let cached = object.cached();
+        // Skip a StellarNode that cannot be parsed.
         let Ok(node) = &cached.base.0 else { return 0 };
 
         let settings = Settings {
@@ -179,7 +181,8 @@ impl World {
         }
 
         // Before a node starts, the controller checks that no other object uses its exclusive resources, such as its
-        // seed.
+        // seed. `kinds` lists the resources to check. The `Contest` holds the possible users: the other StellarNodes
+        // that name the same resources (`rivals`), and all existing StatefulSets and pods (`present`).
         let kinds = exclusivity::taken_into_use(!node.spec.suspended, stored.stateful_set.as_ref());
         if !kinds.is_empty() {
             let nodes = base_nodes(&self.api.nodes.cached());
@@ -243,6 +246,7 @@ fn apply<K>(store: &mut Store<K>, id: &NodeId, write: &Write, now: Millis) -> bo
         .is_some_and(|stored| stored.label(labels::MANAGED_BY) != Some(labels::OPERATOR));
 
     let is_written = match &write.change {
+        // The last field is the `resourceVersion` that the controller read, or `None` if the object did not exist.
         Change::Apply(object, _, None) => store.create(id, object.clone(), whole_second(now)),
         Change::Apply(object, _, version) => {
             store.patch(id, &json!({ "metadata": { "resourceVersion": version } })) && store.patch(id, object)

@@ -3,6 +3,10 @@
 //! The checks use the true state of the cluster, not what the operator saw. Some harm is unavoidable, for example when
 //! a failure has not become visible yet. Such a stop passes only if one of the documented [`Excuse`]s applies. Any
 //! other violation panics with a message that starts with the rule's number.
+//!
+//! A [`Process`] is the true state of a pod; its `set` is its StatefulSet, and its [`Program`] holds its template's
+//! settings. A *release* is a manifest that the user applied. Tests that set `needs_majority` replace quorum sets with
+//! a simple majority of the group, and so skip the checks that depend on quorum sets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,6 +96,7 @@ impl Tally {
         match annotation {
             labels::RESTART_ANYWAY => _ = self.overridden.insert(release.clone()),
             labels::ACCEPT_DATA_LOSS => _ = self.accepts_loss.insert(release.clone()),
+            // `approve-restart` lets the rollout continue despite the failed updates.
             _ => self.trials.clear(),
         }
     }
@@ -103,7 +108,9 @@ impl World {
         assert!(condition, "{violation}: {pod}\n{}", self.describe());
     }
 
-    /// Returns the release whose block of seven keys contains `key`, or `None` for a validator outside the cluster.
+    /// Returns the release that owns `key`, or `None` for a validator outside the cluster.
+    ///
+    /// Keys are small numbers. Each release owns seven of them, one per pod ordinal, starting at its `seed`.
     fn find_release(&self, key: Key) -> Option<&Values> {
         self.releases
             .iter()
@@ -350,6 +357,7 @@ impl World {
             .filter(|set| !set.is_met_by(voters_before.without(stopping)));
         let replaced: Keys = in_sync.iter().filter_map(|other| other.earlier_key).collect();
 
+        // Waiting cannot help if the set needs this pod even with every other key voting, apart from replaced keys.
         for set in broken_sets {
             let other_keys = set.keys().without(stopping);
             let absent = set.keys().without(voters_before);
@@ -394,8 +402,8 @@ impl World {
         };
 
         let is_tracked = if self.is_removed(key) {
-            // This takes quorum sets that the operator can read, which only StellarNodes have, and an uninterrupted
-            // leader.
+            // The operator tracks a removed validator only if it can read the quorum sets, which requires StellarNodes,
+            // and if the leader has never been lost.
             self.releases.iter().all(|values| values.kind == Kind::StellarNode) && self.operator.away_until == 0
         } else {
             release.kind == Kind::StellarNode || release.joins
@@ -417,6 +425,7 @@ impl World {
     /// R18: the pod gets the version `next` only if no other validator's update has failed. Also records this update.
     fn check_failed_changes(&mut self, pod: &NodeId, process: &Process, next: Version) {
         let trial = self.tally.trials.get(pod);
+        // `Good(0)` is the version that every network starts with.
         let is_revert = next == trial.map_or(Version::Good(0), |trial| trial.earlier);
         let is_correction = !process.votes() && (trial.is_some() || !process.program.version.is_good());
         let rule_applies = self.operator.options.max_unavailable == 1 && !self.consensus.needs_majority;

@@ -40,7 +40,7 @@ pub(super) struct Findings {
     pub(super) sequences: usize,
     /// The number of distinct states in which a rollout got stuck.
     pub(super) states: usize,
-    /// How many runs needed each excuse.
+    /// How many runs relied on each [`Excuse`], which is a documented exception to an invariant.
     pub(super) excused: BTreeMap<Excuse, usize>,
     /// Each violation, as the sequence that caused it and the panic message.
     pub(super) faults: Vec<(String, String)>,
@@ -79,6 +79,7 @@ pub(super) fn run_without_checks(checks: &'static [&'static str], bounds: &Bound
             seen: BTreeSet::new(),
             findings: &mut findings,
         };
+        // Start the rollout. This also adds the join label to any StatefulSet that lacks it.
         let started = search.attempt(&world, |world| {
             world.upgrade_all(|values| {
                 values.version = version;
@@ -119,6 +120,7 @@ impl Search<'_> {
         self.findings.sequences += 1;
 
         let must_finish_unaided = self.must_finish_unaided();
+        // Each pod may restart twice for the rollout itself, and twice more for each event.
         let max_restarts = 2 * (self.path.len() + 1);
         let Some(settled) = self.attempt(world, |world| {
             settle_and_check(world, must_finish_unaided, max_restarts);
@@ -150,7 +152,8 @@ impl Search<'_> {
     fn must_finish_unaided(&self) -> bool {
         let (layout, version) = self.rollout;
 
-        // If pods get the join label together with another change, the user has to confirm their keys.
+        // If pods get the join label together with another change, the user has to confirm their keys. `Good(0)` is the
+        // version that every network starts with.
         let changes_version =
             version != Version::Good(0) || self.path.iter().any(|event| matches!(event, Event::Upgrade(_)));
         let needs_key_approval = layout == Layout::Unlabelled && changes_version;

@@ -99,6 +99,7 @@ impl Values {
         self.seed..self.seed + self.replicas
     }
 
+    /// Returns the settings that the simulated kubelet reads from an annotation on the pod template.
     fn program(&self) -> Program {
         Program {
             version: self.version,
@@ -158,7 +159,7 @@ impl Values {
             },
         });
 
-        // Merging into an empty object drops the fields that are null.
+        // `with` applies a JSON merge patch. Merging into an empty object drops the fields that are null.
         with(json!({}), "", &node)
     }
 

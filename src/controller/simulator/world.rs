@@ -324,6 +324,7 @@ impl World {
 
         let set = self.api.sets.get(&values.id);
         let uses_on_delete = set.is_some_and(|set| set["spec"]["updateStrategy"]["type"] == "OnDelete");
+        // The webhook sets `OnDelete` on a protected StatefulSet, and the operator undoes that when protection ends.
         let is_protected = values.kind == Kind::UserManaged && values.joins && values.is_protected;
 
         are_pods_current && uses_on_delete == is_protected

@@ -71,7 +71,7 @@ pub(super) fn evaluate(
 ) -> (ConnectedCondition, Option<Timestamp>) {
     let snapshot = &observed.snapshot;
 
-    // Nothing else that is known about such a pod is current, and no restart can replace it.
+    // If the pod's machine is unreachable, nothing else that is known about the pod is current.
     if let Some(problem) = observed.lost_machines.problems.get(&validator.id) {
         return (
             ConnectedCondition::new(NeedsUser, problem.reason.as_str(), &problem.message),
@@ -102,6 +102,7 @@ pub(super) fn evaluate(
     {
         core_state.message += &format!("; {hint}");
     }
+    // Mention a pending restart for peers, unless stellar-core is still within the time allowed for a normal start.
     if escalates_at.is_none()
         && let Some(pending) = findings
             .clone()
@@ -152,7 +153,8 @@ fn check_shared_key(observed: &Observed, validator: &Validator) -> Option<Connec
 /// Reports a pod that cannot start, with advice if the injected sidecar may be the cause.
 fn check_blocked_pod(validator: &Validator, node: &UserManagedNode) -> Option<ConnectedCondition> {
     let blocked = validator.blocked()?;
-    let severity = if blocked.passes { Waiting } else { NeedsUser };
+    let is_transient = blocked.passes;
+    let severity = if is_transient { Waiting } else { NeedsUser };
 
     let sidecar_setting = match blocked.reason {
         _ if node.is_sidecar_running => None,
@@ -176,15 +178,18 @@ fn describe_blocked_drain(
     node: &UserManagedNode,
     drains: &DrainPlan,
 ) -> Option<String> {
-    let (Some(budget), Some(_)) = (drains.budgets.get(&validator.list), &node.budget_label) else {
+    let budget = drains.budgets.get(&validator.list)?;
+    let is_selected_by_budget = node.budget_label.is_some();
+    if !is_selected_by_budget {
         return None;
-    };
+    }
 
     let stored_min_available = observed.user_managed_budgets.get(&validator.list);
-    let is_closed = stored_min_available.is_some_and(|min_available| *min_available >= budget.pods);
+    let allows_no_eviction = stored_min_available.is_some_and(|min_available| *min_available >= budget.pods);
+    // `awaited` is a validator that has to recover first. A voting validator is not told to wait for itself.
     let until = match &budget.awaited {
         Some(awaited) if *awaited != validator.id || !validator.is_voting() => format!("{awaited} votes and is Ready"),
-        _ if is_closed => "the quorum is safe without this validator".to_owned(),
+        _ if allows_no_eviction => "the quorum is safe without this validator".to_owned(),
         _ => return None,
     };
 
@@ -349,6 +354,7 @@ fn describe_core_state(
     node: &UserManagedNode,
 ) -> (ConnectedCondition, Option<Timestamp>) {
     let status = node.recorded_status_for(validator.pod.as_ref());
+    // `injected` records what the webhook added to the pod template, including the ports that the sidecar uses.
     let (Some(status), Some(injected)) = (status, &node.stateful_set.injected) else {
         let message = describe_missing_report(validator, node);
         return (ConnectedCondition::new(Waiting, "Starting", message), None);

@@ -3,6 +3,9 @@
 //! Kubernetes counts the Ready pods that a budget selects, but the user's readiness probe may pass before a validator
 //! votes. The operator therefore gives a pod the budget's label only once it is voting. After one eviction, the next
 //! has to wait until the replacement pod votes, even if the operator is down.
+//!
+//! Every protected validator is *covered*: it counts towards the number of pods that the budget expects. Its pod is
+//! *selected* only while it has the label.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,9 +115,10 @@ fn is_selected(pod: &UserManagedPod<'_>, list: &UserManagedList<'_>) -> bool {
     let has_label = pod.node.budget_label.is_some();
     match pod.availability {
         Availability::Up(_) => true,
+        // It is not known whether the pod is voting, so its label stays as it is.
         Availability::Unverified | Availability::NotPolled => has_label,
-        // A pod that is not voting must not block the drain of its Kubernetes node. During a halt, however, no pod is
-        // voting, and they all stay protected.
+        // A pod that is not voting must not block the drain of its machine. During a halt, however, no pod is voting,
+        // and they all keep their label.
         Availability::Down => has_label && !list.has_voter(),
     }
 }

@@ -192,7 +192,8 @@ fn plan_stateful_set_write(
         return UserManagedWrite::for_stateful_set(validator, Change::Records, patch);
     }
 
-    // Protection ends only after the last slot. Once released, the StatefulSet no longer delays other restarts.
+    // If the user has turned protection off, restore their update strategy, which `labels::HELD` has stored. This waits
+    // for the last slot to end, because an unprotected StatefulSet no longer delays other restarts.
     if let Some(Protection::Ending(strategy)) = &node.stateful_set.protection
         && node.stateful_set.is_up_to_date
         && nodes
@@ -242,8 +243,10 @@ fn plan_pod_write(
     drains: &DrainPlan,
 ) -> Option<UserManagedWrite> {
     let pod = validator.pod.as_ref().filter(|pod| !pod.deleting)?;
-    let mut annotations = Edits::new();
-    let label_edits = plan_pod_labels(validator, node, drains, &mut annotations);
+    let MetadataEdits {
+        label_edits,
+        mut annotations,
+    } = plan_pod_labels(validator, node, drains);
 
     // Any change to a pod prompts its kubelet to mount the latest peer list.
     if node.is_sidecar_running
@@ -270,14 +273,17 @@ fn plan_pod_write(
     })
 }
 
-/// Returns the changes to the pod's labels. If there are any, also updates the annotation that lists the operator's
-/// labels.
-fn plan_pod_labels(
-    validator: &Validator,
-    node: &UserManagedNode,
-    drains: &DrainPlan,
-    annotations: &mut Edits,
-) -> Edits {
+struct MetadataEdits {
+    label_edits: Edits,
+    annotations: Edits,
+}
+
+/// Plans the labels that the operator adds to a pod.
+///
+/// [`labels::PEERS`] makes the PodDisruptionBudget select the pod, and [`labels::JOINED`] makes the operator's watch
+/// see a protected pod. The annotation [`labels::LABELLED`] lists the added labels, and is written whenever they
+/// change.
+fn plan_pod_labels(validator: &Validator, node: &UserManagedNode, drains: &DrainPlan) -> MetadataEdits {
     let is_in_budget = drains.selected.contains(&validator.uid);
     let mut edits = Edits::new();
     let mut operator_labels = Vec::new();
@@ -304,6 +310,7 @@ fn plan_pod_labels(
         }
     }
 
+    let mut annotations = Edits::new();
     if !edits.is_empty() {
         let value = if operator_labels.is_empty() {
             None
@@ -312,7 +319,10 @@ fn plan_pod_labels(
         };
         annotations.insert(labels::LABELLED.to_owned(), value);
     }
-    edits
+    MetadataEdits {
+        label_edits: edits,
+        annotations,
+    }
 }
 
 /// Returns the node's published peer list, unless the list is known to belong to another network.
@@ -327,7 +337,7 @@ fn published_peer_list<'a>(snapshot: &'a Snapshot, validator: &Validator) -> Opt
     Some(peer_list)
 }
 
-/// Returns the value for the pod's [`labels::LIST_VERSION`] annotation, which is normally the peer list's version.
+/// Returns the value for the pod's [`labels::LIST_VERSION`] annotation: the time at which the peer list last changed.
 ///
 /// The kubelet may see the pod change before it sees the new list. Until the sidecar confirms delivery, a counter is
 /// appended, so that the pod changes again after each [`REMINDER_INTERVAL`].

@@ -5,6 +5,9 @@
 //! - [`labels::STANDING`] holds the [`RecordedStatus`]: what the sidecar last reported.
 //! - [`labels::PROVEN`] holds the [`ProvenState`]: the revision and role with which a protected node was last up.
 //! - [`labels::REPLACE`] holds the UID of a pod that the user has asked to restart.
+//!
+//! A [`Role`] is a node's network and, for a validator, its key. A node is *up* while it votes or, as a watcher,
+//! follows the ledger.
 
 use jiff::Timestamp;
 
@@ -59,6 +62,7 @@ pub(super) fn update(
         edits.insert(labels::RESTART_SEEN.to_owned(), Some(request.clone()));
     }
 
+    // Remove the records of replicas that no longer exist.
     edits.extend(node.stateful_set.stale_records.iter().map(|name| (name.clone(), None)));
 }
 
@@ -77,7 +81,8 @@ fn next_proven_state(validator: &Validator, node: &UserManagedNode, is_status_cu
     let pod = validator.pod.as_ref();
     let mut proven = node.proven.clone().unwrap_or_default();
 
-    // A changed role needs approval. So does the first role, if an earlier pod without a sidecar may have had another.
+    // A changed role is stored only once the user approves it. The first role is stored without approval, unless an
+    // earlier pod ran without a sidecar and so may have had a different role.
     if let Some(role) = node.changed_role(pod)
         && validator.approved == Some(role_approval_hash(validator, &role))
     {
@@ -87,9 +92,12 @@ fn next_proven_state(validator: &Validator, node: &UserManagedNode, is_status_cu
         proven.role = node.role();
     }
 
+    // While the node is up, record its pod's `revision`, the `earlier` revision that it replaced, and the StatefulSet's
+    // latest revision (`template`). After a failure, they show whether a new template is a revert or a correction.
     let is_up = is_status_current && node.availability(pod).is_up();
+    let controller_has_seen_spec = workload.observed;
     if is_up
-        && workload.observed
+        && controller_has_seen_spec
         && let Some(pod) = pod
     {
         if proven.revision != pod.revision {
@@ -117,6 +125,7 @@ fn next_status(
 ) -> RecordedStatus {
     let identity = report.core.as_ref().filter(|identity| identity.is_valid());
 
+    // A serving stellar-core has an identity, so a report without a valid identity counts as no response.
     let state = if report.state.is_serving() && identity.is_none() {
         State::Unanswered
     } else if peer_list.is_some_and(|peer_list| is_waiting_for_peer_list(validator, report, peer_list)) {
@@ -156,6 +165,7 @@ fn merge_identity(node: &UserManagedNode, reported: &Identity) -> Identity {
         && recorded.network == reported.network
     {
         identity.is_validator = reported.is_validator.or(recorded.is_validator);
+        // A node that had closed ledgers still has them, unless its ledger is lost with each pod.
         identity.has_ledgers |= recorded.has_ledgers && node.ledger_retention != LedgerRetention::Lost;
     }
     identity

@@ -74,6 +74,7 @@ struct Restart<'a> {
 }
 
 impl Restart<'_> {
+    /// Returns `true` if the pod is not up and is due for replacement. A repair counts even while the gate blocks it.
     fn may_fix_pod(&self) -> bool {
         let is_due = self.need.is_some_and(|need| need.wait.is_none());
         is_due && !self.pod.availability.is_up() && (self.pod.needs_repair() || self.hold.is_none())
@@ -155,25 +156,40 @@ fn describe_role_change(pod: &UserManagedPod<'_>) -> Option<ConnectedCondition> 
     let UserManagedPod { validator, node, .. } = *pod;
     let new = node.changed_role(validator.pod.as_ref())?;
 
-    let change = match (node.proven_role(), &new.key) {
-        (None, Some(key)) => {
-            format!("has the key {key}. The old pod had a different template, and no sidecar to report its key")
-        }
-        (None, None) => {
-            "is a watcher. The old pod had a different template, and no sidecar to report its role".to_owned()
-        }
-        (Some(old), _) if new.network != old.network => {
-            format!("is on {}, but the old pod was not", validator.network.display_name())
-        }
-        (Some(Role { key: Some(old), .. }), Some(new)) => format!("has the key {new}, but the old pod had {old}"),
-        (Some(_), Some(_)) => "is a validator, but the old pod was a watcher".to_owned(),
-        (Some(_), None) => "is a watcher, but the old pod was a validator".to_owned(),
+    let change = match node.proven_role() {
+        Some(old) => describe_difference(validator, old, &new),
+        None => describe_first_role(&new),
     };
 
     let message = format!("the new pod {change}. Roll the change back, or approve it");
     let hash = records::role_approval_hash(validator, &new);
     let wait = wait_for_annotation(&message, validator, labels::APPROVE_RESTART, &hash);
     Some(ConnectedCondition::new(NeedsUser, "IdentityChanged", wait.reason()))
+}
+
+/// Describes how the new pod differs from the old pod. A role without a key is that of a watcher.
+fn describe_difference(validator: &Validator, old: &Role, new: &Role) -> String {
+    if new.network != old.network {
+        return format!("is on {}, but the old pod was not", validator.network.display_name());
+    }
+    let Some(new_key) = &new.key else {
+        return "is a watcher, but the old pod was a validator".to_owned();
+    };
+
+    match &old.key {
+        Some(old_key) => format!("has the key {new_key}, but the old pod had {old_key}"),
+        None => "is a validator, but the old pod was a watcher".to_owned(),
+    }
+}
+
+/// Describes the new pod if the old pod's role is unknown.
+fn describe_first_role(new: &Role) -> String {
+    match &new.key {
+        Some(key) => {
+            format!("has the key {key}. The old pod had a different template, and no sidecar to report its key")
+        }
+        None => "is a watcher. The old pod had a different template, and no sidecar to report its role".to_owned(),
+    }
 }
 
 fn describe_unreadable_lease(lease: &str) -> ConnectedCondition {
@@ -220,9 +236,11 @@ fn describe_slot(
         ));
     }
 
-    // A slot that was renewed for a repair keeps its original deadline, which other groups rely on. The user is alerted
-    // only once the repair itself has taken too long.
-    if deadline(slot, snapshot, options) > now || !is_past(slot.since, options.rollout_deadline, now) {
+    // A repair reuses the slot of the failed restart, which resets `slot.since` but not the deadline. The user is
+    // alerted only once the latest attempt has also taken too long.
+    let is_slot_overdue = deadline(slot, snapshot, options) <= now;
+    let is_attempt_overdue = is_past(slot.since, options.rollout_deadline, now);
+    if !is_slot_overdue || !is_attempt_overdue {
         return rolling(
             "the new pod does not follow the ledger yet, so the rollout is waiting. If this persists, roll the change \
              back",

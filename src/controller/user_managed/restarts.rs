@@ -56,6 +56,7 @@ pub(super) fn requested_restart(
     node: &UserManagedNode,
 ) -> Option<Need> {
     let request = node.stateful_set.requested_restart.as_ref()?;
+    // A StatefulSet has joined once the webhook has injected the sidecar, unless a StellarNode represents it instead.
     let has_joined = node.stateful_set.injected.is_some() && node.stateful_set.claimed_by.is_none();
     if !has_joined || node.restarts_by_pod_deletion() || !validator.is_wanted() {
         return None;
@@ -72,7 +73,7 @@ pub(super) fn requested_restart(
     })
 }
 
-/// Blocks the restart of a running pod that may be voting undetected.
+/// Blocks the restart if stellar-core is running but is not known to accept peers, because it may be voting undetected.
 ///
 /// The gate would treat the validator as not voting, and grant it a slot whatever the state of the others.
 fn wait_if_voting_unknown(validator: &Validator) -> Option<Wait> {
@@ -106,6 +107,7 @@ fn replacement_need(
     pod: &UserManagedPod<'_>,
 ) -> Option<Need> {
     let UserManagedPod { validator, node, .. } = *pod;
+    // The StatefulSet was stored without the webhook's changes, so its label and annotations are not in effect.
     if !node.stateful_set.is_admitted {
         return None;
     }
@@ -132,9 +134,9 @@ fn replacement_need(
     })
 }
 
-/// Waits until the pod's state has been polled and recorded, so that its replacement can be compared with it.
+/// Waits until the operator has polled the pod and recorded its revisions, so that a broken replacement is recognised.
 fn wait_until_recorded(pod: &UserManagedPod<'_>) -> Option<Wait> {
-    let is_record_pending = pod.availability.is_up() && pod.node.is_protected() && !pod.is_recorded();
+    let is_record_pending = pod.availability.is_up() && pod.node.is_protected() && !pod.has_same_revisions_as_when_up();
     if pod.availability == Availability::NotPolled || is_record_pending {
         return Some(Wait::For("waiting for a status report from the pod".into()));
     }
@@ -236,6 +238,7 @@ fn undelivered_list_need(
     }
 
     let hash = link_hash(validator);
+    // A peer list's version is the time of its last change.
     let undelivered_since = status.since.max(group.list.version);
     let timeout = options.propagation + options.live_wait;
     let wait = if is_past(undelivered_since, timeout, snapshot.now) {

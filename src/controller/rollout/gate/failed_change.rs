@@ -22,12 +22,13 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let entries: Vec<_> = record::changed_validators(stop.gate)
         .filter(|changed| stop.list.includes(&changed.group))
         .collect();
-    // Validators that still hold their slot are left to the checks of rule R3.
+    // A validator that is still restarting is not judged here. The limit on concurrent restarts (rule R3) covers it.
     let mut others: Vec<_> = entries
         .iter()
-        .filter(|changed| changed.node != stop.validator.id && !record::is_in_slot(changed, stop.slots))
+        .filter(|changed| changed.node != stop.validator.id && !record::was_changed_in(changed, stop.slots))
         .collect();
 
+    // If this validator has itself been changed already, its new template may be a revert or a fix.
     if let Some(entry) = entries.iter().find(|changed| changed.node == stop.validator.id) {
         if is_revert(stop, entry) {
             return None;
@@ -48,13 +49,15 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
 }
 
 fn still_holds_slot(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
-    stop.gate.stored_slots().any(|slot| record::is_in_slot(entry, &[slot]))
+    stop.gate
+        .stored_slots()
+        .any(|slot| record::was_changed_in(entry, &[slot]))
 }
 
 /// Returns `true` if the next pod would run a change that rule R18 covers.
 fn gets_a_changed_template(stop: &Stop<'_, '_>) -> bool {
     match stop.change() {
-        // An evicted pod returns with the newest template of its StatefulSet.
+        // This is an eviction. The evicted pod returns with the newest template of its StatefulSet.
         None => stop.user_managed.is_some() && stop.validator.is_outdated(),
         Some(Change::Peers | Change::GeneratedQuorumSet) => false,
         // A halted group may be unable to vote until every validator has its new quorum set.
@@ -81,6 +84,8 @@ fn is_revert(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
     let Some(update) = &stop.gate.details(validator).pending_update else {
         return false;
     };
+    // `earlier` is a spec hash without the peers and the quorum set, like `update.to`. Templates from older releases
+    // have no such hash, so the full spec hash was recorded for them.
     update.to == earlier || validator.spec_hash.as_deref().map(spec_hash_part) == Some(earlier)
 }
 

@@ -6,15 +6,15 @@ use crate::controller::rollout::ledgers::{wait_if_ledger_left_behind, wait_if_le
 
 /// Refuses to stop an outdated pod if its replacement would not find the ledger.
 ///
-/// An up-to-date pod passes even without a PVC. The user configured it that way, and it would block drains for ever.
+/// An up-to-date pod passes even without a PVC. No update is being held back, so a refusal would block drains for ever.
 pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let pod = stop.user_managed?;
     if !pod.validator.is_outdated() {
         return None;
     }
 
-    let hash = pod.pending_hash()?;
+    let approval_hash = pod.pending_hash()?;
     let wait = wait_if_ledger_lost(pod.validator, pod.node)
-        .or_else(|| wait_if_ledger_left_behind(pod.validator, pod.node, &hash))?;
+        .or_else(|| wait_if_ledger_left_behind(pod.validator, pod.node, &approval_hash))?;
     Some(Refusal::new(wait, Remedy::InMessage))
 }

@@ -44,6 +44,8 @@ pub(crate) const WINDOW_CHECK: &str = "window";
 /// All checks, in the order in which they run.
 ///
 /// Checks that the user can override follow those that they cannot, so that a suggested command has an effect.
+///
+/// Tests refer to the checks by name. "labelled pods" are user-managed pods, and "witnesses" are quorum observers.
 #[rustfmt::skip]
 pub(crate) const CHECKS: [Check; 14] = [
     Check::restarts("stalled slot",      Rule::OneAtATime,   one_at_a_time::stalled_slot),
@@ -225,13 +227,13 @@ impl<'a> Gate<'a> {
             }
         }
 
-        // The first pod that gets the sidecar is the only source of reports, so it observes even with an unverified
-        // key.
+        // While the sidecar is first rolled out, the first updated pod is the only source of reports. It therefore
+        // observes even though the user has not confirmed its key yet.
         if let Some(user_managed) = self.user_managed.lists.get(list) {
             let unverified = user_managed
                 .pods
                 .iter()
-                .filter(|pod| pod.needs_repair() && pod.may_vote_as_before());
+                .filter(|pod| pod.needs_repair() && pod.votes_with_unconfirmed_key());
             non_voters.extend(unverified.map(|pod| pod.validator));
         }
 
@@ -354,6 +356,7 @@ impl<'a> Gate<'a> {
 
     /// Returns `true` if the stored PodDisruptionBudget of `list` allows no eviction.
     fn is_budget_closed(&self, list: &ListId) -> bool {
+        // A budget that covers user-managed pods sets `minAvailable`, and is closed if that requires every pod.
         if let Some(&min_available) = self.observed.user_managed_budgets.get(list) {
             let user_managed_pods = self
                 .user_managed
@@ -364,6 +367,7 @@ impl<'a> Gate<'a> {
             return min_available as usize >= stellar_node_pods + user_managed_pods;
         }
 
+        // Other budgets are recorded by the evictions that they allow. A *strict* budget also protects unready pods.
         let max_unavailable = self
             .snapshot
             .budgets

@@ -2,6 +2,9 @@
 //!
 //! Each check returns `None` if the pod may stop. A slot is *active* until its deadline and *stalled* afterwards. A
 //! stalled slot blocks its own group, but counts against other groups only while a validator that used to vote is down.
+//!
+//! Slots are stored in one Lease per network. A *budget* is a group's PodDisruptionBudget, and is *closed* while it
+//! allows no eviction. A *repair* replaces a broken user-managed pod whose template the user has reverted or corrected.
 
 use super::stop::{Purpose, Stop};
 use super::{Refusal, Remedy};
@@ -13,7 +16,7 @@ use crate::peers::NodeId;
 /// Refuses a restart while another restart in the group is past its deadline.
 pub(super) fn stalled_slot(stop: &Stop<'_, '_>) -> Option<Refusal> {
     // Reconnecting or repairing this validator may be what the stalled restart is waiting for.
-    if stop.is_relinking() || stop.is_repair() {
+    if stop.is_reconnecting() || stop.is_repair() {
         return None;
     }
 
@@ -50,7 +53,8 @@ pub(super) fn free_slot(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Returns `true` if the budget must stay closed for `slot`, whose holder Kubernetes may still count as healthy.
 fn blocks_evictions(stop: &Stop<'_, '_>, slot: &Slot) -> bool {
-    if !slot.voting || !stop.list.includes(&slot.group) {
+    let holder_was_voting = slot.voting;
+    if !holder_was_voting || !stop.list.includes(&slot.group) {
         return false;
     }
 
@@ -61,11 +65,14 @@ fn blocks_evictions(stop: &Stop<'_, '_>, slot: &Slot) -> bool {
 
 /// Allows one restart at a time in a peer list with user-managed pods, whose quorum sets may not tolerate more.
 pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    let (Some(_), Purpose::Restart { lease, .. }) = (stop.list.user_managed, stop.purpose) else {
-        return None;
+    let has_user_managed_pods = stop.list.user_managed.is_some();
+    let lease = match stop.purpose {
+        Purpose::Restart { lease, .. } if has_user_managed_pods => lease,
+        _ => return None,
     };
 
-    // A list moves to another Lease when the first sidecar reports its network, and may leave a slot behind.
+    // A peer list has a Lease of its own until a sidecar reports its network. A restart that began before then still
+    // has its slot in that other Lease. Only the slots of user-managed nodes delete a pod.
     let other_leases = stop.gate.snapshot.slots.iter().filter(|(key, _)| *key != lease);
     let slots_elsewhere = other_leases.flat_map(|(_, lease)| &lease.slots);
     for slot in slots_elsewhere.filter(|slot| slot.deletes_pod()) {
@@ -105,6 +112,7 @@ pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Refuses a restart for changed peers while the group is halted. Reconnecting or recovering the group comes first.
 pub(super) fn another_voter(stop: &Stop<'_, '_>) -> Option<Refusal> {
+    // The only restart that gets past this test is one for changed peers, of a validator that is not voting.
     if stop.validator.is_voting() || stop.may_restore_voting() {
         return None;
     }

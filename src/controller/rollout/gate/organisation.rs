@@ -14,6 +14,7 @@ use crate::controller::rollout::wait::Wait;
 
 /// Refuses a stop while another validator of the same organisation is missing from consensus.
 pub(super) fn others_vote(stop: &Stop<'_, '_>) -> Option<Refusal> {
+    // Only a restart has a cause.
     if let Some(cause) = stop.cause() {
         let blocker = stop
             .gate
@@ -22,7 +23,8 @@ pub(super) fn others_vote(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return Some(refusal(blocker));
     }
 
-    // For an eviction, only the members that the budget cannot count matter. The planned status lists them.
+    // This is an eviction. The PodDisruptionBudget already accounts for the pods that it selects, so `status.missing`
+    // lists only the other absent members, such as those in another cluster.
     let status = stop.gate.organisation_plan.statuses.get(&stop.validator.id)?;
     let missing = status.missing.first()?;
     let message = format!("waiting for {missing} of the same organisation to take part in consensus");
@@ -56,7 +58,7 @@ pub(super) fn spacing(stop: &Stop<'_, '_>) -> Option<Refusal> {
         .filter(|(since, other)| other.uid != stop.validator.uid && is_credible(*since, now))
         .max_by_key(|(since, _)| *since)?;
 
-    let min_uptime = stop.time_to_prove();
+    let min_uptime = stop.required_uptime();
     let end = later(up_since, min_uptime);
     if end <= now {
         return None;
@@ -95,7 +97,10 @@ fn refusal(blocker: Blocker) -> Refusal {
 
 impl Stop<'_, '_> {
     /// Returns how long the other pods must have been up before this user-managed pod may restart.
-    pub(super) fn time_to_prove(&self) -> Duration {
+    ///
+    /// This is `--min-ready`. A protected validator on a public network waits for `--rollout-spacing` if that is
+    /// longer.
+    pub(super) fn required_uptime(&self) -> Duration {
         let is_public = self.list.group.is_some_and(|group| !group.network.is_private());
         if is_public && self.user_managed.is_some_and(|pod| pod.is_covered()) {
             return self.gate.observed.spacing.duration().max(self.gate.options.min_ready);

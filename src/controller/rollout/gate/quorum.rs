@@ -5,6 +5,11 @@
 //! - [`quorum_sets`] evaluates the quorum sets in the StellarNode specs.
 //! - [`user_managed_pods`] covers pods without such a spec, by requiring that they are all up.
 //! - [`observers`] uses live reports of the votes that each node receives.
+//!
+//! A [`Stop`] is either a restart by the operator or an eviction by a drain. For an eviction, a refusal *closes* the
+//! peer list's PodDisruptionBudget (its *budget*), which then allows no eviction. A user-managed pod is *up* while it
+//! votes or, as a watcher, follows the ledger. A *repair* replaces a broken user-managed pod whose template has been
+//! corrected.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +43,7 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let gate = stop.gate;
     let group = stop.validator_group()?;
     match gate.quorums.check_restart(stop.validator, stop.cause()?, stop.slots) {
-        Verdict::Allow if !has_unverified_voter(stop, group) => return None,
+        Verdict::Allow if !has_unconfirmed_voter(stop, group) => return None,
         Verdict::Wait(message) => return Some(Refusal::waiting(message, Remedy::Override)),
         Verdict::Allow | Verdict::Unknown => {}
     }
@@ -58,7 +63,7 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
 /// Returns `true` if a user-managed member may be voting although its sidecar does not confirm it.
 ///
 /// Such a member has no spec, so the validators that it depends on are unknown.
-fn has_unverified_voter(stop: &Stop<'_, '_>, group: &Group<'_>) -> bool {
+fn has_unconfirmed_voter(stop: &Stop<'_, '_>, group: &Group<'_>) -> bool {
     let members = group.members.iter().map(|member| member.validator);
     members.filter(|validator| !validator.is_voting()).any(|validator| {
         let Some(node) = &stop.gate.details(validator).user_managed else {
@@ -83,10 +88,11 @@ pub(super) fn user_managed_pods(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Describes a node that must come back before the restart, if there is one.
 fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
+    // A repair normally does not wait, but this pod may be casting a vote that the network needs.
     if stop.is_repair_of_a_voter() {
         let absent = stop
             .other_user_managed_pods()
-            .find(|other| !other.availability.is_up() && !other.may_vote_as_before())?;
+            .find(|other| !other.availability.is_up() && !other.votes_with_unconfirmed_key())?;
         return Some(absent.describe_absence());
     }
 
@@ -105,7 +111,9 @@ fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
     members_not_voting(stop.gate.snapshot, stop.gate.options, group, stop.validator, &[]).pop()
 }
 
-/// Describes a validator that is down without the budget noticing, because its pod is Ready or is not covered.
+/// Describes a validator that is down without Kubernetes subtracting it from the budget.
+///
+/// Either the validator's pod is still Ready by the user's own probe, or the budget does not cover that pod.
 fn describe_eviction_blocker(list: &ListContext<'_, '_>) -> Option<String> {
     let user_managed = list.user_managed.filter(|pods| pods.covered().next().is_some())?;
     for pod in user_managed.covered() {
@@ -137,10 +145,12 @@ fn is_counted_by_budget(list: &ListContext<'_, '_>, validator: &Validator) -> bo
 pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let gate = stop.gate;
     let observers = stop.list.observers?;
-    if gate.options.quorum_guard != QuorumGuard::Hold {
+    let is_enforced = gate.options.quorum_guard == QuorumGuard::Hold;
+    if !is_enforced {
         return None;
     }
-    if stop.is_eviction() && observers.miss_nobody() && observers.unpolled.is_none() {
+    // An observer objects only while some validator is absent.
+    if stop.is_eviction() && observers.know_of_no_absence() && observers.unpolled.is_none() {
         return None;
     }
     if !costs_a_vote(stop, observers) {
@@ -187,7 +197,8 @@ pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Returns `true` if stopping the pod may remove a vote. The observers' reports take precedence over the pod's status.
 fn costs_a_vote(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> bool {
-    if (stop.is_repair() && !stop.is_repair_of_a_voter()) || stop.is_relinking() {
+    // Repairs and reconnections restart a pod that is not voting, apart from the repair of a voter.
+    if (stop.is_repair() && !stop.is_repair_of_a_voter()) || stop.is_reconnecting() {
         return false;
     }
 
@@ -216,11 +227,11 @@ fn find_veto(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Option<Veto> {
             let is_dropped = next_keys.as_ref().is_some_and(|keys| !keys.contains(&key));
             change.is_some_and(|change| is_excused(stop.validator, change, observers, key, is_dropped))
         },
-        ..plain_proposal(stop.validator.public_key.as_deref())
+        ..proposal_to_stop(stop.validator.public_key.as_deref())
     };
 
     if stop.is_eviction() {
-        proposal.assumed_present = missed_by_budget(stop.list, observers);
+        proposal.assumed_present = keys_subtracted_from_budget(stop.list, observers);
     } else {
         proposal.stopping = stop
             .active_slots()
@@ -236,9 +247,13 @@ fn find_veto(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Option<Veto> {
 ///
 /// `is_dropped` says whether the validator's next quorum set omits the key.
 fn is_excused(validator: &Validator, change: Change, observers: &Observers<'_>, key: &str, is_dropped: bool) -> bool {
-    // A generated set drops a replaced key only after the pending restarts, so those restarts cannot wait for that.
-    let is_retired = observers.is_replaced(key) && (validator.made_quorum.is_some() || is_dropped);
+    // After a validator has changed its seed, its old key never votes again. A generated set drops that key only after
+    // the pending restarts, so waiting for the key would be a deadlock.
+    let has_generated_set = validator.made_quorum.is_some();
+    let is_retired = observers.is_replaced(key) && (has_generated_set || is_dropped);
 
+    // A key is *gone* if it will not return without the user's help, as after a suspension or deletion. The group must
+    // still be able to update its peers and quorum sets in that case.
     match change {
         Change::Peers => observers.is_gone(key),
         Change::GeneratedQuorumSet | Change::WrittenQuorumSet | Change::QuorumSetOrMore => {
@@ -248,7 +263,7 @@ fn is_excused(validator: &Validator, change: Change, observers: &Observers<'_>, 
     }
 }
 
-/// Returns the veto that the leader stored on the pod, if this program does not poll pods itself.
+/// Returns the veto that the leader stored on the pod, if this process does not poll pods for quorum reports itself.
 fn stored_veto(stop: &Stop<'_, '_>) -> Option<Veto> {
     if stop.gate.observed.quorum_reports.is_some() || stop.is_eviction() {
         return None;
@@ -257,7 +272,7 @@ fn stored_veto(stop: &Stop<'_, '_>) -> Option<Veto> {
 }
 
 /// Returns a proposal to stop `key` alone, with no absent validator excused.
-fn plain_proposal(key: Option<&str>) -> Proposal<'_> {
+fn proposal_to_stop(key: Option<&str>) -> Proposal<'_> {
     Proposal {
         key,
         stopping: BTreeSet::new(),
@@ -267,7 +282,7 @@ fn plain_proposal(key: Option<&str>) -> Proposal<'_> {
 }
 
 /// Returns the keys of the stopped validators that Kubernetes already subtracts from the budget.
-fn missed_by_budget<'a>(list: &ListContext<'_, '_>, observers: &Observers<'a>) -> BTreeSet<&'a str> {
+fn keys_subtracted_from_budget<'a>(list: &ListContext<'_, '_>, observers: &Observers<'a>) -> BTreeSet<&'a str> {
     let counted = observers.down.iter().filter(|(_, down)| match down {
         Down::Returns(validator) | Down::Gone(validator) => {
             validator.is_wanted() && is_counted_by_budget(list, validator)
@@ -299,8 +314,8 @@ pub(super) fn max_concurrent_evictions(list: &ListContext<'_, '_>, limit: u32) -
     }
 
     let proposal = Proposal {
-        assumed_present: missed_by_budget(list, observers),
-        ..plain_proposal(None)
+        assumed_present: keys_subtracted_from_budget(list, observers),
+        ..proposal_to_stop(None)
     };
     let spare = observers.spare(&proposal).and_then(|spare| u32::try_from(spare).ok());
     spare.map_or(limit, |spare| spare.clamp(1, limit))
@@ -314,7 +329,7 @@ pub(super) fn halt_warning(list: &ListContext<'_, '_>, holder: &Validator) -> Op
         return None;
     }
 
-    let proposal = plain_proposal(holder.public_key.as_deref());
+    let proposal = proposal_to_stop(holder.public_key.as_deref());
     let veto = list.observers?.veto(&proposal, str::to_owned);
     veto.map(|_| format!("{HALT_WARNING}: another validator in the quorum sets is not voting"))
 }
@@ -332,10 +347,11 @@ impl<'a> Stop<'_, 'a> {
             return true;
         }
 
-        // If the pod stopped voting while its update was pending, the same update may have broken its quorum
-        // elsewhere. It keeps waiting until another pod has shown that the update works.
-        let stopped_while_waiting = self.validator.is_outdated() && pod.is_recorded();
-        stopped_while_waiting
+        // The pod is down, so its restart costs no vote. If it went down while its update was already pending, however,
+        // that update may have broken other validators and cost this pod its quorum. Another pod must first show that
+        // it works.
+        let went_down_with_update_pending = self.validator.is_outdated() && pod.has_same_revisions_as_when_up();
+        went_down_with_update_pending
             && !self
                 .other_user_managed_pods()
                 .any(|other| self.proves_the_template(pod, other))
@@ -349,7 +365,9 @@ impl<'a> Stop<'_, 'a> {
 
         let has_the_change = other.node.stateful_set.uid == pod.node.stateful_set.uid
             || record::changed_validators(self.gate).any(|changed| changed.node == other.validator.id);
-        has_the_change && !other.validator.is_outdated() && is_past(since, self.time_to_prove(), self.gate.snapshot.now)
+        has_the_change
+            && !other.validator.is_outdated()
+            && is_past(since, self.required_uptime(), self.gate.snapshot.now)
     }
 
     /// Returns the user-managed pods of the peer list that this stop depends on.
@@ -365,6 +383,7 @@ impl<'a> Stop<'_, 'a> {
         })
     }
 
+    /// Returns `true` if this stop has to wait whenever `other` is not up.
     fn depends_on(&self, other: &UserManagedPod<'_>) -> bool {
         let member = self.list.group.and_then(|group| group.member(other.validator));
         if self.user_managed.is_none() {
@@ -372,6 +391,7 @@ impl<'a> Stop<'_, 'a> {
             return member.is_none() && other.node.is_protected();
         }
 
+        // A new pod that has not come up within `--join-wait` must not block the others for ever.
         let failed_to_join = !other.was_ever_up()
             && member.is_some_and(|member| member.is_given_up(self.gate.options.join_wait, self.gate.snapshot.now));
         !failed_to_join

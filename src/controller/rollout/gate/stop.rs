@@ -79,10 +79,13 @@ impl<'a> Gate<'a> {
             return Change::Template;
         };
 
-        // `from` and `to` are hashes of the old and new spec that leave out the peers and the quorum set.
+        let has_generated_set = validator.made_quorum.is_some();
+
+        // `from` and `to` are hashes of the old and new spec that leave out the peers and the quorum set. If they are
+        // equal, nothing else changes. `from` is `None` if an older release built the running template.
         match &update.from {
             Some(from) if *from != update.to => Change::Template,
-            Some(_) if validator.made_quorum.is_some() => Change::GeneratedQuorumSet,
+            Some(_) if has_generated_set => Change::GeneratedQuorumSet,
             Some(_) => Change::WrittenQuorumSet,
             None if validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set) => Change::QuorumSetOrMore,
             None => Change::Template,
@@ -112,7 +115,7 @@ impl<'a> ListContext<'_, 'a> {
         other == self.id || self.group.is_some_and(|group| group.includes(other))
     }
 
-    /// Returns the validators that the list's PodDisruptionBudget covers.
+    /// Returns the validators that should be running and that the list's PodDisruptionBudget covers.
     pub(super) fn covered_validators(&self) -> impl Iterator<Item = &'a Validator> {
         let nodes = self
             .group
@@ -149,7 +152,7 @@ impl<'s, 'a> Stop<'s, 'a> {
     /// Returns `true` if the restart reconnects a validator that is not voting.
     ///
     /// Such a restart costs no vote, and another validator may be stuck until it happens.
-    pub(super) fn is_relinking(&self) -> bool {
+    pub(super) fn is_reconnecting(&self) -> bool {
         self.cause() == Some(Cause::NotLinked) && !self.validator.is_voting()
     }
 
@@ -161,9 +164,10 @@ impl<'s, 'a> Stop<'s, 'a> {
                 .is_some_and(|pod| pod.needs_repair() && !self.may_be_halted_by_a_change(pod))
     }
 
-    /// Returns `true` if a pod that seems never to have been up may only have lost its quorum to another pod's update.
+    /// Returns `true` if the pod has no record of being up, and a validator of its group was updated after it started.
     ///
-    /// This happens when a StatefulSet is recreated around a running pod, which erases the record that the pod was up.
+    /// Such a pod looks broken, but may be healthy. Recreating a StatefulSet around a running pod erases the record,
+    /// and the other validator's update may then have cost the pod its quorum.
     fn may_be_halted_by_a_change(&self, pod: UserManagedPod<'_>) -> bool {
         let Some(started) = self.validator.pod.as_ref().and_then(|pod| pod.started) else {
             return false;
@@ -175,7 +179,7 @@ impl<'s, 'a> Stop<'s, 'a> {
 
     /// Returns `true` if the restart is a repair, but the pod may be casting a vote that the network needs.
     pub(super) fn is_repair_of_a_voter(&self) -> bool {
-        self.is_repair() && self.user_managed.is_some_and(|pod| pod.may_vote_as_before())
+        self.is_repair() && self.user_managed.is_some_and(|pod| pod.votes_with_unconfirmed_key())
     }
 
     /// Returns `true` if the validator is not voting and the restart may fix that.

@@ -54,8 +54,9 @@ impl<'a> Planner<'a, '_> {
             self.wake_at(later(now, remaining));
         } else {
             // A holder that was not voting before its restart only has to accept peers again.
-            let serves = pod.is_some_and(|pod| pod.ready) && holder.node.changed_role(pod).is_none();
-            if (serves && !slot.voting) || self.yields_to_repair(holder) {
+            let serves_peer_port = pod.is_some_and(|pod| pod.ready);
+            let serves_with_same_role = serves_peer_port && holder.node.changed_role(pod).is_none();
+            if (serves_with_same_role && !slot.voting) || self.yields_to_repair(holder) {
                 return None;
             }
         }
@@ -66,7 +67,8 @@ impl<'a> Planner<'a, '_> {
 
     /// Returns `true` if the holder should give up its slot so that another pod in the peer list can be repaired.
     ///
-    /// The holder may lack a quorum until that repair is done. No voter is stopped meanwhile, as the holder is down.
+    /// A *repair* replaces a broken pod whose template has been corrected, and the holder may lack a quorum until then.
+    /// Releasing the slot is safe, because voters still have to wait for the holder to be up.
     fn yields_to_repair(&mut self, holder: UserManagedPod<'_>) -> bool {
         let Some(list) = self.gate.user_managed.lists.get(&holder.validator.list) else {
             return false;
