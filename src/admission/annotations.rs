@@ -55,7 +55,7 @@ fn unknown_annotation_warning(name: &str) -> Option<String> {
     ))
 }
 
-/// Returns `true` for the operator's annotations, including the per-pod records that end in an ordinal.
+/// Returns `true` for the operator's annotations, including those that it writes once per pod, as `NAME.ORDINAL`.
 fn is_known_annotation(name: &str) -> bool {
     labels::is_annotation(name) || ordinal_of_record(name).is_some()
 }
@@ -71,6 +71,7 @@ fn closest_annotation(name: &str) -> Option<&'static str> {
 ///
 /// Similar spellings are not reported, because users have labels of their own, such as `stellar.org/project`.
 fn misplaced_annotation_warning(name: &str) -> Option<String> {
+    // Prefer the longest match: `stellar.org/restart-anyway` also starts with `stellar.org/restart`.
     let annotation = user_annotations()
         .filter(|annotation| name.starts_with(annotation))
         .max()?;

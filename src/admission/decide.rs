@@ -42,7 +42,8 @@ pub(super) fn decide_mutate_with_sidecar(
         return Ok(allow_unchecked(request));
     };
 
-    let Mutation { patch, mut warnings } = if join::applies_to(&object, old.as_ref()) {
+    let is_user_managed = join::applies_to(&object, old.as_ref());
+    let Mutation { patch, mut warnings } = if is_user_managed {
         match join::mutate(&object, old.as_ref(), sidecar) {
             Ok(mutation) => mutation,
             Err(error) => return Ok(respond(request, &object, Verdict::from_error(error))),
@@ -52,7 +53,7 @@ pub(super) fn decide_mutate_with_sidecar(
     };
 
     // The validating webhook is not registered for metadata-only updates, so that annotations can be set while it is
-    // down. Those updates are validated here instead.
+    // down. Those updates are validated here instead. They never have a patch, so returning early loses nothing.
     if let Some(mut verdict) = check_metadata_only_update(&object, old.as_ref()) {
         verdict.warnings.append(&mut warnings);
         return Ok(respond(request, &object, verdict));
@@ -90,7 +91,12 @@ fn lacks_stellar_node(object: &Json<'_>, context: &dyn Context) -> bool {
         return false;
     }
 
-    ValidatorSet::new(object).is_some_and(|set| set.owner().is_none() && set.config(context).is_none())
+    let Some(set) = ValidatorSet::new(object) else {
+        return false;
+    };
+
+    // `config` looks the StellarNode up by name, which a StatefulSet without an owner has in its instance label.
+    set.owner().is_none() && set.config(context).is_none()
 }
 
 /// Validates an update of a StellarNode that leaves the spec unchanged. Returns `None` for any other request.

@@ -1,8 +1,15 @@
-//! Adds defaults and injected fields to an object before it is stored.
+//! Computes the JSON patch with which the mutating webhook completes an object before it is stored.
 //!
-//! The patch lists explicit RFC 6902 operations, so every other field stays unchanged, byte for byte. A second run
-//! gives an empty patch. The controller runs the StatefulSets that it builds through [`apply`], so the stored object is
-//! the same with the webhook up or down.
+//! A validator needs a peer port and a peer list, and users should not have to configure either:
+//!
+//! - A validator's StellarNode gets defaults for `peerPort` and `knownPeersRef`.
+//! - A validator's StatefulSet gets the `KNOWN_PEERS` variable and the peer port in its stellar-core container. If no
+//!   StellarNode owns the StatefulSet, the port is also recorded in the *port annotation*, [`labels::PEER_PORT`].
+//! - A user-managed StatefulSet needs a sidecar as well, so the `join` module handles it.
+//!
+//! The patch leaves every other field unchanged, byte for byte, and a second run produces an empty patch. The
+//! controller passes the StatefulSets that it builds through [`apply`], so the same object is stored whether or not the
+//! webhook is running.
 
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
@@ -14,196 +21,271 @@ use super::annotations::ignored_setting_warnings;
 use super::context::Context;
 use super::join::{self, Sidecar};
 use super::stateful_set::{Container, ValidatorSet, parse_port};
-use crate::crd::default_peer_port;
+use crate::crd::{ValidatorConfig, default_peer_port};
 use crate::labels;
 use crate::util::json::Json;
 
-/// Room for the path of any addition, in bytes.
-const LONGEST_PATH: usize = 48;
+/// The bytes to reserve for the path of a patch operation. This is enough for every path in this module.
+const PATH_CAPACITY: usize = 48;
 
-/// The additions to an object. `old` is the stored object on an update, `None` on a create.
+/// Returns the patch and the warnings for an object. `old` is the stored object on an update, and `None` on a create.
 pub fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -> Mutation {
     match object["kind"].as_str() {
-        Some(labels::KIND) => match old.filter(|old| old["spec"] == object["spec"]) {
-            Some(old) => annotated(object, old),
-            None => stellar_node(object),
+        Some(labels::KIND) => match old {
+            Some(old) if old["spec"] == object["spec"] => warn_of_ignored_metadata(object, old),
+            _ => add_stellar_node_defaults(object),
         },
-        _ if join::applies_to(object, old) => join::mutate(object, old, &Sidecar::default()).unwrap_or_default(),
-        Some("StatefulSet") => ValidatorSet::new(object)
-            .map(|set| stateful_set(object, old, set, context))
-            .unwrap_or_default(),
+        Some("StatefulSet") if join::applies_to(object, old) => {
+            // A `Mutation` cannot express a refusal. The webhook calls `join::mutate` directly to get that error.
+            join::mutate(object, old, &Sidecar::default()).unwrap_or_default()
+        }
+        Some("StatefulSet") => mutate_stateful_set(object, old, context),
         _ => Mutation::default(),
     }
 }
 
-/// Applies the additions for a create to an object, and returns the warnings. Fails if the patch does not apply, which
-/// the tests show to be impossible. The object is then unchanged.
+/// Patches `object` in place, as the webhook would on a create, and returns the warnings.
+///
+/// An error means that the patch does not fit the object, which would be a bug. The object is then unchanged.
 pub fn apply(object: &mut Value, context: &dyn Context) -> Result<Vec<String>, json_patch::PatchError> {
     let Mutation { patch, warnings } = mutate(&Json::from(&*object), None, context);
     json_patch::patch(object, &patch)?;
     Ok(warnings)
 }
 
-/// Warns of new annotations that mean nothing. The rules are asked only where the spec changed.
-fn annotated(node: &Json<'_>, old: &Json<'_>) -> Mutation {
+/// Warns about misspelt or misplaced annotations in an update that changes only a StellarNode's metadata.
+///
+/// These warnings normally come from the validating webhook, but the API server skips that webhook for such updates.
+fn warn_of_ignored_metadata(node: &Json<'_>, old: &Json<'_>) -> Mutation {
     Mutation {
         warnings: ignored_setting_warnings(node, Some(old)).collect(),
         ..Mutation::default()
     }
 }
 
-fn stellar_node(node: &Json<'_>) -> Mutation {
+fn add_stellar_node_defaults(node: &Json<'_>) -> Mutation {
     let mut mutation = Mutation::default();
     let config = &node["spec"]["validatorConfig"];
     if node["spec"]["nodeType"] != "Validator" || !config.is_object() {
         return mutation;
     }
+
     if config["peerPort"].is_null() {
-        mutation.add(["spec", "validatorConfig", "peerPort"], json!(default_peer_port()));
+        mutation.set_field(["spec", "validatorConfig", "peerPort"], json!(default_peer_port()));
     }
     if config["knownPeersRef"].is_null() {
-        mutation.add(
+        mutation.set_field(
             ["spec", "validatorConfig", "knownPeersRef"],
             json!({ "name": labels::DEFAULT_PEERS_CONFIG_MAP, "key": labels::KNOWN_PEERS }),
         );
     }
+
     mutation
 }
 
-fn stateful_set(object: &Json<'_>, old: Option<&Json<'_>>, set: ValidatorSet<'_>, context: &dyn Context) -> Mutation {
+/// Completes the port annotation and the pod template of a StatefulSet that is not user-managed.
+fn mutate_stateful_set(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -> Mutation {
     let mut mutation = Mutation::default();
-    let config = set.config(context);
-    let set = set.expecting(config.as_ref());
-    let core = set.core();
-    // An invalid peer port is not copied elsewhere: validation refuses it at the author's own field.
-    let port = set.port(core).filter(|port| {
-        let taken = core.is_some_and(|core| set.others_with(core, *port).next().is_some());
-        *port != labels::HTTP_PORT && !taken
-    });
-    if let (Some(port), None, None, Some(_)) = (port, set.port_annotation(), set.owner(), core) {
-        mutation.annotate(object, labels::PEER_PORT, &port.to_string());
-    }
-    let moved = old.and_then(|old| moved_port(set, old));
-    if let Some(port) = moved {
-        mutation.follow_port(port);
-    }
-    let port = moved.or(port);
-    // Scaling or annotating an older StatefulSet must not restart its validator.
-    let template_changed = old.is_none_or(|old| old["spec"]["template"] != object["spec"]["template"]);
-    if !template_changed {
-        return mutation;
-    }
-    let replaces_pod = old.is_some_and(|old| is_by_hand(object, old) && replaces_pods(object));
-    if let Some(owner) = set.owner().filter(|_| replaces_pod) {
-        let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
-        mutation.warnings.push(format!(
-            "this change restarts validator {owner} at once, without waiting for a restart slot. To restart it safely \
-             instead, run: kubectl annotate stellarnode {owner} --namespace {namespace} --overwrite {}=NEW-VALUE",
-            labels::RESTART
-        ));
-    }
-    let Some(core) = core else {
-        mutation.warnings.push(format!(
-            "no container of the pod is known as stellar-core, so {} was not added: name the container {:?}, or its \
-             port {:?}",
-            labels::KNOWN_PEERS,
-            labels::CORE_CONTAINER,
-            labels::PEER_PORT_NAME,
-        ));
+
+    // A `ValidatorSet` wraps a StatefulSet that has the labels of a validator. Other StatefulSets are left alone.
+    let Some(mut set) = ValidatorSet::new(object) else {
         return mutation;
     };
-    let config_map = config.as_ref().map_or(labels::DEFAULT_PEERS_CONFIG_MAP, |config| {
-        config.known_peers_config_map()
-    });
-    mutation.add_known_peers(core, config_map);
-    if let Some(port) = port {
-        mutation.add_peer_port(set, core, port);
-    }
-    mutation
-}
 
-/// Whether somebody changed the template that the operator built: each restart by the operator changes one of these
-/// annotations, unless it puts such a change right.
-fn is_by_hand(object: &Json<'_>, old: &Json<'_>) -> bool {
-    let [now, before] = [object, old].map(|set| &set["spec"]["template"]["metadata"]["annotations"]);
-    let all = [labels::SPEC_HASH, labels::RESTART, labels::RESTARTS];
-    all.into_iter().all(|name| now[name] == before[name])
-}
+    // If the StatefulSet declares no peer port, assume the port in its StellarNode's `validatorConfig`.
+    let node_config = set.config(context);
+    set = set.expecting(node_config.as_ref());
+    let core_container = set.core();
+    let owning_node = set.owner();
 
-/// The new peer port of a StatefulSet whose author changed the container port but not the annotation, which had the
-/// same value. The annotation may come from this webhook, and an update keeps it.
-fn moved_port(set: ValidatorSet<'_>, old: &Json<'_>) -> Option<u16> {
-    let declared = |set: ValidatorSet<'_>| u16::try_from(set.core()?.peer_port()?.number).ok();
-    let old = ValidatorSet::new(old)?;
-    let (now, before) = (declared(set)?, declared(old)?);
-    let annotated = parse_port(old.port_annotation()?)?;
-    let same = set.port_annotation() == old.port_annotation() && annotated == before;
-    let usable = now != 0 && now != labels::HTTP_PORT;
-    (set.owner().is_none() && same && now != before && usable).then_some(now)
-}
-
-impl Mutation {
-    fn follow_port(&mut self, port: u16) {
-        let port = port.to_string();
-        // `add` replaces an existing value.
-        self.add(["metadata", "annotations", labels::PEER_PORT], json!(port));
-        self.warnings.push(format!(
-            "metadata.annotations[{}]: changed to {port} to match the container's peer port: update the annotation in \
-             your manifest, or leave it out",
-            labels::PEER_PORT
-        ));
-    }
-
-    fn add<const N: usize>(&mut self, tokens: [&str; N], value: Value) {
-        // `from_tokens` would grow its text several times.
-        let mut path = PointerBuf::parse(String::with_capacity(LONGEST_PATH)).unwrap_or_default();
-        tokens.into_iter().for_each(|token| path.push_back(token));
-        self.patch.0.push(PatchOperation::Add(AddOperation { path, value }));
-    }
-
-    /// Adds an annotation. The API server refuses an existing one that is not a text.
-    fn annotate(&mut self, object: &Json<'_>, name: &str, value: &str) {
-        let annotations = &object["metadata"]["annotations"];
-        if annotations.is_null() {
-            self.add(["metadata", "annotations"], json!({ name: value }));
-        } else if annotations.is_object() && annotations[name].is_null() {
-            self.add(["metadata", "annotations", name], json!(value));
+    let mut peer_port = usable_peer_port(set, core_container);
+    if owning_node.is_none() {
+        if let Some(port) = peer_port
+            && set.port_annotation().is_none()
+            && core_container.is_some()
+        {
+            mutation.add_annotation(object, labels::PEER_PORT, &port.to_string());
+        }
+        if let Some(old) = old
+            && let Some(new_port) = port_for_stale_annotation(set, old)
+        {
+            mutation.update_port_annotation(new_port);
+            peer_port = Some(new_port);
         }
     }
 
-    /// Appends to a list of a container, or creates the list. The API server refuses a value that is not a list.
-    fn append(&mut self, container: Container<'_>, list: &str, value: Value) {
+    if let Some(old) = old {
+        // Patching the template would restart the validator, which an update that only scales or annotates must not do.
+        if old["spec"]["template"] == object["spec"]["template"] {
+            return mutation;
+        }
+
+        if let Some(node) = owning_node
+            && !is_operator_restart(object, old)
+            && replaces_pods(object)
+        {
+            mutation.warnings.push(unsafe_restart_warning(node, set.namespace()));
+        }
+    }
+
+    let Some(core) = core_container else {
+        mutation.warnings.push(no_core_container_warning());
+        return mutation;
+    };
+
+    let peer_list = node_config.as_ref().map_or(
+        labels::DEFAULT_PEERS_CONFIG_MAP,
+        ValidatorConfig::known_peers_config_map,
+    );
+    mutation.add_known_peers(core, peer_list);
+    if let Some(port) = peer_port {
+        mutation.add_peer_port(set, core, port);
+    }
+
+    mutation
+}
+
+/// Returns the StatefulSet's peer port, unless that port is invalid or has another use in the pod.
+///
+/// An unusable port is not copied to other fields, so that validation reports only the field that the user wrote.
+fn usable_peer_port(set: ValidatorSet<'_>, core: Option<Container<'_>>) -> Option<u16> {
+    let port = set.port(core)?;
+    let is_used_by_other_container = core.is_some_and(|core| set.others_with(core, port).next().is_some());
+    if port == labels::HTTP_PORT || is_used_by_other_container {
+        return None;
+    }
+
+    Some(port)
+}
+
+/// Returns the new port if an update changes the container's peer port, but leaves the annotation at the old port.
+///
+/// This webhook may have added the annotation, in which case the user's manifest does not mention it and
+/// `kubectl apply` keeps the old value. Validation would then refuse the update, because the two ports differ.
+fn port_for_stale_annotation(set: ValidatorSet<'_>, old: &Json<'_>) -> Option<u16> {
+    let old_set = ValidatorSet::new(old)?;
+    let new_port = container_peer_port(set)?;
+    let old_port = container_peer_port(old_set)?;
+    if new_port == old_port || new_port == 0 || new_port == labels::HTTP_PORT {
+        return None;
+    }
+
+    let old_annotation = old_set.port_annotation()?;
+    let annotation_was_correct = parse_port(old_annotation) == Some(old_port);
+    let annotation_is_unchanged = set.port_annotation() == Some(old_annotation);
+    if !annotation_was_correct || !annotation_is_unchanged {
+        return None;
+    }
+
+    Some(new_port)
+}
+
+/// Returns the peer port that the stellar-core container declares.
+fn container_peer_port(set: ValidatorSet<'_>) -> Option<u16> {
+    let port = set.core()?.peer_port()?;
+    u16::try_from(port.number).ok()
+}
+
+/// Returns `true` if the update changes one of the template annotations that mark a restart by the operator.
+///
+/// The only restart that this misses is the one in which the operator reverts a user's edit of the template.
+fn is_operator_restart(object: &Json<'_>, old: &Json<'_>) -> bool {
+    let new_annotations = &object["spec"]["template"]["metadata"]["annotations"];
+    let old_annotations = &old["spec"]["template"]["metadata"]["annotations"];
+
+    // These change with a new spec, a user's restart request and a reload of the peer list, respectively.
+    [labels::SPEC_HASH, labels::RESTART, labels::RESTARTS]
+        .into_iter()
+        .any(|name| new_annotations[name] != old_annotations[name])
+}
+
+fn unsafe_restart_warning(node: &str, namespace: &str) -> String {
+    format!(
+        "this change restarts validator {node} at once, without waiting for a restart slot. To restart it safely \
+         instead, run: kubectl annotate stellarnode {node} --namespace {namespace} --overwrite {annotation}=NEW-VALUE",
+        annotation = labels::RESTART
+    )
+}
+
+fn no_core_container_warning() -> String {
+    format!(
+        "no container of the pod is known as stellar-core, so {variable} was not added: name the container \
+         {container_name:?}, or its port {port_name:?}",
+        variable = labels::KNOWN_PEERS,
+        container_name = labels::CORE_CONTAINER,
+        port_name = labels::PEER_PORT_NAME,
+    )
+}
+
+impl Mutation {
+    /// Adds the `KNOWN_PEERS` variable to the container. If the user has set a different value, this only warns.
+    fn add_known_peers(&mut self, core: Container<'_>, peer_list: &str) {
+        let desired = known_peers_env(peer_list);
+        match core.env(labels::KNOWN_PEERS) {
+            None => self.append_to_list(core, "env", desired),
+            Some(existing) if *existing == Json::from(&desired) => {}
+            Some(_) => self.warnings.push(known_peers_override_warning(core, peer_list)),
+        }
+    }
+
+    /// Declares the peer port in the stellar-core container, unless the port's number or name is already in use.
+    fn add_peer_port(&mut self, set: ValidatorSet<'_>, core: Container<'_>, peer_port: u16) {
+        let number = i64::from(peer_port);
+        let is_number_taken = set
+            .containers()
+            .any(|container| container.ports().any(|port| port.number == number));
+
+        // The API server refuses two ports with one name. If the existing port has the wrong number, validation says
+        // so.
+        let is_name_taken = core.ports().any(|port| port.name == labels::PEER_PORT_NAME);
+        if !is_number_taken && !is_name_taken {
+            self.append_to_list(core, "ports", peer_container_port(peer_port));
+        }
+    }
+
+    /// Overwrites the port annotation, and tells the user.
+    fn update_port_annotation(&mut self, port: u16) {
+        self.set_field(["metadata", "annotations", labels::PEER_PORT], json!(port.to_string()));
+        self.warnings.push(format!(
+            "metadata.annotations[{annotation}]: changed to {port} to match the container's peer port: update the \
+             annotation in your manifest, or leave it out",
+            annotation = labels::PEER_PORT
+        ));
+    }
+
+    /// Adds an annotation if it is absent. Malformed annotations are left for the API server to refuse.
+    fn add_annotation(&mut self, object: &Json<'_>, name: &str, value: &str) {
+        let annotations = &object["metadata"]["annotations"];
+        if annotations.is_null() {
+            self.set_field(["metadata", "annotations"], json!({ name: value }));
+        } else if annotations.is_object() && annotations[name].is_null() {
+            self.set_field(["metadata", "annotations", name], json!(value));
+        }
+    }
+
+    /// Appends `item` to a list in the container, such as `env`. The list is created if it is absent.
+    fn append_to_list(&mut self, container: Container<'_>, list: &str, item: Value) {
         let index = container.index.to_string();
-        let path = ["spec", "template", "spec", "containers", &index, list];
+        let list_path = ["spec", "template", "spec", "containers", &index, list];
+
         match &container.value[list] {
-            Json::Array(_) => {
-                let [a, b, c, d, e, f] = path;
-                self.add([a, b, c, d, e, f, "-"], value);
-            }
-            // Not `json!`, which would copy the value.
-            Json::Null => self.add(path, Value::Array(vec![value])),
+            // In a JSON patch, the index `-` stands for the end of an array.
+            Json::Array(_) => self.set_field(list_path.into_iter().chain(["-"]), item),
+            Json::Null => self.set_field(list_path, Value::Array(vec![item])),
+            // The field is not a list, so the API server will refuse the object.
             _ => {}
         }
     }
 
-    fn add_known_peers(&mut self, core: Container<'_>, config_map: &str) {
-        let wanted = known_peers_env(config_map);
-        match core.env(labels::KNOWN_PEERS) {
-            None => self.append(core, "env", wanted),
-            Some(found) if *found == Json::from(&wanted) => {}
-            Some(_) => self.warnings.push(known_peers_override_warning(core, config_map)),
+    /// Extends the patch with an RFC 6902 `add` operation, which creates a field or replaces its value.
+    fn set_field<'a>(&mut self, segments: impl IntoIterator<Item = &'a str>, value: Value) {
+        // Parsing an empty string gives an empty path that keeps the string's capacity, which avoids reallocations.
+        let buffer = String::with_capacity(PATH_CAPACITY);
+        let mut path = PointerBuf::parse(buffer).unwrap_or_default();
+        for segment in segments {
+            path.push_back(segment);
         }
-    }
 
-    fn add_peer_port(&mut self, set: ValidatorSet<'_>, core: Container<'_>, port: u16) {
-        let number = i64::from(port);
-        let declared = set
-            .containers()
-            .any(|one| one.ports().any(|each| each.number == number));
-        // The API server would refuse a second port with this name. Validation reports the different number.
-        let name_taken = core.ports().any(|each| each.name == labels::PEER_PORT_NAME);
-        if !declared && !name_taken {
-            self.append(core, "ports", peer_container_port(port));
-        }
+        self.patch.0.push(PatchOperation::Add(AddOperation { path, value }));
     }
 }

@@ -12,7 +12,8 @@ use super::join::Sidecar;
 use crate::webhook::wire::response::Response;
 use crate::webhook::wire::review::{self, BadReview, Review};
 
-// These are public under their old paths. They cannot be in `aliases`, because a private import here would hide them.
+// These types were released under this path. Other such re-exports are in `aliases`, but this file uses the types, and
+// a private import would hide a re-export from there.
 #[doc(hidden)]
 pub use crate::webhook::reviewer::{Answer, Facts, Reviewer};
 

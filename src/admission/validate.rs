@@ -31,7 +31,10 @@ pub fn validate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context
     with_omitted_count(verdict)
 }
 
-/// Validates a stored object before the controller runs it. A seed pasted into the spec does not stop a stored node.
+/// Validates a stored object before the controller runs it.
+///
+/// Unlike [`validate`], this ignores a seed pasted into the spec and an invalid StorageClass name, because an existing
+/// node may be running despite them.
 pub(crate) fn validate_stored(object: &Json<'_>) -> Verdict {
     with_omitted_count(check_can_run(object, None, &NoContext))
 }
@@ -125,6 +128,7 @@ fn check_object(object: &Json<'_>, context: &dyn Context) -> Verdict {
         Some("StatefulSet") if join::label(object).is_some() => verdict = join::check(object),
         Some("StatefulSet") => {
             if let Some(set) = ValidatorSet::new(object) {
+                // If the StatefulSet declares no peer port, assume the port in its StellarNode's config.
                 let config = set.config(context);
                 workload::check(object, set.expecting(config.as_ref()), &mut verdict);
                 check_annotations(object, &mut verdict);

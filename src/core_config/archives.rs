@@ -36,11 +36,12 @@ const PEERS: &str = "peers";
 /// The maximum number of per-member archives in a config.
 const MAX_MEMBER_ARCHIVES: usize = 16;
 
-/// `MAX_SLOTS_TO_REMEMBER` on a private network. Peers resend up to 100 remembered ledgers to a validator that was
-/// away.
+/// `MAX_SLOTS_TO_REMEMBER` on a private network: how many recent ledgers a validator keeps for its peers. It can resend
+/// up to 100 of them to a peer that was away.
 const REMEMBERED_LEDGERS: i64 = 120;
 
-/// The keys of parallel ledger apply, newest name first: a later version may accept and ignore an older name.
+/// The two names of the key that turns on parallel ledger apply. The newer name comes first, because a release that
+/// knows both may ignore the older name.
 pub(super) const PARALLEL_APPLY: [&str; 2] = ["PARALLEL_LEDGER_APPLY", "EXPERIMENTAL_PARALLEL_LEDGER_APPLY"];
 
 /// curl options that abort a download after a minute without progress.
@@ -78,7 +79,9 @@ pub fn publishes(config: &ValidatorConfig, network: &Network) -> Publish {
     publish_mode(config, network, || has_readable_archive(&user_archive_settings(config)))
 }
 
-/// Returns the result of [`publishes`] and the warnings about archives in `quorumSet`, parsing a large set only once.
+/// Returns where a validator publishes, and the warnings about the archives in its `quorumSet`.
+///
+/// One function does both so that a large quorum set is parsed only once.
 pub(crate) fn examine_archives(config: &ValidatorConfig, network: &Network) -> (Publish, Vec<String>) {
     let settings = user_archive_settings(config);
     let warnings: Problems = pitfalls::validator_archive_warnings(&settings).collect();
@@ -142,8 +145,12 @@ pub(super) fn has_volume_archive(config: &Table) -> bool {
 
 /// Returns the name and commands of each archive that a config publishes to, except for the archive on the volume.
 pub(super) fn external_archives(config: &Table) -> impl Iterator<Item = (String, HistoryCommands)> {
-    let others = archive_tables(config).filter(|(name, _)| *name != VOLUME || !has_volume_archive(config));
-    others.filter_map(|(name, archive)| {
+    let external = archive_tables(config).filter(|(name, _)| {
+        // The name alone is not enough, because a user's archive may also be called `volume`.
+        let is_volume_archive = *name == VOLUME && has_volume_archive(config);
+        !is_volume_archive
+    });
+    external.filter_map(|(name, archive)| {
         let commands = HistoryCommands {
             get: get_str(archive, "get")?.to_owned(),
             put: get_non_empty_str(archive, "put")?.to_owned(),
@@ -229,7 +236,7 @@ pub(super) fn add_group_archives(config: &mut Table, group: GroupArchives<'_>, m
         return;
     };
 
-    let members: Vec<(String, Value)> = match members {
+    let member_archives: Vec<(String, Value)> = match members {
         PeerArchives::BySidecar => vec![sidecar_archive()],
         PeerArchives::Listed(_, None) => Vec::new(),
         PeerArchives::Listed(node, Some(list)) => members_to_read(list, node)
@@ -238,7 +245,8 @@ pub(super) fn add_group_archives(config: &mut Table, group: GroupArchives<'_>, m
             .collect(),
     };
 
-    for (name, archive) in std::iter::once((VOLUME.to_owned(), volume_archive(group.dir))).chain(members) {
+    let own_archive = (VOLUME.to_owned(), volume_archive(group.dir));
+    for (name, archive) in std::iter::once(own_archive).chain(member_archives) {
         if !archives.contains_key(&name) && !reserved_names.contains(&name) {
             archives.insert(name, archive);
         }
@@ -252,12 +260,12 @@ pub(crate) fn sidecar_url() -> String {
 
 /// Returns the name and the table of the archive at [`sidecar_url`].
 ///
-/// This is the only generated command that follows a redirect. A sidecar from an earlier release redirects to a member,
-/// and a captive core next to such a sidecar gets this command too. A second redirect is refused, because the member
-/// could point it at stellar-core's command port, where a GET request can ban peers or arm upgrades.
+/// This is the only generated command that follows a redirect. A captive core may run beside a sidecar from an earlier
+/// release, which redirects each request to a member. A second redirect is refused, because that member could aim it at
+/// stellar-core's command port, where a GET request can ban peers or arm upgrades.
 pub(super) fn sidecar_archive() -> (String, Value) {
-    let url = format!("-L --max-redirs 1 {}", sidecar_url());
-    (PEERS.to_owned(), in_cluster_archive(&url))
+    let options_and_url = format!("-L --max-redirs 1 {}", sidecar_url());
+    (PEERS.to_owned(), in_cluster_archive(&options_and_url))
 }
 
 /// Makes stellar-core catch up from the archive of one member.
@@ -306,7 +314,7 @@ fn replace_read_only_archives(config: &mut Table, source: Value) {
 /// The validators remember more ledgers for each other, and apply them sequentially, which is cheap for small ledgers.
 /// With parallel apply, a node accepts only 12 ledgers at a time from its peers and then waits for an archive
 /// (`LedgerApplyManagerImpl`). The user's own values take precedence.
-pub(super) fn add_rejoin_defaults(config: &mut Table, network: &Network, keys: Keys) {
+pub(super) fn add_rejoin_defaults(config: &mut Table, network: &Network, version: Keys) {
     if !network.is_private() {
         return;
     }
@@ -314,7 +322,7 @@ pub(super) fn add_rejoin_defaults(config: &mut Table, network: &Network, keys: K
     config
         .entry("MAX_SLOTS_TO_REMEMBER")
         .or_insert(Value::Integer(REMEMBERED_LEDGERS));
-    if let Some(key) = PARALLEL_APPLY.into_iter().find(|key| keys.knows(key) == Some(true)) {
+    if let Some(key) = PARALLEL_APPLY.into_iter().find(|key| version.knows(key) == Some(true)) {
         config.entry(key).or_insert(Value::Boolean(false));
     }
 }
@@ -505,6 +513,8 @@ fn archive(commands: &[(&str, String)]) -> Value {
 }
 
 /// Picks the members whose archives `node` reads. Each node starts after itself in the list, which spreads the load.
+///
+/// A member's `history` field is the port of its archive, and is absent if the member serves no archive.
 fn members_to_read<'a>(list: &'a PeerList, node: &'a NodeId) -> Vec<&'a PeerRecord> {
     let (before, after): (Vec<_>, Vec<_>) = list
         .others(node)

@@ -56,8 +56,8 @@ pub fn base_config(spec: &StellarNodeSpec) -> Result<String, ConfigError> {
 
 /// Like [`base_config`], but takes the relevant fields of the spec separately.
 pub fn config_of(config: &ValidatorConfig, network: &str, version: &str) -> Result<String, ConfigError> {
-    let keys = Keys::of(version);
-    let problems = check_validator(config, keys);
+    let core_version = Keys::of(version);
+    let problems = check_validator(config, core_version);
     if !problems.is_empty() {
         let messages = problems
             .into_iter()
@@ -65,13 +65,13 @@ pub fn config_of(config: &ValidatorConfig, network: &str, version: &str) -> Resu
         return Err(ConfigError::Refused(messages.collect()));
     }
 
-    let (mut base, problems) = merge_and_check(config, &Network::parse(network), keys)?;
+    let (mut base, problems) = merge_and_check(config, &Network::parse(network), core_version)?;
     if !problems.is_empty() {
         return Err(ConfigError::Refused(problems.into_vec()));
     }
 
-    // Until the operator has generated the quorum set, the pod only reports its public key. The placeholder set was
-    // needed just for checking the rest of the config.
+    // `made` is the generated quorum set. Until it exists, the checks above use a placeholder set, which must not reach
+    // the pod. The pod needs no set yet, because it only reports its public key.
     let awaits_generated_set =
         config.quorum_set.is_none() && config.quorum.as_ref().is_some_and(|quorum| quorum.made.is_none());
     if awaits_generated_set {
@@ -84,25 +84,30 @@ pub fn config_of(config: &ValidatorConfig, network: &str, version: &str) -> Resu
 /// Returns the problems that appear only when a validator's settings are merged, each with the field to correct.
 ///
 /// The settings must already have passed [`check_validator`]. A missing quorum set is not reported.
-pub(crate) fn merged_config_problems(config: &ValidatorConfig, network: &Network, keys: Keys) -> Vec<Problem> {
-    match merge_and_check(config, network, keys) {
+pub(crate) fn merged_config_problems(config: &ValidatorConfig, network: &Network, core_version: Keys) -> Vec<Problem> {
+    match merge_and_check(config, network, core_version) {
         Ok((_, problems)) => problems.with_default_field("spec.validatorConfig.coreConfig"),
         Err(_) => Vec::new(),
     }
 }
 
 /// Merges the operator's and the user's settings into the base config, and returns it with its problems.
-fn merge_and_check(config: &ValidatorConfig, network: &Network, keys: Keys) -> Result<(Table, Problems), ConfigError> {
+fn merge_and_check(
+    config: &ValidatorConfig,
+    network: &Network,
+    core_version: Keys,
+) -> Result<(Table, Problems), ConfigError> {
     let mut base = operator_settings(config, network);
-    let quorum = match (&config.quorum_set, &config.quorum) {
-        (Some(text), _) => document::parse_untrusted("quorumSet", text)?,
-        (None, Some(quorum)) => generated::settings(quorum),
-        (None, None) if network.is_testnet() => testnet_quorum(config, &mut base)?,
-        (None, None) => {
-            return Err(ConfigError::NoQuorumSet {
-                network: network.display_name(),
-            });
-        }
+    let quorum = if let Some(text) = &config.quorum_set {
+        document::parse_untrusted("quorumSet", text)?
+    } else if let Some(quorum) = &config.quorum {
+        generated::settings(quorum)
+    } else if network.is_testnet() {
+        testnet_quorum(config, &mut base)?
+    } else {
+        return Err(ConfigError::NoQuorumSet {
+            network: network.display_name(),
+        });
     };
     let core = match &config.core_config {
         Some(text) => document::parse_untrusted("coreConfig", text)?,
@@ -113,7 +118,7 @@ fn merge_and_check(config: &ValidatorConfig, network: &Network, keys: Keys) -> R
     merge(&mut base, core, &mut problems);
     merge(&mut base, archives::from_settings(config, network), &mut problems);
     merge(&mut base, quorum, &mut problems);
-    archives::add_rejoin_defaults(&mut base, network, keys);
+    archives::add_rejoin_defaults(&mut base, network, core_version);
 
     // Check the config as stellar-core will see it, with stand-ins for what the pod adds.
     let mut pod_config = base.clone();
@@ -126,7 +131,7 @@ fn merge_and_check(config: &ValidatorConfig, network: &Network, keys: Keys) -> R
     if let Some(message) = archives::no_readable_archive_problem(&pod_config) {
         problems.push_for_field("spec.validatorConfig.history", message);
     }
-    problems.append(check_document(&pod_config, None, keys));
+    problems.append(check_document(&pod_config, None, core_version));
 
     Ok((base, problems))
 }
@@ -154,8 +159,10 @@ fn operator_settings(config: &ValidatorConfig, network: &Network) -> Table {
     base
 }
 
-/// Returns testnet's default quorum set, with the validator as a separate organisation, and sets its home domain in
-/// `base`.
+/// Returns testnet's default quorum set, in which the validator's home domain is listed beside SDF's.
+///
+/// This also sets `NODE_HOME_DOMAIN` in `base`, because stellar-core needs the domain to place the validator in the
+/// set.
 ///
 /// A validator without a home domain gets a placeholder, which stellar-core uses only for grouping.
 fn testnet_quorum(config: &ValidatorConfig, base: &mut Table) -> Result<Table, ConfigError> {

@@ -120,6 +120,9 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
         Err(error) => return vec![error.to_string()],
     };
 
+    // The image tag of Horizon or RPC does not reveal which stellar-core it bundles.
+    let unknown_version = Keys::PerhapsMore;
+
     let mut problems = Problems::default();
     for (key, value) in &table {
         match (key.as_str(), value) {
@@ -150,7 +153,7 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
                     network.display_name()
                 ));
             }
-            _ => problems.extend(keys::problems(key, value, Keys::PerhapsMore)),
+            _ => problems.extend(keys::problems(key, value, unknown_version)),
         }
     }
 
@@ -200,6 +203,8 @@ pub(crate) fn captive_warnings(text: &str, operator_adds_peers: bool) -> Vec<Str
     let config = document::parse_untrusted("captiveCoreConfig", text).unwrap_or_default();
     let mut warnings = Vec::new();
 
+    // Report the problems of a lone `QUORUM_SET`, which `validator_list_problems` leaves out. If that function finds
+    // errors, skip this step so as not to repeat them as warnings.
     if !config.contains_key("VALIDATORS") && validator_list_problems(&config).is_empty() {
         let problems = watcher_problems(&config).into_vec().into_iter();
         warnings.extend(problems.map(|problem| format!("the captive core will not start: {problem}")));
@@ -260,7 +265,8 @@ pub(crate) fn complete_captive_config(
             upstream.threshold_percent,
         ));
     }
-    // The default command of Horizon and RPC does not follow the redirect that an older sidecar sends.
+    // A sidecar from an earlier release responds with a redirect, which the default download command of Horizon and RPC
+    // does not follow. So supply a command that does.
     if upstream.has_sidecar && !archives::has_readable_archive(&config) {
         defaults.insert(
             "HISTORY".to_owned(),
@@ -297,7 +303,8 @@ pub fn unlisted_keys(text: &str) -> Vec<String> {
 
 /// Returns the URLs of SDF's archives for a public network, or none for a private network.
 pub fn history_archives(network: &Network) -> &'static [&'static str] {
-    if network.is_public() {
+    let is_mainnet = network.is_public();
+    if is_mainnet {
         &PUBLIC_ARCHIVES
     } else if network.is_testnet() {
         &TESTNET_ARCHIVES

@@ -3,6 +3,8 @@
 //! The user supplies two fragments of `stellar-core.cfg`, `quorumSet` and `coreConfig`. [`check_validator`] checks each
 //! field of the spec separately, so that an error can name its field. [`check_document`] checks a complete config. Each
 //! message says what is wrong and how to fix it, and an empty list means that the settings are valid.
+//!
+//! A [`Keys`] value identifies the version of stellar-core, which determines the config keys that are valid.
 
 use toml::{Table, Value};
 
@@ -29,8 +31,9 @@ pub fn check_validator(config: &ValidatorConfig, keys: Keys) -> Vec<Problem> {
 
     if let Some(text) = &config.core_config {
         let mut messages = core_config_problems(text, keys, config.database.is_some());
+        // The operator writes the peers to `KNOWN_PEERS` or `PREFERRED_PEERS`, so the user may not set that key.
+        // `KNOWN_PEERS` is always reserved, and has been reported already.
         let key = peers_key(config.peers_as());
-        // `KNOWN_PEERS` is always reserved, so it has been reported already.
         if key != labels::KNOWN_PEERS && parse_core_config(config).contains_key(key) {
             messages.push(format!(
                 "{key} is set by the operator because of peersAs: list your own peers in \
@@ -122,6 +125,7 @@ pub fn trusts_only_itself(config: &ValidatorConfig) -> bool {
 
 /// Returns how many validators in `quorumSet` can fail without halting this validator, or `None` without a valid set.
 pub fn failures_tolerated(config: &ValidatorConfig) -> Option<usize> {
+    // `parse_member_quorum` assumes that one of the `[[VALIDATORS]]` entries is the validator's own, where possible.
     let set = valid_quorum_set(config, parse_member_quorum)?;
     Some(set.min_failures_to_block().saturating_sub(1))
 }
@@ -187,7 +191,8 @@ pub(super) fn quorum_problems(mut quorum: Table, core: &Table, home_domain: Opti
     let mut problems = Problems::default();
     for (key, value) in &quorum {
         if keys::QUORUM_KEYS.contains(&key.as_str()) {
-            problems.extend(keys::problems(key, value, Keys::Listed));
+            let any_version = Keys::Listed;
+            problems.extend(keys::problems(key, value, any_version));
         } else {
             problems.push(format!(
                 "{key} does not belong in quorumSet, which takes {}",

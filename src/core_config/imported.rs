@@ -2,6 +2,8 @@
 //!
 //! The ordinary checks return only messages. The functions here also work out which key or list entry is responsible,
 //! so that `stellar-operator import` can print a line number.
+//!
+//! A [`Keys`] value identifies the version of stellar-core. Only [`Keys::Of`] names a specific release.
 
 use toml::de::DeTable;
 use toml::{Table, Value};
@@ -47,7 +49,7 @@ pub(crate) fn unused_key_reason(key: &str, version: Keys) -> Option<String> {
     };
 
     match keys::key_support(key, version) {
-        KeySupport::Known(rows) if rows.last()?.is_ignored() => Some(format!("{version} ignores it")),
+        KeySupport::Known(definitions) if definitions.last()?.is_ignored() => Some(format!("{version} ignores it")),
         KeySupport::RemovedIn(release) => Some(format!("it was removed in stellar-core {release}")),
         KeySupport::TestsOnly => Some("only test builds of stellar-core know it".to_owned()),
         KeySupport::Known(_) | KeySupport::AddedIn(_) | KeySupport::Unknown => None,
@@ -61,8 +63,9 @@ pub(crate) fn first_problem(config: &Table, version: Keys) -> Option<LocatedProb
             continue;
         }
 
-        // An unknown key may belong to a newer release. An unknown table is always refused, because a misspelt table
-        // would silently drop validators or archives.
+        // An unknown key may belong to a newer release, but a misspelt table would silently drop validators or
+        // archives. So tables are checked with `Keys::Listed`, which refuses every name that the operator does not
+        // know.
         let is_table = value.is_table() || value.get(0).is_some_and(Value::is_table);
         let mut problems = keys::problems(key, value, if is_table { Keys::Listed } else { version });
         if key == "HISTORY" {
@@ -100,9 +103,9 @@ fn first_bad_entry(config: &Table) -> Option<LocatedProblem<'static>> {
     None
 }
 
-/// Returns the index of the entry that ends the shortest invalid prefix of `entries`.
+/// Returns the index of the first invalid entry, found by a binary search over the prefixes of `entries`.
 ///
-/// Entries cannot be checked one by one, because an entry may be invalid only as a duplicate of an earlier entry.
+/// An entry cannot be checked in isolation, because its only fault may be that it duplicates an earlier entry.
 fn bisect_entries(mut lists: Table, key: &str, entries: &[Value]) -> usize {
     let indices: Vec<usize> = (0..entries.len()).collect();
     indices.partition_point(|&last| {

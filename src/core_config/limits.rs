@@ -41,7 +41,7 @@ pub(super) fn check_text(text: &str) -> Result<(), String> {
     let mut previous = TokenKind::Newline;
     for (tokens, token) in Source::new(text).lex().enumerate() {
         let kind = token.kind();
-        // Each part of a dotted key is a table.
+        // A table starts at each dot in a dotted key, at each `{`, and at a `[` that begins a line.
         let is_table = matches!(
             (previous, kind),
             (_, TokenKind::Dot | TokenKind::LeftCurlyBracket) | (TokenKind::Newline, TokenKind::LeftSquareBracket)

@@ -93,7 +93,8 @@ pub(super) fn validator_archive_warnings(config: &Table) -> impl Iterator<Item =
 
 /// Returns `true` if a validator has a written quorum set, but its settings give it no address to dial.
 ///
-/// Addresses in the validator's own organisation count only if it trusts no other organisation.
+/// A validator that trusts other organisations must reach one of them, so addresses in its own organisation do not
+/// count.
 pub(crate) fn has_no_configured_peers(config: &ValidatorConfig) -> bool {
     if !config.known_peers.is_empty() {
         return false;

@@ -49,7 +49,7 @@ pub const DATABASE_FILE: &str = "/data/stellar.db";
 pub const BUCKET_DIR: &str = "/data/buckets";
 /// File that `new-db` writes after it has created the database.
 pub const NEW_DB_MARKER: &str = "/data/.database-created";
-/// File that `new-db` writes before it starts. Without [`NEW_DB_MARKER`], the database may then be incomplete.
+/// File that `new-db` writes before it starts. If it exists without [`NEW_DB_MARKER`], the database may be incomplete.
 pub const NEW_DB_BEGUN: &str = "/data/.database-begun";
 /// The history archive on the volume.
 pub const HISTORY_DIR: &str = "/data/history";
@@ -57,7 +57,8 @@ pub const HISTORY_DIR: &str = "/data/history";
 pub const HISTORY_SUBDIR: &str = "history";
 /// File of an initialised archive (stellar-core `HistoryArchiveState::baseName`).
 pub const HISTORY_STATE: &str = "/data/history/.well-known/stellar-history.json";
-/// File that `new-hist` writes before it starts: an archive without a state file may be incomplete.
+/// File that the `new-hist` init container writes before it creates the archive. If it exists without
+/// [`HISTORY_STATE`], the archive may be incomplete.
 pub const NEW_HIST_BEGUN: &str = "/data/.history-begun";
 /// File that records that the ledger on the volume has been compared with the rest of the network.
 pub(crate) const LEDGER_MARKER: &str = "/data/.ledger-compared";
@@ -89,9 +90,9 @@ pub(crate) const PERMIT_FILE: &str = "order.json";
 pub(crate) const PERMIT_PEERS_FILE: &str = "peers.json";
 /// The pod's UID.
 pub(crate) const UID_FILE: &str = "uid";
-/// The annotation [`labels::VOLUME`].
+/// The annotation [`labels::VOLUME`], which identifies the volume that the pod expects to find.
 pub(crate) const VOLUME_FILE: &str = "volume";
-/// The annotation [`labels::EMPTY_DATABASE`].
+/// The annotation [`labels::EMPTY_DATABASE`], which allows `new-db` to empty a PostgreSQL database.
 pub(crate) const EMPTY_DATABASE_FILE: &str = "empty-database";
 /// Mount path of [`UPGRADES_FILE`].
 pub(crate) const UPGRADES_DIR: &str = "/etc/stellar/upgrades";
@@ -145,7 +146,8 @@ pub const QUORUM_FLAG: &str = "--quorum-set";
 
 // Exit codes.
 
-/// The exit code of `render-config` with the flag [`ONLY_KEY_FLAG`] alone (`EX_TEMPFAIL` of `sysexits.h`).
+/// The exit code of `render-config` with [`ONLY_KEY_FLAG`] but without [`SUCCEED_FLAG`] (`EX_TEMPFAIL` of
+/// `sysexits.h`).
 pub const KEY_REPORTED: u8 = 75;
 /// The exit code with which a container blocks its pod's start (`EX_CONFIG`). The termination message has the reason.
 pub(crate) const BLOCKED_EXIT_CODE: u8 = 78;
@@ -199,7 +201,7 @@ pub fn render_config_args(
     if let Some(file) = seed_file {
         args.extend([SEED_FILE_FLAG, file]);
     }
-    // The default is omitted: an extra argument would change the pods that were started without it.
+    // The default is omitted, because a new argument would change existing pod templates and so restart their pods.
     if peers_as == PeersAs::Preferred {
         args.extend(["--peers-as", "Preferred"]);
     }

@@ -17,7 +17,7 @@ use crate::ledger::start::{Role, Source, StartPermit};
 use crate::peers::{NodeId, PeerList};
 
 const LEDGERS_PER_CHECKPOINT: u32 = 64;
-/// This divides the normal length, so a normal checkpoint is also a checkpoint with accelerated time.
+/// 64 is a multiple of 8, so a ledger that ends a normal checkpoint also ends an accelerated checkpoint.
 const LEDGERS_PER_ACCELERATED_CHECKPOINT: u32 = 8;
 
 /// How far a validator may lag and still catch up from its peers, which send at most 100 ledgers
@@ -117,21 +117,24 @@ impl RenderedConfig {
     /// A running stellar-core cannot be relied on to close a large gap, for two reasons:
     ///
     /// - It waits for the next checkpoint, which a halted network never reaches.
-    /// - Peers send the oldest 100 ledgers that they remember. stellar-core 27 can start tracking one that is too far
-    ///   behind to accept messages for the current ledger, and then advances only one ledger every 35 seconds
+    /// - Peers send the oldest 100 ledgers that they remember. stellar-core 27 can mistake one of those for the current
+    ///   ledger. It then discards newer messages as too far ahead, and advances only one ledger every 35 seconds
     ///   (`HerderImpl::sendSCPStateToPeer`, `recvSCPEnvelope`, `herderOutOfSync`).
     pub(crate) fn catchup(&self, permit: &StartPermit, cluster_domain: &str) -> Option<(String, Self)> {
+        // The permit repeats the last ledger on the volume, as the pod reported it.
         let local = permit.ledger?;
         let replay_all = document::is_enabled(&self.0, "CATCHUP_COMPLETE");
 
         match &permit.role {
             // A restore runs its own catchup.
             Role::Restore(_) => None,
-            // The source has restored a checkpoint, so catch up to exactly that ledger, however small the gap is.
+            // A source that was restored from a backup may have no votes to send. Its ledger can then be reached only
+            // through its archive, however small the gap is.
             Role::Follow(source) if source.restored => {
                 let target = format_target(source.ledger?, false);
                 Some((target, self.catching_up_with(source, cluster_domain)))
             }
+            // The source has halted at ledger `newest`.
             Role::Follow(
                 source @ Source {
                     ledger: Some(newest), ..
@@ -140,7 +143,7 @@ impl RenderedConfig {
                 let target = catchup_target(local, *newest, replay_all)?;
                 Some((target, self.catching_up_with(source, cluster_domain)))
             }
-            // Without a source ledger, compare with the ledger that the network is known to have reached.
+            // Otherwise, compare with the ledger that the voting validators are known to have reached.
             _ => {
                 let newest = permit.reached?;
                 if !is_too_far_behind(local, newest) {
@@ -161,9 +164,9 @@ impl RenderedConfig {
 
     /// Returns the target and config for catching up from ledger `local` to `checkpoint`, from an external archive.
     ///
-    /// stellar-core would publish each checkpoint that it replays, and so temporarily rewind the archive's state.
-    /// Publishing therefore stays on only if the volume has already begun `checkpoint`, whose files must be completed
-    /// (see [`format_target`]).
+    /// Publishing is normally turned off, because stellar-core would publish each checkpoint that it replays, and so
+    /// temporarily rewind the archive. The exception is a volume that is at most one checkpoint behind. It has partly
+    /// written files for `checkpoint`, and stellar-core does not start again unless those files are completed.
     pub(crate) fn restore_from_external(&self, archive: &str, local: u32, checkpoint: u32) -> (String, Self) {
         let checkpoint_length = if document::is_enabled(&self.0, "ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING") {
             LEDGERS_PER_ACCELERATED_CHECKPOINT
@@ -235,8 +238,8 @@ fn catchup_target(local: Ledger, newest: u32, replay_all: bool) -> Option<String
 
 /// Formats the target for `checkpoint`.
 ///
-/// A network's first checkpoint is always replayed. `new-db` has begun that checkpoint's files, and stellar-core does
-/// not start if they end before its last ledger (`CheckpointBuilder::cleanup`).
+/// A network's first checkpoint is always replayed in full. `new-db` has partly written that checkpoint's files, and
+/// stellar-core does not start if they end before the database's last ledger (`CheckpointBuilder::cleanup`).
 fn format_target(checkpoint: u32, replay_all: bool) -> String {
     let replayed = if replay_all || checkpoint < LEDGERS_PER_CHECKPOINT {
         "max"

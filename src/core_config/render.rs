@@ -73,11 +73,11 @@ pub fn render(sources: &Sources<'_>, seed: &Seed) -> Result<String, ConfigError>
 /// Like [`render`], with a choice of how the archives of the group are read.
 pub(crate) fn render_with(
     sources: &Sources<'_>,
-    members: PeerArchives<'_>,
+    peer_archives: PeerArchives<'_>,
     seed: &Seed,
 ) -> Result<String, ConfigError> {
     let own_key = seed.public_key();
-    let mut config = compose(sources, members, Some(own_key))?;
+    let mut config = compose(sources, peer_archives, Some(own_key))?;
 
     let alias = if contains_string(&config, "$self") { " self" } else { "" };
     config.insert(
@@ -99,10 +99,10 @@ pub fn preview(sources: &Sources<'_>, public_key: Option<&str>) -> Result<String
 /// Like [`preview`], with a choice of how the archives of the group are read.
 pub(crate) fn preview_with(
     sources: &Sources<'_>,
-    members: PeerArchives<'_>,
+    peer_archives: PeerArchives<'_>,
     public_key: Option<&str>,
 ) -> Result<String, ConfigError> {
-    let mut config = compose(sources, members, public_key)?;
+    let mut config = compose(sources, peer_archives, public_key)?;
 
     let is_withheld = matches!(sources.database, Database::Withheld);
     if is_withheld {
@@ -116,8 +116,7 @@ pub(crate) fn preview_with(
     Ok(document::write(&config))
 }
 
-/// Returns the problems that appear if the validator is listed in its own quorum set, so that its pod removes that
-/// entry.
+/// Returns the problems that appear once the pod has removed the validator's own `[[VALIDATORS]]` entry.
 ///
 /// The entry is assumed to be the one called `name`, or, without a name, any entry in the validator's home domain. The
 /// result is empty if there is no such entry, or if the base config cannot be built.
@@ -154,7 +153,11 @@ pub fn problems_as_listed(config: &ValidatorConfig, network: &str, version: &str
 }
 
 /// Builds everything except the seed.
-fn compose(sources: &Sources<'_>, members: PeerArchives<'_>, own_key: Option<&str>) -> Result<Table, ConfigError> {
+fn compose(
+    sources: &Sources<'_>,
+    peer_archives: PeerArchives<'_>,
+    own_key: Option<&str>,
+) -> Result<Table, ConfigError> {
     let mut config = document::parse("the base config", sources.base)?;
     if let Some(own_key) = own_key {
         config = config_for_member(&config, own_key);
@@ -186,7 +189,7 @@ fn compose(sources: &Sources<'_>, members: PeerArchives<'_>, own_key: Option<&st
     }
 
     if let Some(group) = sources.archives {
-        archives::add_group_archives(&mut config, group, members);
+        archives::add_group_archives(&mut config, group, peer_archives);
     }
     let peers = known_peers(sources);
     if !peers.is_empty() {

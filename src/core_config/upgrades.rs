@@ -106,7 +106,7 @@ pub(crate) fn warning(old: &str, new: &str) -> Option<String> {
     let old_release = Release::from_tag(old)?;
     let new_release = Release::from_tag(new)?;
 
-    // A tag that is a date parses as a very high release, but supports no protocol.
+    // A date such as `20260101` parses as a very high release. `supported_protocol` rules such tags out.
     if new_release >= FIRST_UNKNOWN_RELEASE && new_release > old_release && supported_protocol(new).is_some() {
         return unknown_release_warning(old, new);
     }

@@ -1,22 +1,25 @@
 //! Derives a stellar-core release, and the config keys that it knows, from an image tag.
 //!
-//! The operator has a table of the keys in each release up to its own time. Those releases are called *listed*. For a
-//! newer or unrecognised version the table may be incomplete, so an unknown key is not necessarily an error.
+//! The operator has a built-in *key table*, with the config keys of each release that existed when it was built. A
+//! newer or unrecognised version may have further keys, so a key that the table lacks is not necessarily an error.
 
 use std::fmt;
 
 use super::keys;
 
-/// Which config keys a version of stellar-core knows. It displays as that version's name, for use in messages.
+/// The version of stellar-core against which config keys are checked.
+///
+/// Despite its released name, this type contains no keys. It selects which part of the key table applies, and displays
+/// as the version's name for use in messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Keys {
-    /// No version is given, so the keys of all listed releases are accepted. This is the case in a pod created by an
-    /// older operator, whose stellar-core is already running.
+    /// No version was given, as in a pod created by an older operator. A key is accepted if the key table lists it for
+    /// any release, and is refused otherwise.
     #[default]
     Listed,
-    /// The tag, such as `latest`, names no release. The version may know more than the listed keys.
+    /// The tag, such as `latest`, names no release. This version perhaps has more keys than the key table.
     PerhapsMore,
-    /// The keys of this release, or of the closest listed release before it. An unlisted release may know more.
+    /// A specific release. If the key table lacks this release, the keys of the closest earlier release apply.
     Of {
         release: Release,
         /// Whether it is a test build, which knows more keys.
@@ -25,7 +28,7 @@ pub enum Keys {
 }
 
 impl Keys {
-    /// Returns the keys of the stellar-core image with this tag.
+    /// Returns the version that an image tag names.
     pub fn of(version: &str) -> Self {
         match Release::from_tag(version) {
             None => Self::PerhapsMore,
@@ -41,6 +44,7 @@ impl Keys {
 
     /// Returns whether this version knows the key, or `None` if the operator cannot tell.
     pub fn knows(self, key: &str) -> Option<bool> {
+        // Keys come and go between releases, so the answer requires a specific release.
         if matches!(self, Self::Listed | Self::PerhapsMore) {
             return None;
         }
@@ -53,20 +57,21 @@ impl Keys {
         }
     }
 
-    /// Returns `true` if the table has all of this version's keys.
+    /// Returns `true` if the key table is taken to be complete for this version, so that any other key is an error.
     ///
-    /// That is uncertain for a release that is newer than every listed release with the same major version.
+    /// For a specific release, the table must have that release, or a later release with the same major version.
     pub(super) fn is_fully_known(self) -> bool {
         match self {
+            // The release is unknown, but is assumed to be one of those in the table.
             Self::Listed => true,
             Self::PerhapsMore => false,
             Self::Of { release, .. } => keys::releases()
                 .iter()
-                .any(|listed| listed.major() == release.major() && release <= *listed),
+                .any(|in_table| in_table.major() == release.major() && release <= *in_table),
         }
     }
 
-    /// Returns a warning if the release is newer than all listed releases, so that its keys cannot be fully checked.
+    /// Returns a warning if the release is newer than the key table, so that its keys cannot be fully checked.
     pub fn newer_warning(self) -> Option<String> {
         let newest = keys::releases().last()?;
         match self {

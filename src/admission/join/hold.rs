@@ -4,8 +4,12 @@
 //! forces the update strategy to `OnDelete`, and saves the user's strategy as a [`HoldRecord`] in the
 //! [`HELD`](labels::HELD) annotation.
 //!
-//! Removing the annotation or the join label does not end the hold, because that removal can itself change the pod
-//! template. The hold ends when the operator releases it and every pod has the current template.
+//! Removing `PROTECT` or the join label does not end the hold, because that removal can itself change the pod template.
+//! The hold ends when the operator sets `HELD` to [`RELEASED`], provided that every pod has the current template. The
+//! user's strategy is then restored.
+//!
+//! The *additions* are what the webhook adds to the pod template, such as the sidecar. An [`AdmissionRecord`] describes
+//! them.
 
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -24,7 +28,8 @@ use crate::util::json::Json;
 const ON_DELETE: &str = "OnDelete";
 const ROLLING_UPDATE: &str = "RollingUpdate";
 
-/// The maximum size of a saved strategy, as JSON. The API server never validates a strategy that the webhook replaces.
+/// The maximum size of a saved strategy, as JSON. The webhook replaces the strategy before the API server can validate
+/// it, so nothing else limits its size.
 const MAX_STRATEGY_BYTES: usize = 200;
 
 pub(super) fn read_hold(object: &Json<'_>) -> Option<HoldRecord> {
@@ -37,8 +42,11 @@ pub(crate) fn is_protection_requested(object: &Json<'_>) -> bool {
 
 /// Places, keeps or ends the hold, and returns the hold that the StatefulSet has afterwards.
 ///
-/// `set` is the working copy of `object`, and `old_set` is the same kind of copy of `old`. The webhook's additions have
-/// been removed from both. `desired` describes the additions that the request calls for, if any.
+/// - `object` is the StatefulSet in the request, and `old` is the stored StatefulSet.
+/// - `set` and `old_set` are their copies without the additions. Changes to `set` become the webhook's patch.
+/// - `desired` describes the additions to make. It is `None` without the join label, or if the settings are invalid.
+///
+/// Fails if a StellarNode tries to adopt the StatefulSet before the hold can end.
 pub(super) fn update(
     set: &mut Value,
     object: &Json<'_>,
@@ -69,12 +77,14 @@ pub(super) fn update(
     let previous_hold = read_hold(object).or(stored_hold);
     let strategy = user_strategy(&set["spec"]["updateStrategy"], previous_hold.as_ref());
 
-    let held_pods = if must_keep_hold || is_protection_requested(object) {
+    // A hold keeps a record of the additions, because the running pods have them even after the template has lost them.
+    let additions_to_record = if must_keep_hold || is_protection_requested(object) {
         desired.or(previous_hold.as_ref().map(|hold| &hold.pods))
     } else {
         None
     };
-    let Some(pods) = held_pods else {
+    let Some(additions) = additions_to_record else {
+        // There is nothing to hold, so end any previous hold.
         if previous_hold.is_some() {
             set["spec"]["updateStrategy"] = strategy;
         }
@@ -82,18 +92,18 @@ pub(super) fn update(
         return Ok(None);
     };
 
-    let pods = AdmissionRecord {
-        pull_secret: None,
-        ..pods.clone()
-    };
     // The annotation that names the ledger's volume may be removed with the join label, while the old pods still run.
-    let ledger_volume = match (desired, old) {
-        (None, Some(old)) => last_ledger_volume(old),
-        _ => None,
+    let ledger_volume = if desired.is_none() {
+        old.and_then(last_ledger_volume)
+    } else {
+        None
     };
     let hold = HoldRecord {
         strategy,
-        pods,
+        pods: AdmissionRecord {
+            pull_secret: None,
+            ..additions.clone()
+        },
         ledger_volume,
         is_only_labelled,
     };
@@ -126,12 +136,14 @@ fn user_metadata(template: &Value) -> impl Iterator<Item = (&String, &Value)> {
         .filter(|(name, _)| name.split_once('/').is_none_or(|(prefix, _)| prefix != labels::GROUP))
 }
 
-/// Returns the update strategy that the user wants. During a hold, `OnDelete` in a request is taken to be the
-/// operator's.
+/// Returns the update strategy that the user wants, or the default strategy if theirs is malformed or too large.
+///
+/// During a hold, `OnDelete` in a request is assumed to be the value that the webhook set, so the saved strategy
+/// applies.
 fn user_strategy(requested: &Value, hold: Option<&HoldRecord>) -> Value {
     let strategy = match hold {
         Some(hold) if requested["type"] == ON_DELETE => {
-            // A patch of the partition alone arrives with the operator's `OnDelete`.
+            // If the user patches only the partition, the request has the new partition but still says `OnDelete`.
             let rolling = &requested["rollingUpdate"];
             if rolling["partition"].is_number() && partition(requested) != partition(&hold.strategy) {
                 json!({ "type": ROLLING_UPDATE, "rollingUpdate": rolling })
@@ -149,6 +161,7 @@ fn user_strategy(requested: &Value, hold: Option<&HoldRecord>) -> Value {
     }
 }
 
+/// Returns the name of the ledger's volume from the stored object's annotation, or else from its hold.
 fn last_ledger_volume(old: &Json<'_>) -> Option<String> {
     let annotated = settings::ledger_volume(old).filter(|name| is_dns_label(name));
     annotated.map(str::to_owned).or_else(|| read_hold(old)?.ledger_volume)
@@ -168,8 +181,8 @@ fn all_pods_are_current(object: &Json<'_>, old: &Json<'_>) -> bool {
 
 /// Refuses a partition on a protected StatefulSet. With `OnDelete`, any deleted pod returns with the newest template.
 ///
-/// The message omits the partition's value on purpose. An error that the stored object already has is only a warning,
-/// so an existing partition can still be changed.
+/// The message must not quote the partition. Validation turns an error into a warning if the stored object has an
+/// identical error, and that is what lets a user change an existing partition.
 pub(super) fn check_partition(object: &Json<'_>, verdict: &mut Verdict) {
     if !is_protection_requested(object) {
         return;

@@ -10,6 +10,10 @@
 //! - `settings` reads and validates the labels and annotations.
 //! - `template` makes and removes the additions.
 //! - `hold` forces the `OnDelete` strategy on a protected StatefulSet, so that only the operator replaces its pods.
+//!   Such a StatefulSet is *held*.
+//!
+//! Throughout, `object` is the StatefulSet in the request and `old` is the stored StatefulSet. Both are read-only, so
+//! the webhook edits a copy, `set`, and derives the patch from that copy.
 
 mod hold;
 #[cfg(test)]
@@ -40,7 +44,7 @@ use template::set_metadata;
 const MAX_COPIED_VALUES: usize = 5000;
 
 /// The annotations in which the operator records restarts on the StatefulSet itself.
-const RESTART_RECORDS: [&str; 3] = [labels::LAST_RESTART, labels::SLOT_GIVEN_BACK, labels::RESTART_SEEN];
+const RESTART_STATE_ANNOTATIONS: [&str; 3] = [labels::LAST_RESTART, labels::SLOT_GIVEN_BACK, labels::RESTART_SEEN];
 
 /// The annotations with which the operator triggers restarts on the pod template.
 const TEMPLATE_RESTART_ANNOTATIONS: [&str; 2] = [labels::RESTART, labels::RESTARTS];
@@ -78,26 +82,29 @@ pub(crate) fn without_additions(object: Value) -> Value {
 pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sidecar) -> Result<Mutation, FieldError> {
     let requested = copy_relevant_fields(object)?;
     let stored = old.and_then(|old| copy_relevant_fields(old).ok());
-    let previous = old.and_then(read_record);
+    let previous_additions = old.and_then(read_record);
     let was_held = old.and_then(hold::read_hold).is_some();
 
-    // Start from the StatefulSet as the user wrote it. A merge can drop the record but keep the sidecar, in which case
-    // the stored record says what to remove.
-    let record = read_record(object).or_else(|| previous.clone());
+    // Start from the StatefulSet as the user wrote it. A request may have the sidecar but lack the annotation with the
+    // record, in which case the stored record says what to remove.
+    let record = read_record(object).or_else(|| previous_additions.clone());
     let mut set = strip_additions(&requested, record.as_ref());
     if let Some(stored) = &stored
-        && (previous.is_some() || was_held)
+        && (previous_additions.is_some() || was_held)
     {
         restore_operator_annotations(&mut set, stored);
     }
 
+    // Invalid settings are not an error here, because `check` reports them.
     let (desired, _) = settings::desired_additions(&set);
-    let old_set = stored.as_ref().map(|stored| strip_additions(stored, previous.as_ref()));
+    let old_set = stored
+        .as_ref()
+        .map(|stored| strip_additions(stored, previous_additions.as_ref()));
     let hold = hold::update(&mut set, object, old, old_set.as_ref(), desired.as_ref())?;
     let change = Change {
         object,
         old,
-        previous: previous.as_ref(),
+        previous: previous_additions.as_ref(),
         desired: desired.as_ref(),
         was_held,
         is_held: hold.is_some(),
@@ -124,7 +131,7 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
     }
 
     if change.is_leaving() && !change.is_held {
-        remove_records(&mut set);
+        remove_state_annotations(&mut set);
     }
 
     // After the join label is removed, a held StatefulSet stays on its peer list until the hold ends.
@@ -157,7 +164,9 @@ impl Change<'_> {
         label(self.object).is_none() && !is_operator_managed(self.object)
     }
 
-    /// Returns `true` if the request calls for other additions than `old_set`, the stored object without additions.
+    /// Returns `true` if the settings in the request call for different additions than the stored settings do.
+    ///
+    /// `old_set` is the stored object without its additions.
     fn changes_settings(&self, old_set: Option<&Value>, template_changed: bool) -> bool {
         // A StellarNode that adopts the StatefulSet replaces the pod later, in a slot.
         if is_operator_managed(self.object) {
@@ -171,7 +180,8 @@ impl Change<'_> {
         }
 
         let (mut old_desired, _) = settings::desired_additions(old_set);
-        // Naming the ledger's volume changes only `has_claim`, which is no reason to replace the pod.
+        // `has_claim` says whether the ledger is known to be on a PVC. An annotation that names the ledger's volume can
+        // change that flag alone, which is no reason to replace the pod.
         if !template_changed && let (Some(old_desired), Some(desired)) = (&mut old_desired, self.desired) {
             old_desired.has_claim = desired.has_claim;
         }
@@ -180,7 +190,8 @@ impl Change<'_> {
 
     /// Returns `true` if a newly added annotation overrides the command port in the stored record.
     ///
-    /// An earlier release of the operator may have detected another port for the same template.
+    /// An earlier release of the operator may have recorded the wrong port. Comparing the old and new settings would
+    /// miss the correction if this release detects the right port even without the annotation.
     fn corrects_command_port(&self) -> bool {
         let (Some(previous), Some(desired)) = (self.previous, self.desired) else {
             return false;
@@ -197,9 +208,10 @@ impl Change<'_> {
             return Ok(());
         };
 
-        // Validation only warns about a replica count that is already stored, but the extra pods would not come back.
-        let allowed_several_pods = self.previous.is_none_or(|previous| previous.distinct_seeds);
-        if self.desired.is_some() && allowed_several_pods {
+        // Validation only warns about a replica count that is already stored. Refuse that count if several pods were
+        // allowed until now, because the extra pods would stop and their replacements would be refused.
+        let previously_allowed_several_pods = self.previous.is_none_or(|previous| previous.distinct_seeds);
+        if self.desired.is_some() && previously_allowed_several_pods {
             check_replicas(self.object)?;
         }
 
@@ -230,8 +242,8 @@ impl Change<'_> {
         if let Some(desired) = self.desired {
             template::add(set, desired, sidecar, edited_sidecar);
 
-            // If the operator restarts pods by deleting them, a mark in the template would only stop a rollback from
-            // reproducing the earlier revision.
+            // `mark_restart_done` writes to the template. That is needless if the operator restarts pods by deleting
+            // them, and would stop a rollback from reproducing the earlier template exactly.
             let operator_deletes_pods = self.is_held || desired.distinct_seeds;
             if !operator_deletes_pods {
                 mark_restart_done(set, self.object);
@@ -261,8 +273,12 @@ fn mark_restart_done(set: &mut Value, object: &Json<'_>) {
     }
 }
 
-fn remove_records(set: &mut Value) {
-    for name in record_names(set).iter().map(String::as_str).chain([labels::RESTART]) {
+fn remove_state_annotations(set: &mut Value) {
+    for name in state_annotation_names(set)
+        .iter()
+        .map(String::as_str)
+        .chain([labels::RESTART])
+    {
         set_metadata(set, "annotations", name, None);
     }
 }
@@ -349,7 +365,8 @@ fn warn_of_ordered_start(object: &Json<'_>, desired: &AdmissionRecord, verdict: 
 }
 
 fn warn_of_missing_pvc(object: &Json<'_>, desired: &AdmissionRecord, verdict: &mut Verdict) {
-    if !desired.has_claim && !settings::is_true(object, labels::ACCEPT_DATA_LOSS) {
+    let is_ledger_on_pvc = desired.has_claim;
+    if !is_ledger_on_pvc && !settings::is_true(object, labels::ACCEPT_DATA_LOSS) {
         let container = &desired.container;
         verdict.warn(format!(
             "spec.volumeClaimTemplates: container {container:?} has no PVC that is known to hold its ledger, so a new \
@@ -450,7 +467,7 @@ fn strip_additions(set: &Value, record: Option<&AdmissionRecord>) -> Value {
 
 /// Copies the operator's annotations from the stored object, because `kubectl replace` sends none of them.
 fn restore_operator_annotations(set: &mut Value, stored: &Value) {
-    for name in record_names(stored) {
+    for name in state_annotation_names(stored) {
         restore_annotation(set, stored, &name);
     }
     for name in TEMPLATE_RESTART_ANNOTATIONS {
@@ -467,14 +484,14 @@ fn restore_annotation(object: &mut Value, stored: &Value, name: &str) {
 }
 
 /// Returns the names of the annotations in which the operator keeps state about this StatefulSet and its pods.
-fn record_names(set: &Value) -> Vec<String> {
+fn state_annotation_names(set: &Value) -> Vec<String> {
     let Some(annotations) = set["metadata"]["annotations"].as_object() else {
         return Vec::new();
     };
 
     annotations
         .keys()
-        .filter(|name| RESTART_RECORDS.contains(&name.as_str()) || ordinal_of_record(name).is_some())
+        .filter(|name| RESTART_STATE_ANNOTATIONS.contains(&name.as_str()) || ordinal_of_record(name).is_some())
         .cloned()
         .collect()
 }

@@ -40,9 +40,9 @@ pub(super) fn ledger_volume<'a>(object: &'a Json<'a>) -> Option<&'a str> {
     annotation(object, labels::LEDGER_VOLUME).map(|(_, name)| name)
 }
 
-/// Returns what to add to `set`, a StatefulSet without earlier additions, and the verdict on its settings.
+/// Returns what to add to `set`, a StatefulSet without earlier additions, and the errors and warnings in its settings.
 ///
-/// There are no additions if the StatefulSet lacks the join label, or the verdict has an error.
+/// There are no additions if the StatefulSet lacks the join label, or if there is an error.
 pub(super) fn desired_additions(set: &Value) -> (Option<AdmissionRecord>, Verdict) {
     let mut verdict = Verdict::default();
     let additions = read_settings(&Json::from(set), &mut verdict);
@@ -66,17 +66,18 @@ fn read_settings(object: &Json<'_>, verdict: &mut Verdict) -> Option<AdmissionRe
     check_metadata(object, verdict);
     check_reserved_names(&object["spec"]["template"]["spec"], verdict);
 
+    // `record` moves an error into the verdict and returns `None`. The command port is stellar-core's HTTP port.
     let core = verdict.record(core_container::find_in_stateful_set(object))?;
-    let [Some(peer), Some(command)] = core_container::ports(object, core).map(|port| verdict.record(port)) else {
-        return None;
-    };
+    let [peer_port, command_port] = core_container::ports(object, core).map(|port| verdict.record(port));
+    let peer = peer_port?;
+    let command = command_port?;
     check_ports(set, core, &peer, &command, verdict);
     for warning in [peer.warning, command.warning].into_iter().flatten() {
         verdict.warn(warning);
     }
 
-    let variable = core.env(labels::KNOWN_PEERS);
-    if variable.is_some_and(|existing| *existing != Json::from(&known_peers_env(peer_list))) {
+    let known_peers_variable = core.env(labels::KNOWN_PEERS);
+    if known_peers_variable.is_some_and(|existing| *existing != Json::from(&known_peers_env(peer_list))) {
         verdict.warn(known_peers_override_warning(core, peer_list));
     }
     rules::port::warn_if_privileged(&peer.field, peer.number.into(), &peer.number.to_string(), verdict);
@@ -87,9 +88,11 @@ fn read_settings(object: &Json<'_>, verdict: &mut Verdict) -> Option<AdmissionRe
     let declares_peer_port = core
         .ports()
         .any(|port| port.number == i64::from(peer.number) || port.name == labels::PEER_PORT_NAME);
+    let is_ledger_on_pvc = MountedPvcs::from_stateful_set(object, core.name()).persists_ledger(ledger_volume(object));
 
     Some(AdmissionRecord {
         distinct_seeds,
+        // The start order matters only with several pods, which require distinct seeds.
         is_ordered: distinct_seeds && object["spec"]["podManagementPolicy"] != "Parallel",
         pull_secret: pull_secret?,
         resources: resources?,
@@ -97,8 +100,8 @@ fn read_settings(object: &Json<'_>, verdict: &mut Verdict) -> Option<AdmissionRe
         container: core.name().to_owned(),
         peer_port: peer.number,
         command_port: command.number,
-        has_claim: MountedPvcs::from_stateful_set(object, core.name()).persists_ledger(ledger_volume(object)),
-        added_variable: variable.is_none(),
+        has_claim: is_ledger_on_pvc,
+        added_variable: known_peers_variable.is_none(),
         added_port: !declares_peer_port,
     })
 }
@@ -151,7 +154,8 @@ fn parse_resource(text: &str) -> Option<(String, String)> {
 
 /// Catches a join label that is written as a boolean, although its value is the name of a peer list.
 ///
-/// This check is not part of [`desired_additions`], so that a stored StatefulSet keeps a peer list with such a name.
+/// This check is separate from [`desired_additions`], where an error cancels all additions. That would disconnect an
+/// existing StatefulSet whose peer list really has such a name.
 pub(super) fn check_boolean_label(object: &Json<'_>, verdict: &mut Verdict) {
     let Some((field, peer_list)) = join_label(object) else {
         return;

@@ -69,6 +69,7 @@ impl Sidecar {
             },
         });
 
+        // With distinct seeds, each pod is a separate validator, so `--node` refers to the pod's name.
         if record.distinct_seeds {
             let name = json!({ "apiVersion": "v1", "fieldPath": "metadata.name" });
             container["env"] = json!([{ "name": "POD_NAME", "valueFrom": { "fieldRef": name } }]);
@@ -98,8 +99,8 @@ fn is_sidecar(container: &Value) -> bool {
 /// `requested_sidecar` is a sidecar container that came with the request. It is kept if its arguments are correct,
 /// because another webhook may have pointed its image at a mirror.
 pub(super) fn add(set: &mut Value, record: &AdmissionRecord, sidecar: &Sidecar, requested_sidecar: Option<&Value>) {
-    // The sidecar uses the name to skip its own entry in the peer list. With `generateName`, the name is assigned only
-    // after admission. That is harmless, because stellar-core drops a connection to itself.
+    // The sidecar uses the name to skip its own entry in the peer list. With `generateName`, the name is still unknown
+    // here. The placeholder is harmless, because stellar-core drops a connection to itself.
     let namespace = set["metadata"]["namespace"].as_str().unwrap_or("unknown");
     let name = if record.distinct_seeds {
         "$(POD_NAME)"

@@ -28,7 +28,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
 
     check_peer_list_name(namespace, name, peer_list, context, verdict);
 
-    // A Horizon or RPC node has a Service with the node's own name.
+    // The Service of a Horizon or RPC node is named after that node, so it can collide with this validator's Service.
     let service = labels::headless_service_name(name);
     if context
         .node(namespace, &service)
@@ -40,28 +40,29 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     let mut other_networks = Vec::new();
     let mut config_map_is_peer_list = false;
     context.each_validator(namespace, &mut |other| {
-        let (Some(other_name), Some(config)) = (&other.metadata.name, &other.spec.validator_config) else {
+        let (Some(other_name), Some(other_config)) = (&other.metadata.name, &other.spec.validator_config) else {
             return;
         };
         if other_name == name || other.metadata.deletion_timestamp.is_some() {
             return;
         }
 
-        config_map_is_peer_list |= is_config_map_of(name, config.known_peers_config_map());
+        let other_peer_list = other_config.known_peers_config_map();
+        config_map_is_peer_list |= is_config_map_of(name, other_peer_list);
         let other_network = Network::parse(&other.spec.network);
-        if other_network != network && config.known_peers_config_map() == peer_list {
+        if other_network != network && other_peer_list == peer_list {
             other_networks.push(format!("{other_name} ({})", other_network.display_name()));
         }
 
         if let Some(seed) = &seed
-            && config.seed_source().as_ref() == Some(seed)
+            && other_config.seed_source().as_ref() == Some(seed)
             && other_network == network
             && both_are_active(spec, other)
         {
             verdict.error(seed_in_use(seed, other_name));
         }
         if let Some(key) = &database
-            && config.database_key() == Some(key)
+            && other_config.database_key() == Some(key)
         {
             verdict.error(database_in_use(key, other_name));
         }
@@ -110,6 +111,7 @@ pub(crate) fn check_name(node: &Json<'_>, context: &dyn Context, verdict: &mut V
     context.each_validator(namespace, &mut |other| {
         if let Some(config) = &other.spec.validator_config {
             config_map_is_peer_list |= is_config_map_of(name, config.known_peers_config_map());
+            // The validators' PodDisruptionBudget is named after their peer list.
             budget_name_is_taken |= config.known_peers_config_map() == name;
         }
 

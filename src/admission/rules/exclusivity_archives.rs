@@ -89,13 +89,16 @@ pub(crate) fn destination(put: &str) -> Option<Vec<&str>> {
         .unwrap_or_default();
 
     if target.contains(':') {
-        let urls = words.iter().filter(|word| word.contains("://") && **word != target);
-        let urls = urls.filter_map(|word| word.rsplit('=').next());
+        // Reduce a flag such as `--endpoint-url=https://…` to its value.
+        let urls = words
+            .iter()
+            .filter(|word| word.contains("://") && **word != target)
+            .filter_map(|word| word.rsplit('=').next());
         return Some(urls.chain([target]).collect());
     }
 
-    let is_relative_copy =
-        !target.starts_with('/') && matches!(words.first()?.rsplit('/').next()?, "cp" | "mv" | "install" | "rsync");
+    let program = words.first()?.rsplit('/').next()?;
+    let is_relative_copy = !target.starts_with('/') && matches!(program, "cp" | "mv" | "install" | "rsync");
     if is_relative_copy || is_below(target, pod_paths::DATA_DIR) || is_below(target, "/tmp") {
         return None;
     }

@@ -1,8 +1,8 @@
 //! Validates `validatorConfig.history`, which says where a validator publishes its history archive.
 //!
 //! With `publish: Commands`, stellar-core runs the user's commands. With `publish: Volume`, the archive is on the
-//! validator's volume and a `history` sidecar serves it, so the pod needs disk space, a port and container names for
-//! it.
+//! validator's volume and a `history` sidecar serves it. That mode needs enough disk space, and reserves a port and two
+//! container names.
 
 use super::pod::volumes::persistent_mounts;
 use super::stellar_node::parse_quantity;
@@ -42,7 +42,8 @@ pub(crate) fn check(spec: &Json<'_>, config: &ValidatorConfig, verdict: &mut Ver
     warn_of_redirects(config, verdict);
 
     if publish == Publish::Volume {
-        if core_config::takes_name_of_volume(config) {
+        let uses_reserved_archive_name = core_config::takes_name_of_volume(config);
+        if uses_reserved_archive_name {
             verdict.error(FieldError::invalid(
                 "spec.validatorConfig.coreConfig",
                 format!(

@@ -192,7 +192,8 @@ fn check_rpc(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// Checks `stellarCoreUrl`, and warns if it points at another StellarNode. None exposes stellar-core's HTTP port.
+/// Checks `stellarCoreUrl`. A URL of another StellarNode gets a warning, because no node exposes stellar-core's HTTP
+/// port.
 fn check_core_url(node: &Json<'_>, block: &str, context: &dyn Context, verdict: &mut Verdict) {
     let spec = &node["spec"];
     let Some(text) = spec[block]["stellarCoreUrl"].as_str() else {
@@ -231,7 +232,7 @@ fn consumer_for_url(url: &str, namespace: &str, context: &dyn Context) -> Option
     let host_labels: Vec<&str> = url.host()?.split('.').collect();
     let node = match host_labels[..] {
         [name] => context.node(namespace, name)?,
-        // A manifest without a namespace could be applied to any namespace.
+        // When manifests are checked offline, a node may have no namespace yet, and could be applied to this one.
         [name, namespace] | [name, namespace, "svc", ..] => {
             context.node(namespace, name).or_else(|| context.node("", name))?
         }
@@ -292,10 +293,14 @@ fn follows_group(spec: &Json<'_>, block: &str) -> bool {
 
     let config = &spec[block];
     let lacks_archives = config["historyArchiveUrls"].as_array().is_none_or(Vec::is_empty);
-    lacks_archives
-        || !config["captiveCoreConfig"]
-            .as_str()
-            .is_some_and(core_config::names_validators)
+    if lacks_archives {
+        return true;
+    }
+
+    let has_quorum_set = config["captiveCoreConfig"]
+        .as_str()
+        .is_some_and(core_config::names_validators);
+    !has_quorum_set
 }
 
 /// Warns if the node needs validators from its namespace, but all of them are on another network.
@@ -354,7 +359,8 @@ fn check_captive_core(spec: &Json<'_>, block: &str, verdict: &mut Verdict) {
 
     // The image tag reveals neither the version of the bundled stellar-core nor which keys Horizon or RPC accepts, so
     // unknown keys get only a warning.
-    let mut warnings = core_config::key_warnings(text, Keys::PerhapsMore);
+    let unknown_version = Keys::PerhapsMore;
+    let mut warnings = core_config::key_warnings(text, unknown_version);
     warnings.extend(core_config::unlisted_keys(text));
     warnings.extend(core_config::pitfalls::captive_archive_warnings(text));
     warnings.extend(core_config::captive_warnings(text, follows_group(spec, block)));

@@ -375,12 +375,14 @@ fn check_core_settings(node: &Json<'_>, context: &dyn Context, verdict: &mut Ver
         return;
     };
 
-    let keys = Keys::of(raw::text(&spec["version"]));
-    let problems = core_config::check_validator(&config, keys);
-    // Without TOML from the user, the whole config is the operator's. A malformed network has an error of its own.
+    let core_version = Keys::of(raw::text(&spec["version"]));
+    let problems = core_config::check_validator(&config, core_version);
+
+    // If each field is valid by itself, check the merged config too. That is needless if the user supplied no TOML, and
+    // misleading if `network` is malformed, which another rule reports.
     let has_user_toml = config.quorum_set.is_some() || config.core_config.is_some();
     if problems.is_empty() && has_user_toml && spec["network"].is_string() {
-        for problem in core_config::merged_config_problems(&config, &network, keys) {
+        for problem in core_config::merged_config_problems(&config, &network, core_version) {
             verdict.error(FieldError::invalid(problem.field, problem.message));
         }
         check_without_own_entry(node, &config, context, verdict);
@@ -389,7 +391,7 @@ fn check_core_settings(node: &Json<'_>, context: &dyn Context, verdict: &mut Ver
         verdict.error(FieldError::invalid(problem.field, problem.message));
     }
 
-    warn_of_core_config(spec, &config, keys, &network, verdict);
+    warn_of_core_config(spec, &config, core_version, &network, verdict);
     history::check(spec, &config, verdict);
     exclusivity_archives::check(node, &config, context, verdict);
     for warning in core_config::quorum_warnings(&config) {
@@ -397,8 +399,9 @@ fn check_core_settings(node: &Json<'_>, context: &dyn Context, verdict: &mut Ver
     }
 }
 
-/// Deserialises `validatorConfig` without two fields that have their own rules, so that an error in them hides no
-/// others.
+/// Deserialises `validatorConfig` without `peerPort` and `knownPeersRef`.
+///
+/// Those two fields have their own rules, and a malformed value in either must not hide the errors in other fields.
 fn parse_validator_config(spec: &Json<'_>) -> Option<ValidatorConfig> {
     let mut config = spec["validatorConfig"].clone();
     if let Json::Object(fields) = &mut config {
@@ -411,7 +414,7 @@ fn parse_validator_config(spec: &Json<'_>) -> Option<ValidatorConfig> {
 fn warn_of_core_config(
     spec: &Json<'_>,
     config: &ValidatorConfig,
-    keys: Keys,
+    core_version: Keys,
     network: &Network,
     verdict: &mut Verdict,
 ) {
@@ -420,14 +423,16 @@ fn warn_of_core_config(
     };
 
     let mounts = pod::volumes::persistent_mounts(spec);
-    let mut warnings = core_config::key_warnings(text, keys);
+    let mut warnings = core_config::key_warnings(text, core_version);
     warnings.extend(core_config::preferred_warning(config));
     warnings.extend(pitfalls::core_config_warnings(text, network, &mounts));
     for warning in warnings {
         verdict.warn(format!("spec.validatorConfig.coreConfig: {warning}"));
     }
 
-    if let Some(warning) = keys.newer_warning()
+    // The keys of a release that is newer than the operator cannot be checked. That does not matter if the only key is
+    // `PREFERRED_PEER_KEYS`, which every release is assumed to know.
+    if let Some(warning) = core_version.newer_warning()
         && !core_config::has_only_preferred_peer_keys(text)
     {
         verdict.warn(format!("spec.version: {warning}"));
@@ -436,9 +441,11 @@ fn warn_of_core_config(
 
 /// Checks that the quorum set is still valid after the pod has removed the validator's own `[[VALIDATORS]]` entry.
 ///
-/// The validator's public key is unknown here, so its entry has to be guessed. An entry with the node's name is taken
-/// as certain, and its problems are errors. If another validator has the same quorum set, the set probably lists both
-/// of them, so the problems of other entries in the home domain are warnings.
+/// The validator's public key is unknown here, so its entry has to be guessed:
+///
+/// - An entry with the node's name is assumed to be the validator's. Problems caused by removing it are errors.
+/// - If another validator has the same quorum set, that set probably lists both validators under some name. The entries
+///   in the home domain are then tried too, and the resulting problems are only warnings.
 fn check_without_own_entry(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Context, verdict: &mut Verdict) {
     const FIELD: &str = "spec.validatorConfig.quorumSet";
     const EXPLANATION: &str = "a validator that is listed in this quorum set starts without its own entry, and \

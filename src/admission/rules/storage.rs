@@ -130,7 +130,8 @@ fn check_size(storage: &Json<'_>, verdict: &mut Verdict) {
 
 /// Returns `true` if the node's status has a condition with this reason.
 ///
-/// The status is untrusted, but here it can only let a spec through. The operator never shrinks or replaces a volume.
+/// A tenant could forge the status to get an update admitted. That is harmless, because the operator never shrinks or
+/// replaces a volume.
 fn has_condition_reason(node: &Json<'_>, reason: &str) -> bool {
     raw::items(&node["status"]["conditions"]).any(|condition| condition["reason"] == reason)
 }
@@ -159,7 +160,9 @@ fn check_size_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// Refuses another StorageClass, unless the node is unschedulable and has never reported a key.
+/// Refuses a change of StorageClass, unless the volume has no data yet.
+///
+/// That is assumed if the pod is unschedulable and has never run far enough to report its public key.
 fn check_class_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
     let old_class = &old["spec"]["storage"]["storageClass"];
     if spec["storage"]["storageClass"] == *old_class {

@@ -61,7 +61,7 @@ fn refuse(expected: TestingKeys, actual: TestingKeys, verdict: &mut Verdict) {
 
 /// Refuses a change to the only started validator of a group.
 ///
-/// If others have started too, [`check`] decides, and so allows a change that brings the validator into line with them.
+/// If other validators have started too, [`check`] applies instead. That rule allows a change to their values.
 pub(in crate::admission) fn check_change(
     node: &Json<'_>,
     old: &Json<'_>,

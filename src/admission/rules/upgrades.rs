@@ -64,7 +64,8 @@ pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mu
 
     let mut ledger_protocol = context.ledger_protocol(raw::namespace(node), &network);
     // A validator that is too old never reaches a current ledger, so it cannot report mainnet's real protocol.
-    if network.is_public() {
+    let is_mainnet = network.is_public();
+    if is_mainnet {
         ledger_protocol = ledger_protocol.max(Some(MIN_MAINNET_PROTOCOL));
     }
 
@@ -106,7 +107,7 @@ fn check_version_change(spec: &Json<'_>, old: &Json<'_>, context: &dyn Context, 
     else {
         return;
     };
-    // This spares most updates the search through the cache.
+    // Most updates are not downgrades, so return before searching the cache for the ledger's protocol.
     if new_protocol >= old_protocol {
         return;
     }

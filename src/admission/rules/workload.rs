@@ -10,6 +10,7 @@ use crate::kubernetes::field_error::FieldError;
 use crate::labels;
 use crate::util::json::Json;
 
+/// Checks the StatefulSet `object`. `set` wraps the same object, and finds its stellar-core container and its ports.
 pub(crate) fn check(object: &Json<'_>, set: ValidatorSet<'_>, verdict: &mut Verdict) {
     if let Some(text) = set.port_annotation() {
         let number = parse_port(text).map(i64::from);
@@ -60,7 +61,8 @@ fn check_port_conflicts(set: ValidatorSet<'_>, core: Container<'_>, verdict: &mu
         return;
     };
 
-    for other in set.others_with(core, peer_port) {
+    let containers_with_same_port = set.others_with(core, peer_port);
+    for other in containers_with_same_port {
         let field = if set.port_annotation().is_some() {
             annotation_field()
         } else {

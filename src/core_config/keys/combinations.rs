@@ -53,12 +53,12 @@ impl<'a> Settings<'a> {
     }
 }
 
-/// Returns the problems in the combinations of keys, for a stellar-core version that knows `keys`.
-pub(in super::super) fn problems(table: &Table, keys: Keys) -> Vec<String> {
+/// Returns the combinations of keys that this version of stellar-core would refuse.
+pub(in super::super) fn problems(table: &Table, version: Keys) -> Vec<String> {
     let settings = Settings(table);
     let mut problems = Vec::new();
 
-    check_flow_control(&settings, keys, &mut problems);
+    check_flow_control(&settings, version, &mut problems);
     if settings.is_enabled("RUN_STANDALONE") {
         check_query_port(&settings, &mut problems);
     } else {
@@ -72,13 +72,13 @@ pub(in super::super) fn problems(table: &Table, keys: Keys) -> Vec<String> {
     if settings.is_enabled("INVARIANT_EXTRA_CHECKS") {
         problems.push("INVARIANT_EXTRA_CHECKS cannot be on in a validator: remove it".to_owned());
     }
-    check_events(&settings, keys, &mut problems);
-    check_parallel_apply(&settings, keys, &mut problems);
+    check_events(&settings, version, &mut problems);
+    check_parallel_apply(&settings, version, &mut problems);
 
     problems
 }
 
-fn check_events(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<String>) {
+fn check_events(settings: &Settings<'_>, version: Keys, problems: &mut Vec<String>) {
     let emits_events = settings.is_enabled("EMIT_CLASSIC_EVENTS");
     let backfills_events = settings.is_enabled("BACKFILL_STELLAR_ASSET_EVENTS");
     if backfills_events && !emits_events {
@@ -88,7 +88,7 @@ fn check_events(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<String>)
     // This mirrors `enableInvariantsFromConfig`. Only a standalone validator can have a metadata stream.
     let has_stream = settings.is_enabled("RUN_STANDALONE") && !settings.text("METADATA_OUTPUT_STREAM").is_empty();
     let can_check_events = has_stream && emits_events && backfills_events;
-    if !can_check_events && invariants::enables(&settings.strings("INVARIANT_CHECKS"), invariants::EVENTS, keys) {
+    if !can_check_events && invariants::enables(&settings.strings("INVARIANT_CHECKS"), invariants::EVENTS, version) {
         problems.push(
             "INVARIANT_CHECKS: the invariant EventsAreConsistentWithEntryDiffs needs METADATA_OUTPUT_STREAM, which no \
              validator can have: leave it out, as in \"(?!BucketList|Events).*\""
@@ -97,12 +97,14 @@ fn check_events(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<String>)
     }
 }
 
-fn check_parallel_apply(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<String>) {
+fn check_parallel_apply(settings: &Settings<'_>, version: Keys, problems: &mut Vec<String>) {
     // Without a `DATABASE`, stellar-core uses SQLite in memory.
     let database = settings.0.get("DATABASE").and_then(Value::as_str);
     let is_sqlite = database.is_none_or(|database| database.starts_with("sqlite3:"));
 
-    if is_sqlite && keys.is_before(Release::new(25, 1, 0)) && settings.is_enabled("EXPERIMENTAL_PARALLEL_LEDGER_APPLY")
+    if is_sqlite
+        && version.is_before(Release::new(25, 1, 0))
+        && settings.is_enabled("EXPERIMENTAL_PARALLEL_LEDGER_APPLY")
     {
         problems.push(
             "EXPERIMENTAL_PARALLEL_LEDGER_APPLY does not work with SQLite before 25.1: remove it, or configure a \
@@ -113,7 +115,7 @@ fn check_parallel_apply(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<
 }
 
 /// Checks that the overlay's capacities and batch sizes fit together. The fallback values are stellar-core's defaults.
-fn check_flow_control(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<String>) {
+fn check_flow_control(settings: &Settings<'_>, version: Keys, problems: &mut Vec<String>) {
     let flood = settings.int("PEER_FLOOD_READING_CAPACITY", 200);
     let batch = settings.int("FLOW_CONTROL_SEND_MORE_BATCH_SIZE", 40);
     if batch > flood {
@@ -124,7 +126,7 @@ fn check_flow_control(settings: &Settings<'_>, keys: Keys, problems: &mut Vec<St
     }
 
     let reading = settings.int("PEER_READING_CAPACITY", 201);
-    if reading <= flood && !keys.is_before(Release::new(22, 3, 0)) {
+    if reading <= flood && !version.is_before(Release::new(22, 3, 0)) {
         problems.push(format!(
             "PEER_READING_CAPACITY is {reading} and PEER_FLOOD_READING_CAPACITY is {flood}: make the former greater \
              than the latter"

@@ -28,7 +28,7 @@ const INVARIANTS: [(&str, Release); 10] = [
 /// The invariant that needs a stream of metadata.
 pub(super) const EVENTS: &str = "EventsAreConsistentWithEntryDiffs";
 
-/// A longer list is refused. Each entry must enable another invariant, and there are only ten.
+/// A longer list is refused unread. It cannot be valid, because each entry must enable a different invariant.
 const MAX_ENTRIES: usize = 32;
 
 // An entry that exceeds one of these limits is accepted unchecked.
@@ -145,15 +145,15 @@ fn compile(pattern: &str) -> Result<Regex, regex::Error> {
 }
 
 /// Returns the names of the invariants that this version may have.
-fn known_invariants(keys: Keys) -> impl Iterator<Item = &'static str> {
+fn known_invariants(version: Keys) -> impl Iterator<Item = &'static str> {
     INVARIANTS
         .iter()
-        .filter(move |(_, since)| !keys.is_before(*since))
+        .filter(move |(_, since)| !version.is_before(*since))
         .map(|(name, _)| *name)
 }
 
 /// Returns the reasons for which stellar-core would refuse these entries.
-pub(super) fn problems(entries: &[&str], keys: Keys) -> Vec<String> {
+pub(super) fn problems(entries: &[&str], version: Keys) -> Vec<String> {
     if entries.len() > MAX_ENTRIES {
         return vec![format!(
             "the list has {} entries, and each must enable a different invariant: use at most {MAX_ENTRIES}",
@@ -180,11 +180,12 @@ pub(super) fn problems(entries: &[&str], keys: Keys) -> Vec<String> {
             continue;
         }
 
-        let matched: Vec<&str> = known_invariants(keys).filter(|name| pattern.matches(name)).collect();
-        if matched.is_empty() && keys.is_fully_known() {
-            let names: Vec<&str> = known_invariants(keys).collect();
+        let matched: Vec<&str> = known_invariants(version).filter(|name| pattern.matches(name)).collect();
+        // A version that the operator does not fully know may have further invariants.
+        if matched.is_empty() && version.is_fully_known() {
+            let names: Vec<&str> = known_invariants(version).collect();
             problems.push(format!(
-                "{text:?} matches none of the invariants of {keys}: use one of {}",
+                "{text:?} matches none of the invariants of {version}: use one of {}",
                 names.join(", ")
             ));
         }
@@ -200,8 +201,9 @@ pub(super) fn problems(entries: &[&str], keys: Keys) -> Vec<String> {
 }
 
 /// Returns `true` if one of the entries is known to enable the invariant `name` in this version.
-pub(super) fn enables(entries: &[&str], name: &str, keys: Keys) -> bool {
-    let exists = keys != Keys::Listed && known_invariants(keys).any(|invariant| invariant == name);
+pub(super) fn enables(entries: &[&str], name: &str, version: Keys) -> bool {
+    // `Keys::Listed` means that no version is given, so the invariant cannot be assumed to exist.
+    let exists = version != Keys::Listed && known_invariants(version).any(|invariant| invariant == name);
     exists && parse_entries(entries).any(|(_, pattern)| pattern.matches(name))
 }
 

@@ -1,8 +1,10 @@
 //! Checks the top-level keys of a config against the keys that a version of stellar-core accepts.
 //!
 //! `keys.tsv` lists each key with its releases and its type, extracted from `Config::processConfig` of each release
-//! since 19. stellar-core exits on a key that it does not know, so such a key is an error. If the table does not fully
-//! cover the version ([`Keys`] says which version that is), a plausible key gets only a warning.
+//! since 19. stellar-core exits on a key that it does not know, so such a key is an error.
+//!
+//! A [`Keys`] value identifies the version to check against, and displays as, for example, "stellar-core 26.0.1". A
+//! version is *fully known* if the table has all of its keys. For other versions, a plausible key gets only a warning.
 //!
 //! | module | what it is for |
 //! |---|---|
@@ -89,36 +91,36 @@ fn is_upper_snake_case(text: &str) -> bool {
 }
 
 /// Returns the problems of one top-level key and its value.
-pub(super) fn problems(key: &str, value: &Value, keys: Keys) -> Vec<String> {
-    let problem = match key_support(key, keys) {
-        KeySupport::Known(rows) => return values::problems(rows, value, keys),
-        KeySupport::Unknown if !keys.is_fully_known() && may_be_new(key) => return Vec::new(),
-        KeySupport::TestsOnly | KeySupport::AddedIn(_) if !keys.is_fully_known() => return Vec::new(),
-        KeySupport::Unknown => unknown_key_message(key, keys),
+pub(super) fn problems(key: &str, value: &Value, version: Keys) -> Vec<String> {
+    let problem = match key_support(key, version) {
+        KeySupport::Known(rows) => return values::problems(rows, value, version),
+        KeySupport::Unknown if !version.is_fully_known() && may_be_new(key) => return Vec::new(),
+        KeySupport::TestsOnly | KeySupport::AddedIn(_) if !version.is_fully_known() => return Vec::new(),
+        KeySupport::Unknown => unknown_key_message(key, version),
         KeySupport::TestsOnly => {
-            format!("{keys} knows {key} only in test builds, and would not start: remove it")
+            format!("{version} knows {key} only in test builds, and would not start: remove it")
         }
         KeySupport::AddedIn(since) => format!(
-            "{keys} does not know {key}, added in {since}, and would not start: {}",
-            replacement_advice(key, keys)
+            "{version} does not know {key}, added in {since}, and would not start: {}",
+            replacement_advice(key, version)
         ),
         KeySupport::RemovedIn(release) => format!(
-            "{keys} does not know {key}, removed in {release}, and would not start: {}",
-            replacement_advice(key, keys)
+            "{version} does not know {key}, removed in {release}, and would not start: {}",
+            replacement_advice(key, version)
         ),
     };
     vec![problem]
 }
 
 /// Advises on an unusable key. Keys often gain or lose the `EXPERIMENTAL_` prefix, so the other spelling may work.
-fn replacement_advice(key: &str, keys: Keys) -> String {
+fn replacement_advice(key: &str, version: Keys) -> String {
     const PREFIX: &str = "EXPERIMENTAL_";
 
     let other = match key.strip_prefix(PREFIX) {
         Some(stable_name) => stable_name.to_owned(),
         None => format!("{PREFIX}{key}"),
     };
-    if let KeySupport::Known(rows) = key_support(&other, keys)
+    if let KeySupport::Known(rows) = key_support(&other, version)
         && rows.last().is_some_and(|row| !row.is_ignored())
     {
         format!("use {other}")
@@ -128,38 +130,38 @@ fn replacement_advice(key: &str, keys: Keys) -> String {
 }
 
 /// Returns a warning about a key that is not refused, but may be unknown, ignored or dependent on a file.
-pub(super) fn warning(key: &str, value: &Value, keys: Keys) -> Option<String> {
+pub(super) fn warning(key: &str, value: &Value, version: Keys) -> Option<String> {
     let advice = "check that your version supports it, because stellar-core does not start with an unknown key";
-    match key_support(key, keys) {
-        KeySupport::Unknown if !keys.is_fully_known() && may_be_new(key) => {
+    match key_support(key, version) {
+        KeySupport::Unknown if !version.is_fully_known() && may_be_new(key) => {
             let newest = releases().last().map(ToString::to_string).unwrap_or_default();
             Some(format!(
                 "{key} is not a key of stellar-core {newest} or older, and a newer one may know it: {advice}"
             ))
         }
-        KeySupport::AddedIn(since) if !keys.is_fully_known() => Some(format!(
+        KeySupport::AddedIn(since) if !version.is_fully_known() => Some(format!(
             "{key} was added in stellar-core {since}, and this version may not know it: {advice}"
         )),
-        KeySupport::TestsOnly if !keys.is_fully_known() => Some(format!(
+        KeySupport::TestsOnly if !version.is_fully_known() => Some(format!(
             "{key} is known only to builds of stellar-core for tests: {advice}"
         )),
-        KeySupport::Known(rows) => known_key_warning(key, value, rows.last()?, keys),
+        KeySupport::Known(rows) => known_key_warning(key, value, rows.last()?, version),
         KeySupport::Unknown | KeySupport::TestsOnly | KeySupport::AddedIn(_) | KeySupport::RemovedIn(_) => None,
     }
 }
 
-fn known_key_warning(key: &str, value: &Value, newest_row: &Row, keys: Keys) -> Option<String> {
-    if keys == Keys::PerhapsMore
-        && let Some(release) = newest_row.until()
-    {
+fn known_key_warning(key: &str, value: &Value, newest_row: &Row, version: Keys) -> Option<String> {
+    // With an image tag such as `latest`, the version may or may not still have a key that was removed.
+    let is_unrecognised_version = version == Keys::PerhapsMore;
+    if is_unrecognised_version && let Some(release) = newest_row.until() {
         return Some(format!(
             "{key} was removed in stellar-core {release}: {}, unless this version is older",
-            replacement_advice(key, keys)
+            replacement_advice(key, version)
         ));
     }
 
     if newest_row.is_ignored() {
-        return Some(format!("{keys} ignores {key}: {}", replacement_advice(key, keys)));
+        return Some(format!("{version} ignores {key}: {}", replacement_advice(key, version)));
     }
 
     let path = values::required_file(key, value)?;
@@ -169,18 +171,18 @@ fn known_key_warning(key: &str, value: &Value, newest_row: &Row, keys: Keys) -> 
     ))
 }
 
-fn unknown_key_message(key: &str, keys: Keys) -> String {
+fn unknown_key_message(key: &str, version: Keys) -> String {
     if key.len() > MAX_KEY_LENGTH {
         let length = key.len();
-        return format!("{keys} knows no key of {length} characters and would not start: remove it");
+        return format!("{version} knows no key of {length} characters and would not start: remove it");
     }
 
-    let suggestion = table::similar_keys(key).find(|name| matches!(key_support(name, keys), KeySupport::Known(_)));
+    let suggestion = table::similar_keys(key).find(|name| matches!(key_support(name, version), KeySupport::Known(_)));
     let advice = match suggestion {
         Some(name) => format!("did you mean {name}?"),
         None => "remove it (stellar-core's example config lists the known keys)".to_owned(),
     };
-    format!("{keys} knows no key {key:?} and would not start: {advice}")
+    format!("{version} knows no key {key:?} and would not start: {advice}")
 }
 
 /// Describes a value for an error message. A string is never quoted, because it may be a password.

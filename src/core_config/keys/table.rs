@@ -180,7 +180,7 @@ pub(super) fn rows(key: &str) -> &'static [Row] {
 /// What a version knows about a key.
 #[derive(Clone, Copy, Debug)]
 pub(in super::super) enum KeySupport {
-    /// The version reads the key as one of these rows.
+    /// The version knows the key. These are the definitions that may apply: exactly one if the release is known.
     Known(&'static [Row]),
     /// Only test builds know the key.
     TestsOnly,
@@ -193,7 +193,7 @@ pub(in super::super) enum KeySupport {
 }
 
 /// Looks up what a version knows about a key.
-pub(in super::super) fn key_support(key: &str, keys: Keys) -> KeySupport {
+pub(in super::super) fn key_support(key: &str, version: Keys) -> KeySupport {
     let rows = rows(key);
     let Some(first) = rows.first() else {
         return KeySupport::Unknown;
@@ -203,7 +203,7 @@ pub(in super::super) fn key_support(key: &str, keys: Keys) -> KeySupport {
     let Keys::Of {
         release,
         tests: is_test_build,
-    } = keys
+    } = version
     else {
         return if rows.iter().all(|row| row.tests_only) {
             KeySupport::TestsOnly

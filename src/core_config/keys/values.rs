@@ -46,16 +46,17 @@ const OPERATIONS: [&str; 27] = [
 const SOROBAN_OPERATIONS: [&str; 3] = ["INVOKE_HOST_FUNCTION", "EXTEND_FOOTPRINT_TTL", "RESTORE_FOOTPRINT"];
 const FIRST_SOROBAN_RELEASE: Release = Release::new(20, 0, 0);
 
-/// The largest flood rate. Multiplied by a ledger's operations, it must fit in 64 bits
-/// (`getMaxResourcesToFloodThisPeriod`).
+/// The upper bound for a floating-point key that has no bound in the table. It exists for the flood rates, which
+/// stellar-core multiplies by a ledger's operations to get a 64-bit integer (`getMaxResourcesToFloodThisPeriod`).
 const MAX_RATE: f64 = 9.2e18;
 
-/// Returns no problems if any of the key's definitions accepts the value, and otherwise those under the last
-/// definition.
-pub(super) fn problems(rows: &[Row], value: &Value, keys: Keys) -> Vec<String> {
+/// Checks a value against `rows`, the definitions that its key may have in this version, from oldest to newest.
+///
+/// The value is valid if any definition accepts it. Otherwise, the problems under the newest definition are returned.
+pub(super) fn problems(rows: &[Row], value: &Value, version: Keys) -> Vec<String> {
     let mut problems = Vec::new();
     for row in rows {
-        problems = problems_for_row(row, value, keys);
+        problems = problems_for_row(row, value, version);
         if problems.is_empty() {
             break;
         }
@@ -63,7 +64,7 @@ pub(super) fn problems(rows: &[Row], value: &Value, keys: Keys) -> Vec<String> {
     problems
 }
 
-fn problems_for_row(row: &Row, value: &Value, keys: Keys) -> Vec<String> {
+fn problems_for_row(row: &Row, value: &Value, version: Keys) -> Vec<String> {
     let key = row.name;
     if matches!(value, Value::Float(number) if !is_readable(*number)) {
         return vec![format!(
@@ -84,7 +85,7 @@ fn problems_for_row(row: &Row, value: &Value, keys: Keys) -> Vec<String> {
             return Vec::new();
         }
         (Kind::Texts | Kind::Operations, Value::Array(items)) if items.iter().all(Value::is_str) => {
-            return string_list_problems(row, items, keys);
+            return string_list_problems(row, items, version);
         }
         (Kind::Ints, Value::Array(items)) if items.iter().all(|item| is_integer_in_range(item, min, max)) => {
             return Vec::new();
@@ -142,7 +143,7 @@ fn integer_problems(key: &str, number: i64) -> Vec<String> {
         "HISTOGRAM_WINDOW_SIZE" if 300 % number.max(1) != 0 => {
             "a number that divides 300 evenly, such as 30, 60, 100 or 300"
         }
-        // MAX_OPS_PER_TX is 100.
+        // The minimum is 2 more than stellar-core's `MAX_OPS_PER_TX`, which is 100.
         "MAX_DEX_TX_OPERATIONS_IN_TX_SET" if (1..=101).contains(&number) => "0, or at least 102",
         _ => return Vec::new(),
     };
@@ -150,16 +151,16 @@ fn integer_problems(key: &str, number: i64) -> Vec<String> {
 }
 
 /// Checks the strings in a list of addresses, invariants, accounts or operation types.
-fn string_list_problems(row: &Row, items: &[Value], keys: Keys) -> Vec<String> {
+fn string_list_problems(row: &Row, items: &[Value], version: Keys) -> Vec<String> {
     let key = row.name;
     let strings = items.iter().filter_map(Value::as_str);
     let problems: Problems = match key {
         "KNOWN_PEERS" | "PREFERRED_PEERS" => strings.filter_map(address::problem).collect(),
-        "INVARIANT_CHECKS" => invariants::problems(&strings.collect::<Vec<_>>(), keys)
+        "INVARIANT_CHECKS" => invariants::problems(&strings.collect::<Vec<_>>(), version)
             .into_iter()
             .collect(),
         "FILTERED_G_ADDRESSES" => strings.filter_map(account_problem).collect(),
-        _ if row.kind == Kind::Operations => strings.filter_map(|name| operation_problem(name, keys)).collect(),
+        _ if row.kind == Kind::Operations => strings.filter_map(|name| operation_problem(name, version)).collect(),
         _ => Problems::default(),
     };
 
@@ -171,10 +172,10 @@ fn string_list_problems(row: &Row, items: &[Value], keys: Keys) -> Vec<String> {
 }
 
 /// Checks the name of an operation type, as `readXdrEnumArray` does. A newer version may know more names.
-fn operation_problem(name: &str, keys: Keys) -> Option<String> {
-    let is_too_new = keys.is_before(FIRST_SOROBAN_RELEASE) && SOROBAN_OPERATIONS.contains(&name);
+fn operation_problem(name: &str, version: Keys) -> Option<String> {
+    let is_too_new = version.is_before(FIRST_SOROBAN_RELEASE) && SOROBAN_OPERATIONS.contains(&name);
     let is_known = OPERATIONS.contains(&name) && !is_too_new;
-    if is_known || (!keys.is_fully_known() && is_upper_snake_case(name)) {
+    if is_known || (!version.is_fully_known() && is_upper_snake_case(name)) {
         return None;
     }
 
@@ -187,7 +188,7 @@ fn operation_problem(name: &str, keys: Keys) -> Option<String> {
         _ => "use an OperationType of that version, such as PAYMENT".to_owned(),
     };
     Some(format!(
-        "{keys} knows no operation {name:?} and would not start: {advice}"
+        "{version} knows no operation {name:?} and would not start: {advice}"
     ))
 }
 

@@ -4,8 +4,9 @@
 //! `[[HOME_DOMAINS]]` from which stellar-core derives the set (see `validators`). Unlike stellar-core, the parser
 //! continues after an error, so that the user sees all problems at once.
 //!
-//! A whole group usually shares one text, from which each pod removes its own `[[VALIDATORS]]` entry. Outside the pod,
-//! the validator's public key is often unknown, so the parser tries the entries that could be the validator's own.
+//! stellar-core adds the validator itself to `[[VALIDATORS]]`. A whole group usually shares one text that lists every
+//! validator, so each pod first removes its own entry. Outside the pod, the validator's public key is often unknown,
+//! and the parser tries the entries that could be the validator's own. This file calls those entries *members*.
 
 pub(crate) mod generated;
 pub(crate) mod organisation;
@@ -55,7 +56,8 @@ pub(crate) fn parse_quorum(document: &Table, own_key: Option<&str>) -> ParsedQuo
         return parsed;
     }
 
-    // The set fails with the validator as an extra member. It may still work if the validator is one of the entries.
+    // The key is unknown, so the validator was counted in addition to all entries, and that set is invalid. The set may
+    // still be valid if one of the entries is the validator's own.
     valid_member_quorums(document).next().unwrap_or(parsed)
 }
 
@@ -133,9 +135,10 @@ pub(crate) fn representative_members<'a>(document: &'a Table, name: Option<&'a s
         })
 }
 
-/// Returns the home domains to try for a validator that has none: the first with each combination of quality and size.
+/// Returns the home domains to try for a validator that has none.
 ///
-/// Sizes above three count as three, which is the most that any quality requires.
+/// Only a domain's quality and its number of validators affect the checks, so only the first domain with each
+/// combination is returned. Numbers above three count as three, which is the most that any quality requires.
 pub(crate) fn representative_domains(document: &Table) -> impl Iterator<Item = &str> {
     let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
     for entry in tables(document, "VALIDATORS") {
@@ -268,7 +271,8 @@ impl<'a> Parser<'a> {
         for text in self.strings("NODE_NAMES") {
             self.parse_node_id("NODE_NAMES", text);
         }
-        // `render` defines the name "self" after the seed if the config uses it.
+        // If the config uses `$self`, the pod will name its own key "self" in `NODE_SEED`, so define that name here
+        // too.
         if contains_string(self.document, SELF)
             && !self.names.by_key.contains_key(self.own_key)
             && let Err(problem) = self.names.add(self.own_key, "self")
@@ -292,6 +296,7 @@ impl<'a> Parser<'a> {
 
         let entries_are_valid = self.problems.is_empty();
         let has_quorum_settings = has_explicit_set || !entries.is_empty();
+        // A watcher's config may have no quorum settings, because the operator can fill them in later.
         let set = if self.is_validator || (entries_are_valid && has_quorum_settings) {
             self.build_set(&entries)
         } else {

@@ -151,6 +151,7 @@ impl QuorumSet {
         critical
     }
 
+    /// Adds this set's critical validators to `critical`. `is_blocked` refers to the outermost set, at every depth.
     fn collect_critical<'a>(&'a self, failed: &BTreeSet<&str>, is_blocked: bool, critical: &mut BTreeSet<&'a str>) {
         let validators: Vec<&String> = self
             .validators
@@ -302,9 +303,13 @@ impl QuorumSet {
     fn normalize(&mut self) {
         for mut inner in std::mem::take(&mut self.inner) {
             inner.normalize();
-            match (inner.threshold, &inner.validators[..], &inner.inner[..]) {
-                (1, [single], []) => self.validators.push(single.clone()),
-                _ => self.inner.push(inner),
+            if let [only_validator] = &inner.validators[..]
+                && inner.threshold == 1
+                && inner.inner.is_empty()
+            {
+                self.validators.push(only_validator.clone());
+            } else {
+                self.inner.push(inner);
             }
         }
 

@@ -63,6 +63,7 @@ impl Tolerance {
     }
 }
 
+/// Writes a sentence such as "the quorum set of 4 tolerates 1 failure, and none while a validator restarts".
 impl fmt::Display for Tolerance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
@@ -88,7 +89,7 @@ impl fmt::Display for Tolerance {
                 keys.join(" or ")
             };
             match further_failures {
-                // It would only repeat that the set tolerates no failure.
+                // The start of the sentence already says that the set tolerates no failure.
                 Some(0) if *failures == 0 => {}
                 None => write!(f, ", and halts while {subject} restarts")?,
                 Some(0) => write!(f, ", and none while {subject} restarts")?,

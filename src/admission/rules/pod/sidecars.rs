@@ -1,4 +1,4 @@
-//! Validates the extra containers in `spec.sidecars`.
+//! Validates the user's extra containers in `spec.sidecars`. In this file, "sidecar" means one of those containers.
 //!
 //! They share the pod with the operator's containers, so names and ports must be unique and mounted volumes must exist.
 
@@ -115,9 +115,9 @@ fn mountable_volumes<'a>(spec: &'a Json<'a>) -> Vec<&'a str> {
 
 /// Checks that each mounted volume exists.
 ///
-/// The API server refuses a Deployment with an unknown volume, so that is an error for Horizon and RPC. It does not
-/// check a validator's StatefulSet, whose pods may get the volume from another webhook, such as that of a secrets
-/// agent.
+/// The API server refuses a Deployment that mounts an unknown volume, so that is an error for Horizon and RPC. For a
+/// validator it is only a warning: the API server accepts such a StatefulSet, and another webhook, such as that of a
+/// secrets agent, may add the volume to the pod.
 fn check_mounts(spec: &Json<'_>, sidecar: &Json<'_>, field: &str, verdict: &mut Verdict) {
     let volumes = mountable_volumes(spec);
     for (index, mount) in raw::items(&sidecar["volumeMounts"]).enumerate() {

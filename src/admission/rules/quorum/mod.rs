@@ -48,10 +48,12 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
 
 /// Warns about a written quorum set on mainnet that does not group its validators into organisations.
 fn warn_of_no_home_domains(spec: &Json<'_>, verdict: &mut Verdict) {
-    if let Some(set) = spec["validatorConfig"]["quorumSet"].as_str()
-        && raw::network(spec).is_public()
-        && !set.lines().any(mentions_home_domain)
-    {
+    let Some(set) = spec["validatorConfig"]["quorumSet"].as_str() else {
+        return;
+    };
+
+    let is_mainnet = raw::network(spec).is_public();
+    if is_mainnet && !set.lines().any(mentions_home_domain) {
         verdict.warn(
             "spec.validatorConfig.quorumSet: the quorum set names no home domains, so it does not show which \
              validators belong to the same organisation: on mainnet, use [[HOME_DOMAINS]] and [[VALIDATORS]]",
@@ -70,6 +72,7 @@ pub(super) fn check_size(node: &Json<'_>, context: &dyn Context, verdict: &mut V
         return;
     }
 
+    // The count starts with this validator.
     let mut active_count = 1;
     group::each_in_private_group(node, context, |other, _| {
         if !other.spec.suspended {

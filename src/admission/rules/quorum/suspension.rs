@@ -80,6 +80,7 @@ fn worst_impact(node: &Json<'_>, removal: Removal, context: &dyn Context) -> Opt
         removal,
     };
 
+    // Record which public keys belong to an active validator before the removal.
     let mut active_by_key = BTreeMap::from([(departing.public_key.to_owned(), true)]);
     context.each_validator(namespace, &mut |other| {
         if let Some(key) = public_key(other)
@@ -89,6 +90,7 @@ fn worst_impact(node: &Json<'_>, removal: Removal, context: &dyn Context) -> Opt
         }
     });
 
+    // Evaluate each distinct quorum set among the validators that remain.
     let mut checked: Vec<ValidatorConfig> = Vec::new();
     let mut impacts = Vec::new();
     context.each_validator(namespace, &mut |other| {
@@ -137,14 +139,21 @@ fn impact_on(
 
     let failures_to_halt = set.min_further_failures_to_block(&down_after);
     let tolerates_restart = failures_to_halt >= 2;
-    if tolerates_restart || failures_to_halt >= set.min_further_failures_to_block(&down_before) {
+    if tolerates_restart {
         return None;
     }
 
-    // A suspended validator keeps running until the others have restarted with a smaller generated set. No harm is done
-    // if that set can spare a validator.
+    let removal_weakens_set = failures_to_halt < set.min_further_failures_to_block(&down_before);
+    if !removal_weakens_set {
+        return None;
+    }
+
+    // With a generated set, a suspended validator keeps running until the others have restarted with a smaller set. If
+    // the others form a quorum by themselves, its extra vote covers for whichever validator is restarting. The
+    // suspension is then harmless, provided that the smaller set can spare a validator too.
     let remaining = set.remaining_entries(&down_after);
-    if failures_to_halt == 1
+    let others_form_quorum = failures_to_halt > 0;
+    if others_form_quorum
         && departing.removal == Removal::Suspension
         && let Some(quorum) = &config.quorum
         && QuorumSet::can_spare_one(remaining, quorum.percent())
@@ -153,13 +162,19 @@ fn impact_on(
     }
 
     let name = validator.metadata.name.as_deref().unwrap_or_default();
-    let is_exact = is_generated || set.keys().into_iter().all(|key| active_by_key.contains_key(key));
-    let qualifier = if is_exact { "" } else { "at most " };
-    let consequence = describe_consequence(failures_to_halt, is_generated, departing.removal);
+    // Validators that run elsewhere were counted as remaining, but may be down.
+    let is_count_exact = is_generated || set.keys().into_iter().all(|key| active_by_key.contains_key(key));
+    let qualifier = if is_count_exact { "" } else { "at most " };
+    let consequence = if is_generated {
+        consequence_for_generated_set(others_form_quorum, departing.removal)
+    } else {
+        consequence_for_written_set(others_form_quorum)
+    };
     let message = format!(
-        "the quorum set of {name} needs {} of its {} members, and {qualifier}{remaining} remain: {consequence}",
-        set.threshold,
-        set.entry_count(),
+        "the quorum set of {name} needs {threshold} of its {total} members, and {qualifier}{remaining} remain: \
+         {consequence}",
+        threshold = set.threshold,
+        total = set.entry_count(),
     );
     Some(Impact {
         failures_to_halt,
@@ -167,27 +182,32 @@ fn impact_on(
     })
 }
 
-fn describe_consequence(failures_to_halt: usize, is_generated: bool, removal: Removal) -> String {
-    let effect = match (failures_to_halt, removal) {
-        (0, Removal::Suspension) if is_generated => "the network halts during each of their restarts",
-        (0, _) => "the network halts until one of the removed validators is back",
-        _ => "all of them are needed, so the network halts whenever one restarts",
-    };
+fn consequence_for_generated_set(others_form_quorum: bool, removal: Removal) -> &'static str {
+    if others_form_quorum {
+        return "all of them are needed, so the network halts whenever one restarts; the operator then takes this \
+                validator out of the quorum sets";
+    }
 
-    let advice = if is_generated {
-        match (failures_to_halt, removal) {
-            (0, Removal::Suspension) => {
-                "this validator keeps running until the others vote with a quorum set that excludes it"
-            }
-            (0, Removal::Deletion) => "create it again, and suspend it before you delete it",
-            _ => "the operator then takes this validator out of the quorum sets",
+    match removal {
+        Removal::Suspension => {
+            "the network halts during each of their restarts; this validator keeps running until the others vote with \
+             a quorum set that excludes it"
         }
-    } else {
-        "to continue without this validator, first replace it in the other validators' quorum sets, or remove it from \
-         those sets if five or more members remain"
-    };
+        Removal::Deletion => {
+            "the network halts until one of the removed validators is back; create it again, and suspend it before you \
+             delete it"
+        }
+    }
+}
 
-    format!("{effect}; {advice}")
+fn consequence_for_written_set(others_form_quorum: bool) -> &'static str {
+    if others_form_quorum {
+        "all of them are needed, so the network halts whenever one restarts; to continue without this validator, first \
+         replace it in the other validators' quorum sets, or remove it from those sets if five or more members remain"
+    } else {
+        "the network halts until one of the removed validators is back; to continue without this validator, first \
+         replace it in the other validators' quorum sets, or remove it from those sets if five or more members remain"
+    }
 }
 
 fn is_active(node: &StellarNode) -> bool {
