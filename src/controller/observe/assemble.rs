@@ -65,6 +65,7 @@ impl Objects {
         let seed_users = LazyCell::new(|| seeds::by_seed(&self.stateful_sets, &self.pods));
         let events = last_events(&self.refusals);
 
+        // After this step, `instance.derived` holds the up-to-date conversion of each instance that is a validator.
         let cache = &mut *self.known.lock();
         self.convert_changed_instances(cached_nodes, cache);
 
@@ -78,6 +79,7 @@ impl Objects {
                 let Sources { workload, pod, .. } = &converted.sources;
                 add_event_details(&mut validator, workload.as_deref(), pod.as_deref(), &events);
 
+                // A seed that is new to this validator may still be in use elsewhere, and must never run twice.
                 if let Some(seed) = converted.awaited_seed.clone()
                     && let Some(holder) = self.seed_holder(seed, &converted.sources, &seed_users)
                 {
@@ -85,7 +87,8 @@ impl Objects {
                 }
                 validators.push(validator);
             } else if let Some(node) = &instance.node {
-                if node.0.is_err() {
+                let failed_to_parse = node.0.is_err();
+                if failed_to_parse {
                     unreadable.insert(id.clone());
                 }
             } else {
@@ -115,6 +118,7 @@ impl Objects {
 
     /// Converts the validators whose objects have changed since the previous snapshot.
     fn convert_changed_instances(&self, cached_nodes: &[Arc<CachedNode>], cache: &mut ConversionCache) {
+        // A cached node shares its `base` with an entry of `self.nodes`, so the address of that `Arc` links the two.
         let by_address: LazyCell<AHashMap<_, _>, _> = LazyCell::new(|| {
             cached_nodes
                 .iter()
@@ -208,7 +212,8 @@ impl Objects {
             }
         }
 
-        // A node's `{name}-config` has the operator's label too, but must never be overwritten with a peer list.
+        // `ours` means that the ConfigMap has the operator's `managed-by` label, which allows the operator to write it.
+        // A node's `{name}-config` has that label too, but must never be overwritten with a peer list.
         for (id, list) in &mut lists {
             if list.ours && self.is_node_config(id) {
                 list.ours = false;

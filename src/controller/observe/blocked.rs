@@ -4,6 +4,8 @@
 //! pod's conditions and container statuses (Kubernetes docs, "Pod Lifecycle"), and from Events about the pod and its
 //! StatefulSet. Anyone in the namespace can write such an Event, so Events are used for messages but never for
 //! decisions.
+//!
+//! A [`Blocked`] whose `passes` field is true is transient: it usually clears without any action from the user.
 
 use std::collections::HashMap;
 use std::net::Ipv6Addr;
@@ -25,7 +27,7 @@ use crate::util::text::{truncate, without_seeds};
 const MAX_DETAIL_CHARS: usize = 300;
 
 /// The limit for a container that blocks its pod on purpose. It is higher because the text may end in a command to run.
-const MAX_HOLD_MESSAGE_CHARS: usize = 600;
+const MAX_DELIBERATE_BLOCK_CHARS: usize = 600;
 
 /// The number of container restarts or mount attempts from which a failure is no longer considered a one-off.
 const REPEATED_FAILURE_THRESHOLD: i32 = 2;
@@ -101,7 +103,7 @@ fn scheduling_failure(status: &PodStatus) -> Option<Blocked> {
     let unscheduled = conditions.find(|condition| condition.type_ == "PodScheduled" && condition.status == "False")?;
 
     let detail = sanitise(unscheduled.message.as_deref().unwrap_or_default());
-    // `passes` marks a blocker that usually clears by itself, as it does here while a volume is being provisioned.
+    // Waiting for a volume to be provisioned is the only scheduling failure that counts as transient.
     Some(Blocked {
         reason: PodBlocked::Unschedulable,
         passes: detail.contains("unbound immediate PersistentVolumeClaims"),
@@ -220,6 +222,8 @@ fn container_blocker(status: &ContainerStatus) -> Option<Blocked> {
     let name = &status.name;
     let termination = failed_termination(status);
 
+    // A pod waits for its first generated quorum set in one of two ways: `await-quorum-set` keeps running, or, in a pod
+    // without that container, `render-config` reports the public key and fails with a special exit code.
     let awaits_quorum_set = (name == labels::QUORUM_CONTAINER && state.running.is_some())
         || termination.is_some_and(|termination| termination.exit_code == i32::from(KEY_REPORTED));
     if awaits_quorum_set {
@@ -298,7 +302,7 @@ fn describe_failure(name: &str, termination: &ContainerStateTerminated) -> Strin
 
     let blocks_on_purpose = VOLUME_WRITERS.contains(&name) && code == i32::from(BLOCKED_EXIT_CODE);
     if blocks_on_purpose && let Some(message) = &termination.message {
-        let detail = truncate(without_seeds(message.clone()), MAX_HOLD_MESSAGE_CHARS);
+        let detail = truncate(without_seeds(message.clone()), MAX_DELIBERATE_BLOCK_CHARS);
         return format!("container {name} is blocking the pod: {detail}");
     }
 

@@ -99,7 +99,8 @@ impl<'de> Deserialize<'de> for CachedNode {
 
 /// Returns `true` if `manager` owns status fields through server-side apply.
 ///
-/// The name alone is not enough. Any client can use it, and the operator cannot release other kinds of ownership.
+/// The manager's name alone is not enough, because any client can use that name. The operator can release only fields
+/// that were applied to the status subresource.
 fn has_applied_status(node: &GuardedNode, manager: &str) -> bool {
     node.managed_fields().iter().any(|entry| {
         entry.manager.as_deref() == Some(manager)

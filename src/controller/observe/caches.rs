@@ -6,8 +6,9 @@
 //! The operator's scope consists of *parts*: either the whole cluster, or one part for each watched namespace. Each
 //! kind has one store per part, and a store is *complete* once it has received its initial list.
 //!
-//! To limit memory use, `trim` and `kubernetes::watched` drop unused fields, and `packed_store` compacts the objects
-//! that belong to other applications.
+//! To limit memory use, `trim` and `kubernetes::watched` drop unused fields. Some kinds are also cached in a
+//! `SplitStore`, which keeps the objects of other applications out of the reflector store. Those objects are *packed*
+//! (compactly encoded), and are read only if a StellarNode or a peer list has their name or instance label.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -30,10 +31,10 @@ use super::assemble::Objects;
 use super::cached_node::{CachedNode, base_nodes};
 use super::catch_up::{Cache, IfForbidden};
 use super::conversions::Conversions;
+use super::known_nodes::KnownNodes;
 use super::namespaces::Namespaces;
 use super::observed::Observed;
 use super::packed_store::{NameDigest, SplitStore};
-use super::readers::Readers;
 use super::stores::{for_part, is_complete, wait_for_stores};
 use super::trim::Cached as _;
 use super::voting_timer::VotingTimer;
@@ -118,30 +119,35 @@ impl Caches {
         let mut nodes: Vec<Store<CachedNode>> = Vec::new();
         for part in &parts {
             let events = watcher(api_of(part, client), unfiltered.clone());
-            nodes.push(watches.start(&Readers::default(), events).store);
+            nodes.push(watches.start(&KnownNodes::default(), events).store);
         }
-        let mut readers = Readers::from(nodes.clone());
-        let stateful_sets = watches.start_in(client, &parts, &readers, &unfiltered);
-        readers.stateful_sets = stores(&stateful_sets);
+        let mut known_nodes = KnownNodes::from(nodes.clone());
+        let stateful_sets = watches.start_in(client, &parts, &known_nodes, &unfiltered);
+        known_nodes.stateful_sets = reflector_stores(&stateful_sets);
 
         let pods = labels::PODS.map(|selector| {
             let config = unfiltered.clone().labels(selector);
-            watches.start_in(client, &parts, &readers, &config)
+            watches.start_in(client, &parts, &known_nodes, &config)
         });
-        let peer_lists = watches.start_in(client, &parts, &readers, &lists_and_slots);
-        let config_map_metadata = watches.start_in(client, &parts, &readers, &unfiltered);
+        let peer_lists = watches.start_in(client, &parts, &known_nodes, &lists_and_slots);
+        let config_map_metadata = watches.start_in(client, &parts, &known_nodes, &unfiltered);
 
         let budgets = if without.contains(&OptionalKind::Budgets) {
             Vec::new()
         } else {
-            watches.start_in(client, &parts, &readers, &unfiltered.clone().labels(labels::BUDGETS))
+            watches.start_in(
+                client,
+                &parts,
+                &known_nodes,
+                &unfiltered.clone().labels(labels::BUDGETS),
+            )
         };
 
         let mut pod_events = Vec::new();
         if !without.contains(&OptionalKind::Refusals) {
             for selector in [FAILED_CREATE_EVENTS, FAILED_MOUNT_EVENTS] {
                 let config = unfiltered.clone().fields(selector);
-                pod_events.extend(watches.start_in(client, &parts, &readers, &config));
+                pod_events.extend(watches.start_in(client, &parts, &known_nodes, &config));
             }
         }
 
@@ -149,14 +155,19 @@ impl Caches {
         let leases = if without.contains(&OptionalKind::Slots) {
             Vec::new()
         } else {
-            watches.start_in(client, std::slice::from_ref(&lease_scope), &readers, &lists_and_slots)
+            watches.start_in(
+                client,
+                std::slice::from_ref(&lease_scope),
+                &known_nodes,
+                &lists_and_slots,
+            )
         };
 
         let namespaces = match scope {
             _ if without.contains(&OptionalKind::Namespaces) => Namespaces::none(),
             Scope::All => {
                 let events = watcher(Api::all(client.clone()), unfiltered);
-                Namespaces::Watched(watches.start(&readers, events).store)
+                Namespaces::Watched(watches.start(&known_nodes, events).store)
             }
             Scope::Namespaces(names) => Namespaces::Polled(watches.follow_namespaces(client, names)),
         };
@@ -166,12 +177,12 @@ impl Caches {
             nodes,
             stateful_sets,
             pods,
-            peer_lists: stores(&peer_lists),
+            peer_lists: reflector_stores(&peer_lists),
             config_map_metadata,
-            budgets: stores(&budgets),
-            pod_events: stores(&pod_events),
+            budgets: reflector_stores(&budgets),
+            pod_events: reflector_stores(&pod_events),
             lease_scope,
-            leases: stores(&leases),
+            leases: reflector_stores(&leases),
             namespaces,
             conversions: Arc::default(),
             voting_timer: VotingTimer::default(),
@@ -182,10 +193,10 @@ impl Caches {
     /// Waits until every cache that decisions depend on is complete.
     pub async fn wait_until_complete(&self) {
         wait_for_stores(&self.nodes).await;
-        wait_for_stores(&stores(&self.stateful_sets)).await;
-        wait_for_stores(&stores(&self.pods.concat())).await;
+        wait_for_stores(&reflector_stores(&self.stateful_sets)).await;
+        wait_for_stores(&reflector_stores(&self.pods.concat())).await;
         wait_for_stores(&self.peer_lists).await;
-        wait_for_stores(&stores(&self.config_map_metadata)).await;
+        wait_for_stores(&reflector_stores(&self.config_map_metadata)).await;
         wait_for_stores(&self.budgets).await;
         wait_for_stores(&self.leases).await;
         self.namespaces.wait_for(None).await;
@@ -202,12 +213,12 @@ impl Caches {
 
         wait_for_stores(&self.leases).await;
         wait_for_stores(for_part(&self.nodes, index)).await;
-        wait_for_stores(&stores(for_part(&self.stateful_sets, index))).await;
+        wait_for_stores(&reflector_stores(for_part(&self.stateful_sets, index))).await;
         for pods in &self.pods {
-            wait_for_stores(&stores(for_part(pods, index))).await;
+            wait_for_stores(&reflector_stores(for_part(pods, index))).await;
         }
         wait_for_stores(for_part(&self.peer_lists, index)).await;
-        wait_for_stores(&stores(for_part(&self.config_map_metadata, index))).await;
+        wait_for_stores(&reflector_stores(for_part(&self.config_map_metadata, index))).await;
         wait_for_stores(for_part(&self.budgets, index)).await;
         self.namespaces.wait_for(part.name()).await;
 
@@ -238,16 +249,20 @@ impl Caches {
     pub fn incomplete(&self) -> Vec<String> {
         let parts = &self.parts;
         let lease_scope = std::slice::from_ref(&self.lease_scope);
-        let config_maps = stores(&self.config_map_metadata);
+        let config_maps = reflector_stores(&self.config_map_metadata);
 
         // Each part has two pod stores, but should be mentioned only once.
         let mut pods = BTreeSet::new();
         for pod_stores in &self.pods {
-            pods.extend(describe_incomplete("pods", &stores(pod_stores), parts));
+            pods.extend(describe_incomplete("pods", &reflector_stores(pod_stores), parts));
         }
 
         let mut names = describe_incomplete("stellarnodes", &self.nodes, parts);
-        names.extend(describe_incomplete("statefulsets", &stores(&self.stateful_sets), parts));
+        names.extend(describe_incomplete(
+            "statefulsets",
+            &reflector_stores(&self.stateful_sets),
+            parts,
+        ));
         names.extend(pods);
         names.extend(describe_incomplete("peer list configmaps", &self.peer_lists, parts));
         names.extend(describe_incomplete("metadata of the configmaps", &config_maps, parts));
@@ -318,7 +333,7 @@ impl Caches {
     pub fn shared_keys(&self) -> BTreeMap<NodeId, SharedKey> {
         shared_keys::find(
             &self.nodes(),
-            &all_objects(&stores(&self.stateful_sets)),
+            &all_objects(&reflector_stores(&self.stateful_sets)),
             &self.all_pods(),
         )
     }
@@ -361,7 +376,7 @@ impl Caches {
 
     /// Like [`observe`](Self::observe), but lists the pods in `namespaces` from the API server.
     ///
-    /// A hanging watch looks the same as a quiet cluster, so the cache could show a failed pod as still voting.
+    /// This guards against a watch that hangs without an error, whose cache could show a failed pod as still voting.
     pub(crate) async fn observe_with_fresh_pods(
         &self,
         client: &Client,
@@ -445,7 +460,7 @@ where
 }
 
 /// Returns the reflector stores, without the packed objects that are kept next to them.
-fn stores<K: Resource<DynamicType = ()> + Clone>(caches: &[SplitStore<K>]) -> Vec<Store<K>> {
+fn reflector_stores<K: Resource<DynamicType = ()> + Clone>(caches: &[SplitStore<K>]) -> Vec<Store<K>> {
     caches.iter().map(|cache| cache.store.clone()).collect()
 }
 

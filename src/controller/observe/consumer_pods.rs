@@ -77,8 +77,9 @@ pub(super) fn find(
     consumers
 }
 
-/// Returns the first condition in a consumer's status that peer discovery wrote and that needs the user's attention,
-/// along with the time at which the condition began.
+/// Returns a fault that peer discovery has recorded in a consumer's status, and the time at which the fault began.
+///
+/// A fault is a condition that needs action from the user. The StellarNode controller's conditions do not count.
 pub(crate) fn stored_fault(node: &StellarNode) -> Option<(Condition<'_>, Timestamp)> {
     let node_type = node.spec.node_type;
     if node_type == NodeType::Validator {

@@ -40,8 +40,8 @@ impl Conversions {
 
 #[derive(Debug, Default)]
 pub(super) struct ConversionCache {
-    /// The objects grouped by instance label, each group with its conversion if it is a validator. Most groups are not
-    /// validators, so the box saves memory.
+    /// The objects, grouped into instances by their `app.kubernetes.io/instance` label. Only an instance that is a
+    /// validator has a conversion, which is boxed to keep the other instances small.
     pub(super) instances: Instances<Option<Box<Converted>>>,
     pub(super) interned: Interned,
     /// Each peer list's ConfigMap and its conversion, keyed by UID.
@@ -115,6 +115,7 @@ impl Converted {
     /// Converts a validator's objects. Returns `None` for any other type of node.
     ///
     /// The spec hash and the quorum set are the most expensive parts, so they are taken from `previous` where possible.
+    /// `cached` supplies the spec fields that the released `StellarNode` type lacks.
     pub(super) fn new(
         sources: Sources,
         cached: Option<&CachedNode>,

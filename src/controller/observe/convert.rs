@@ -1,8 +1,8 @@
 //! Converts individual Kubernetes objects into the plain data types of a snapshot.
 //!
 //! The operator keeps its state in annotations and statuses, and pods report to it through the termination messages of
-//! their init containers. This module parses both. Tenants can tamper with them, so a malformed value counts as absent,
-//! which never causes a peer to be removed.
+//! their init containers. This module parses both. Tenants can tamper with them, so a malformed value counts as absent.
+//! An absent value never causes a peer to be removed.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -39,6 +39,8 @@ use crate::peers::{NodeId, PeerList, Report, port_of_address};
 pub use crate::released::validator;
 
 /// Converts a StellarNode with its StatefulSet and pod. Returns `None` if the node is not a validator.
+///
+/// The caller fills in `seed_held_by` and `quorum_set`.
 pub(crate) fn to_validator(
     full_node: Node<'_>,
     spec_hash: &str,
@@ -64,6 +66,9 @@ pub(crate) fn to_validator(
         ..convert_workload(set, &id)
     });
 
+    let generated_quorum = MadeQuorum::of(node);
+    let controller_progress = Verdict::of(node);
+
     Some(Validator {
         uid: node.uid()?,
         created: node.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0),
@@ -83,9 +88,9 @@ pub(crate) fn to_validator(
         seed_held_by: None,
         public_key: public_key(node, pod).map(str::to_owned),
         quorum_set: None,
-        made_quorum: MadeQuorum::of(node),
+        made_quorum: generated_quorum,
         mirror: membership_from_status(node, &id),
-        verdict: Verdict::of(node),
+        verdict: controller_progress,
         workload,
         pod: pod.map(|pod| Pod {
             has_older_quorum_set: has_older_quorum_set(node, pod) || is_follower(pod),
@@ -110,7 +115,8 @@ fn is_follower(pod: &KubePod) -> bool {
         .any(|(started, _)| started.follows.is_some())
 }
 
-/// Returns the public key that the pod reports, or else the key that the node declares, or else the key in its status.
+/// Returns the validator's public key from the first source that has it: a running pod, a pod that is waiting to start,
+/// the user's annotation, or the status.
 fn public_key<'a>(node: &'a StellarNode, pod: Option<&'a KubePod>) -> Option<&'a str> {
     pod.and_then(|pod| reported_key(pod).or_else(|| announced_key(pod)))
         .or_else(|| declared_key(node))
@@ -152,6 +158,7 @@ fn membership_from_status(node: &StellarNode, id: &NodeId) -> Option<MemberRecor
 ///
 /// Returns `None` if the address is missing, or is not one that the operator could have written.
 pub fn mirrored(id: &NodeId, peers: &PeersStatus, joined: Timestamp) -> Option<MemberRecord> {
+    // `lost` holds the last address of a member whose pod is gone.
     let address = match &peers.lost {
         Some(lost) => &lost.address,
         None => peers.address.as_ref()?,
@@ -247,8 +254,9 @@ pub fn history_port(ports: Option<&[ContainerPort]>) -> Option<u16> {
     u16::try_from(port.container_port).ok()
 }
 
-/// Converts a pod. If the operator did not build the pod, `expected_peer_port` helps to identify stellar-core's
-/// container.
+/// Converts a pod. `has_older_quorum_set`, `voted_for` and `answers` (the result of probing it) are filled in later.
+///
+/// If the operator did not build the pod, `expected_peer_port` helps to identify stellar-core's container.
 pub(super) fn convert_pod(object: &KubePod, expected_peer_port: u16) -> Pod {
     let spec = object.spec.as_ref();
     let status = object.status.as_ref();
@@ -397,7 +405,8 @@ pub fn published_list(object: &ConfigMap) -> PublishedList {
     }
 }
 
-/// Converts a group's PodDisruptionBudget. `max_unavailable` is `None` if the operator would not have written it so.
+/// Converts a group's PodDisruptionBudget. `max_unavailable` is `None` if the spec differs from what the operator
+/// builds.
 pub fn published_budget(object: &PodDisruptionBudget) -> PublishedBudget {
     published_budget_for_pods(object, 0)
 }
@@ -417,6 +426,8 @@ pub(super) fn strict_budget_evictions(object: &PodDisruptionBudget, pods: u32) -
 }
 
 /// Returns how many evictions a budget allows, or `None` if the budget differs from what `build` produces.
+///
+/// `build` takes the budget's name, the number of evictions and the number of pods.
 fn allowed_evictions(
     object: &PodDisruptionBudget,
     pods: u32,

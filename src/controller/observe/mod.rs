@@ -10,7 +10,7 @@
 //! | [`caches`], `watches` | run the watches, and wake peer discovery after a relevant change |
 //! | `triggers` | tells the StellarNode controller which nodes to reconcile |
 //! | `stores`, `catch_up` | wait until a cache is complete, and until it has caught up with the API server |
-//! | `trim`, `readers` | drop the fields and objects that the operator does not need |
+//! | `trim`, `known_nodes` | drop the fields and objects that the operator does not need |
 //! | `packed_store`, `packed` | store the objects of other applications compactly |
 //! | `cached_node` | defines the cached form of a StellarNode |
 //! | `namespaces` | tracks the namespaces in which restarts are paused |
@@ -49,6 +49,7 @@ mod conversions;
 pub mod convert;
 mod details;
 mod instances;
+mod known_nodes;
 pub(crate) mod machines;
 #[cfg(test)]
 mod memory_tests;
@@ -58,7 +59,6 @@ mod organisations;
 mod packed;
 mod packed_store;
 mod problems;
-mod readers;
 pub(crate) mod starts;
 pub(crate) mod stores;
 mod triggers;

@@ -15,7 +15,7 @@ use tokio::sync::{Notify, watch};
 
 use super::stores::{is_complete, wait_for_stores};
 use crate::kubernetes::api::deadline;
-use crate::kubernetes::changes::{Changes, LONGEST_REST};
+use crate::kubernetes::changes::{Changes, LONGEST_REST as MAX_IDLE_INTERVAL};
 use crate::labels;
 
 /// How often the namespaces are read while one of them cannot be watched.
@@ -158,7 +158,8 @@ pub(crate) async fn follow_namespaces(
             changed.notify_one();
         }
 
-        let max_wait = if is_failing { POLL_INTERVAL } else { LONGEST_REST };
+        // Wait for a watch to report a change, or for `POLL_INTERVAL` if a namespace cannot be watched.
+        let max_wait = if is_failing { POLL_INTERVAL } else { MAX_IDLE_INTERVAL };
         tokio::time::sleep(MIN_POLL_INTERVAL).await;
         changes.wait(POLL_INTERVAL, max_wait).await;
     }

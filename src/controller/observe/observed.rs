@@ -47,7 +47,7 @@ pub struct Observed {
     pub(crate) volumes: Volumes,
     /// The Horizon and RPC nodes of private networks, sorted by namespace and name.
     pub(crate) consumers: Vec<Consumer>,
-    /// The software versions that run on private networks. A protocol upgrade must not leave any of them behind.
+    /// The software versions that run on private networks. All of them must support a protocol before it is adopted.
     pub(crate) node_versions: Vec<NodeVersion>,
     /// The number of evictions allowed by each disruption budget that also protects pods that are not Ready.
     pub(crate) strict_budgets: BTreeMap<ListId, u32>,
@@ -61,11 +61,13 @@ pub struct Observed {
     pub(crate) probes: Option<BTreeMap<NodeId, Finding>>,
     /// The validators whose pod reports the same public key as another pod.
     pub(crate) shared_keys: BTreeMap<NodeId, SharedKey>,
+    /// The machines that have stopped reporting, as inferred from their pods.
     pub(crate) lost_machines: LostMachines,
     /// A summary of the pods of each Horizon and RPC node.
     pub(crate) consumer_pods: BTreeMap<NodeId, ConsumerPods>,
     /// The Horizon and RPC nodes to check for a problem with their volume or release.
     pub(crate) consumers_to_diagnose: Vec<DiagnosticsTarget>,
+    /// The sidecars' latest responses to those checks, for nodes of any type.
     pub(crate) diagnostics: Shared<DiagnosticsByPod>,
     /// The namespaces whose caches may be stale or incomplete.
     pub(crate) unsynced_namespaces: BTreeSet<String>,

@@ -1,11 +1,12 @@
 //! Stores the objects of other applications compactly, next to a reflector store.
 //!
 //! The watches receive many pods, StatefulSets and ConfigMaps that have nothing to do with Stellar. Such an object
-//! matters only once a StellarNode or a peer list takes its name. The very next decision must then see the object
-//! (rule R5), so the cache cannot discard it and fetch it again later.
+//! matters only if its instance label matches a StellarNode's name or, for a ConfigMap, if its name matches a peer
+//! list's. That can happen at any time, and peer discovery's very next decision must then see the object (rule R5). The
+//! cache therefore cannot discard the object and fetch it again later.
 //!
-//! These objects are therefore [packed](Packed) and filed under that name. Until a decision requests the name, they are
-//! not unpacked, and changes to them do not trigger a decision.
+//! Instead, the object is [packed](Packed) and filed under the name that would make it relevant. Until a decision
+//! requests that name, the object is not unpacked, and changes to it do not trigger a decision.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -134,16 +135,17 @@ pub(super) struct PackedStore<K> {
     requested_names: HashSet<NameDigest>,
 }
 
+/// The result of applying a watch event to a [`PackedStore`].
+pub(super) struct RoutedEvent<K> {
+    /// The event to pass on to the reflector store. `None` for an item of a list response that is not kept there.
+    pub(super) store_event: Option<Event<K>>,
+    /// Whether a packed object changed under a name that the latest decision requested.
+    pub(super) changed_requested_object: bool,
+}
+
 impl<K: Resource> PackedStore<K> {
-    /// Applies a watch event to the packed store.
-    ///
-    /// Returns the event to pass on to the reflector store, if any, and whether an object under a requested name
-    /// changed.
-    pub(super) fn route_event(
-        &mut self,
-        event: Event<K>,
-        placement_of: fn(&K) -> Placement,
-    ) -> (Option<Event<K>>, bool) {
+    /// Applies a watch event to the packed store, and returns what remains to be done for the reflector store.
+    pub(super) fn route_event(&mut self, event: Event<K>, placement_of: fn(&K) -> Placement) -> RoutedEvent<K> {
         let old_name = match &event {
             Event::Apply(object) | Event::Delete(object) => self.current.remove(object.meta()),
             Event::Init | Event::InitApply(_) | Event::InitDone => None,
@@ -177,7 +179,10 @@ impl<K: Resource> PackedStore<K> {
             Event::Delete(_) => Some(event),
         };
 
-        (store_event, self.is_requested(old_name) || self.is_requested(new_name))
+        RoutedEvent {
+            store_event,
+            changed_requested_object: self.is_requested(old_name) || self.is_requested(new_name),
+        }
     }
 
     fn is_requested(&self, name: Option<NameDigest>) -> bool {
@@ -253,7 +258,7 @@ impl<K> Contents<K> {
 #[derive(Debug)]
 struct Entry<K> {
     packed: Packed,
-    /// The object, once it has been requested. It is kept because snapshots treat a new address as a change.
+    /// The object, once it has been requested. The `Arc` is reused, because snapshots detect changes by its address.
     unpacked: Option<Arc<K>>,
 }
 

@@ -183,7 +183,7 @@ proptest! {
             };
             for event in events {
                 all.apply_watcher_event(&event);
-                if let (Some(event), _) = cache.lock().route_event(event, Pod::placement) {
+                if let Some(event) = cache.lock().route_event(event, Pod::placement).store_event {
                     writer.apply_watcher_event(&event);
                 }
             }

@@ -31,7 +31,7 @@ pub(super) fn for_validator(node: &StellarNode, network: &Network, pod: &Pod) ->
     Some(target)
 }
 
-/// Returns a target for each Horizon or RPC node with a pod that is not Ready. Of several, the first by name is used.
+/// Returns a target for each Horizon or RPC node that has an unready pod. Only its first such pod, by name, is checked.
 pub(super) fn for_consumers(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>]) -> Vec<DiagnosticsTarget> {
     let unready_pods = LazyCell::new(|| {
         let mut by_node: BTreeMap<_, Vec<&Pod>> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Reads how far a validator's pod has got in its start on a private network.
+//! Reads the progress of a validator's pod while it starts on a private network.
 //!
 //! A pod whose volume is unverified must not run stellar-core without permission. The exchange has three steps:
 //!
@@ -28,7 +28,7 @@ pub(super) fn init_container_statuses(pod: &Pod) -> impl Iterator<Item = &Contai
         .flatten()
 }
 
-/// Returns `true` if the pod has run `render-config`. That shows that the operator built it, with a `health` sidecar.
+/// Returns `true` if the pod has a `health` sidecar, as every pod does that has run the operator's `render-config`.
 pub(super) fn has_sidecar(pod: &Pod) -> bool {
     init_container_statuses(pod).any(|status| status.name == labels::RENDER_CONTAINER && termination(status).is_some())
 }

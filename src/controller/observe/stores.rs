@@ -10,7 +10,9 @@ use kube::runtime::reflector::Store;
 /// How often an incomplete store is checked.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Returns the store for one part of the operator's scope as a slice, which is empty if the kind is not watched.
+/// Returns the store at `index` as a slice, which is empty if the kind is not watched.
+///
+/// A watched kind has one store for each *part* of the operator's scope: a namespace, or the whole cluster.
 pub(super) fn for_part<S>(stores: &[S], index: usize) -> &[S] {
     stores.get(index..=index).unwrap_or_default()
 }

@@ -145,7 +145,11 @@ fn node_id(object: &impl kube::Resource) -> NodeId {
 /// generated quorum set, the public key, whether a suspended validator may stop yet, and problems that block the pod.
 pub(super) fn node_digest(node: &GuardedNode) -> u64 {
     let parsed = node.0.as_ref().ok();
-    let quorum_state = parsed.map(|node| (node.made_quorum(), public_key(node), awaits_release(node)));
+    let quorum_state = parsed.map(|node| {
+        let generated_quorum = node.made_quorum();
+        let must_keep_running = awaits_release(node);
+        (generated_quorum, public_key(node), must_keep_running)
+    });
     let blocking_problem = parsed.and_then(ProblemReason::find_blocking);
     let consumer_fault = parsed
         .and_then(stored_fault)
@@ -173,7 +177,8 @@ pub(super) fn stateful_set_digest(set: &StatefulSet) -> Option<u64> {
         .map(|owner| (&owner.uid, owner.controller, owner.block_owner_deletion))
         .collect();
 
-    // Only the presence of the membership record matters. Its value changes twice with every new pod address.
+    // For the annotation that records the validator's group membership, a reconcile only needs to know that it exists.
+    // Its value changes twice whenever the pod gets a new address.
     let annotations: Vec<_> = set
         .annotations()
         .iter()

@@ -1,10 +1,12 @@
-//! Builds the records of user-managed nodes: the pods of a user's StatefulSet with the `stellar.org/join` label.
+//! Describes user-managed nodes: the pods of a user's StatefulSet with the `stellar.org/join` label.
 //!
 //! Such a node has no StellarNode, but peer lists and rollouts treat it like any other validator. Its [`Record`] is
 //! pieced together from annotations on the StatefulSet and the pod:
 //!
-//! - The [`AdmissionRecord`] describes what the webhook injected into the pod template, such as the sidecar.
-//! - The [`RecordedStatus`] holds the network, public key and state that the sidecar last reported.
+//! - The [`AdmissionRecord`] (`stellar.org/added`) describes what the webhook injected into the pod template, such as
+//!   the sidecar.
+//! - The [`RecordedStatus`] (`stellar.org/standing`) holds the network, public key and state that the sidecar last
+//!   reported.
 //! - The *hold record* saves the user's update strategy while the StatefulSet is protected. The webhook then sets the
 //!   strategy to `OnDelete`, so that the operator decides when each pod is replaced.
 //!
@@ -51,8 +53,9 @@ use crate::labels;
 use crate::ledger::identity_report::Identity;
 use crate::peers::NodeId;
 
-/// Takes the place of the spec hash in a template's identifier, which therefore changes only when a restart is
-/// requested.
+/// Stands in for the hash of a StellarNode's spec, which a user-managed node does not have.
+///
+/// A pod template is identified by that hash and the latest restart request, so here only a request changes the result.
 ///
 /// The value must not change, because slots store these identifiers.
 const PLACEHOLDER_SPEC_HASH: &str = "guest";
@@ -86,6 +89,7 @@ pub(super) fn records(objects: &Objects, events: &LastEvents<'_>, cache: &Conver
             };
 
             let mut node = node_state(set, Arc::clone(&set_state), ordinal, pod);
+            // A StatefulSet that was scaled to zero stays active until its last pod has ended.
             node.is_active |= !set_pods.is_empty();
 
             let mut record = new_record(to_validator(id, peer_list, set, pod, &node), node);
@@ -228,13 +232,14 @@ fn stateful_set_state(
     ordinals: &PodsByOrdinal,
     claimed_by: Option<String>,
 ) -> UserManagedStatefulSet {
+    // The admission record counts only if it is well formed and was written for this peer list.
     let injected = set
         .admission_record()
         .filter(|record| record.list == peer_list && is_subdomain(peer_list) && record.peer_port != 0);
 
     let has_join_label = set.join_label().is_some();
     let requests_protection = has_join_label && is_true(user_setting(set, labels::PROTECT));
-    // The hold record is void if Kubernetes is free to replace the pods after all.
+    // The hold record counts only while the update strategy really stops Kubernetes from replacing the pods.
     let hold = if leaves_updates_to_a_person(set) {
         set.hold_record()
     } else {
@@ -246,7 +251,7 @@ fn stateful_set_state(
     let is_missing_hold = requests_protection && hold.is_none();
     let is_admitted = injected.is_some() && template_matches_label && !is_missing_hold;
 
-    // Without the admission record, it is unknown which pods the StatefulSet has, so keep all records (rule R5).
+    // Without the admission record, `ordinals` may be incomplete, so no per-pod annotation counts as stale (rule R5).
     let stale_records = if injected.is_some() {
         stale_records(set, ordinals)
     } else {
@@ -318,8 +323,7 @@ fn node_state(
         None => LedgerRetention::Lost,
     };
 
-    // Fall back to the pod, because rolling the StatefulSet back removes an annotation that came with the newer
-    // template.
+    // If the annotation came with an update that was then rolled back, only the pod still has it.
     let accept_data_loss =
         user_setting(set, labels::ACCEPT_DATA_LOSS).or_else(|| pod_annotation(pod, labels::ACCEPT_DATA_LOSS));
 
@@ -415,13 +419,15 @@ fn to_validator(
     let set_workload = convert_workload(set, &id);
     let slot_returned_at = pod_annotation(pod, labels::SLOT_GIVEN_BACK).and_then(|time| time.parse().ok());
     let workload = Workload {
+        // The operator may write to the StatefulSet once the webhook has admitted it.
         ours: set_state.injected.is_some(),
         replicas: i32::from(node.ordinal < set_state.replicas),
         member: member_record(set.annotations(), &record_name(labels::MEMBER, node.ordinal), &id),
         given_back: set_workload.given_back.max(slot_returned_at),
         spec_hash: Some(template::identity(PLACEHOLDER_SPEC_HASH, applied_restart)),
-        // These apply only to StatefulSets that the operator builds. They are cleared in case the user's containers
-        // have the same names, or a former StellarNode has left annotations behind.
+        // The next four fields apply only to StatefulSets that the operator builds. `convert_workload` may have set
+        // them by mistake, if a user's container is called `render-config` or `history`, or if a former StellarNode has
+        // left annotations behind.
         reports: false,
         history: None,
         drift: None,
@@ -429,6 +435,7 @@ fn to_validator(
         ..set_workload
     };
 
+    // The restart slot stores this value, which says whether to delete the pod or to write a new template.
     let desired_template = if node.restarts_by_pod_deletion() {
         DELETE_POD_SPEC_HASH.to_owned()
     } else {
@@ -455,7 +462,9 @@ fn to_validator(
     }
 }
 
-/// Returns a validator that has only a name and a peer list, and is marked as being deleted.
+/// Returns a validator that has only a name and a peer list.
+///
+/// It is marked as being deleted, so that a pod whose StatefulSet is gone cannot be a member of the peer list.
 fn blank_validator(id: NodeId, peer_list: &str, metadata: &ObjectMeta) -> Validator {
     Validator {
         uid: metadata.uid.clone().unwrap_or_default(),
@@ -546,15 +555,16 @@ fn to_snapshot_pod(object: &Pod, node: &UserManagedNode) -> snapshot::Pod {
     } else {
         availability.up_since()
     };
-    pod.silent_since = match pod.voting_since {
+    let not_voting_since = match pod.voting_since {
         Some(_) => None,
         None => recorded_status.map(|status| status.since),
     };
+    pod.silent_since = not_voting_since;
 
     pod
 }
 
-/// Returns the versions of the user-managed nodes on private networks, so that no protocol upgrade leaves them behind.
+/// Returns the versions of the user-managed nodes on private networks, which limit the protocol that can be adopted.
 pub(super) fn node_versions(observed: &Observed) -> Vec<NodeVersion> {
     let mut versions = Vec::new();
     for (validator, _, node) in observed.user_managed_nodes() {
@@ -582,7 +592,7 @@ pub(super) fn node_versions(observed: &Observed) -> Vec<NodeVersion> {
 ///
 /// The result has an entry for each node that is involved, including StellarNodes.
 pub(super) fn shared_keys(observed: &Observed) -> BTreeMap<NodeId, SharedKey> {
-    // Until a pod is ready, the recorded key may be that of its predecessor.
+    // Until a pod is ready, the recorded key may still be that of the pod that it replaced.
     let user_managed: Vec<&Validator> = observed
         .user_managed_nodes()
         .map(|(validator, ..)| validator)
@@ -599,6 +609,7 @@ pub(super) fn shared_keys(observed: &Observed) -> BTreeMap<NodeId, SharedKey> {
     let validators = observed.snapshot.validators.iter().map(|validator| &**validator);
     let stellar_nodes = validators.filter(|validator| !observed.roster.is_user_managed(validator));
 
+    // For each network and key, map the name of every pod that uses the key to that pod's node.
     let mut pods_by_key: BTreeMap<_, BTreeMap<String, &NodeId>> = BTreeMap::new();
     for validator in stellar_nodes.chain(user_managed) {
         if let Some(key) = &validator.public_key

@@ -36,7 +36,7 @@ pub(crate) struct VolumeReader(BTreeMap<String, Poller>);
 impl VolumeReader {
     /// Polls exactly these namespaces from now on, and returns the volumes that are known so far.
     ///
-    /// Whenever a poll has a different result, it triggers another decision through `caches`.
+    /// Whenever the result of a poll changes, `caches` is used to wake peer discovery.
     pub(crate) fn follow(&mut self, namespaces: &BTreeSet<&str>, client: &Client, caches: &Arc<Caches>) -> Volumes {
         self.0.retain(|namespace, _| namespaces.contains(namespace.as_str()));
         for &namespace in namespaces {

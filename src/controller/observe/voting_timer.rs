@@ -17,7 +17,7 @@ use crate::controller::model::snapshot::Snapshot;
 pub(crate) struct VotingTimer(Mutex<AHashMap<String, Instant>>);
 
 impl VotingTimer {
-    /// Records which pods are voting, and sets `voted_for` on those whose validator holds a restart slot.
+    /// Records which pods are voting. For each holder of a restart slot, stores the duration in the pod's `voted_for`.
     ///
     /// A pod that has stopped voting or no longer exists is forgotten.
     pub(crate) fn update(&self, snapshot: &mut Snapshot, now: Instant) {

@@ -2,7 +2,10 @@
 //!
 //! Each watch is a task that trims incoming objects, stores them, and wakes peer discovery or the StellarNode
 //! controller if the change is relevant to them. [`Cached`] defines these steps for each kind. Relevance often depends
-//! on the [`Readers`], which are the StellarNodes and user-managed StatefulSets that currently exist.
+//! on the [`KnownNodes`], which are the StellarNodes and user-managed StatefulSets that currently exist.
+//!
+//! Each cache is a [`SplitStore`], which has two halves. The *reflector store* holds the objects that the operator
+//! normally needs. The *packed store* holds those of other applications in a compact form, in case a node needs them.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Debug;
@@ -21,9 +24,9 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::api_of;
+use super::known_nodes::KnownNodes;
 use super::namespaces::{PauseStates, follow_namespaces};
 use super::packed_store::SplitStore;
-use super::readers::Readers;
 use super::triggers::{Digests, Triggers, digest_of};
 use super::trim::Cached;
 use crate::controller::model::scope::ScopePart;
@@ -64,7 +67,7 @@ impl Watches {
         &mut self,
         client: &Client,
         parts: &[ScopePart],
-        readers: &Readers,
+        known_nodes: &KnownNodes,
         config: &watcher::Config,
     ) -> Vec<SplitStore<K>>
     where
@@ -73,15 +76,16 @@ impl Watches {
         let mut caches = Vec::new();
         for (index, part) in parts.iter().enumerate() {
             let events = watcher(api_of(part, client), config.clone());
-            let prerequisites = readers.clone();
+            let nodes_to_await = known_nodes.clone();
             let delayed_events = async move {
+                // Until the nodes have been listed, trimming would mistake their objects for irrelevant ones.
                 if K::DEPENDS_ON_NODES {
-                    prerequisites.wait_for(index).await;
+                    nodes_to_await.wait_for(index).await;
                 }
                 events
             };
 
-            caches.push(self.start(readers, delayed_events.flatten_stream()));
+            caches.push(self.start(known_nodes, delayed_events.flatten_stream()));
         }
         caches
     }
@@ -89,22 +93,22 @@ impl Watches {
     /// Spawns a task that applies `events` to a new cache, and returns that cache.
     pub(crate) fn start<K>(
         &mut self,
-        readers: &Readers,
+        known_nodes: &KnownNodes,
         events: impl Stream<Item = watcher::Result<Event<K>>> + Send + 'static,
     ) -> SplitStore<K>
     where
         K: Cached + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
-        let (reader, mut writer) = store::<K>();
-        let cache = SplitStore::new(reader);
+        let (reflector_store, mut writer) = store::<K>();
+        let cache = SplitStore::new(reflector_store);
 
         let task_cache = cache.clone();
-        let readers = readers.clone();
+        let known_nodes = known_nodes.clone();
         let changed = Arc::clone(&self.changed);
         let triggers = self.triggers.clone();
         let task = async move {
             let mut change_filter = ChangeFilter::default();
-            let mut digests = Digests::default();
+            let mut reconcile_digests = Digests::default();
             let mut outage = Outage::default();
 
             let mut events = pin!(events.default_backoff());
@@ -117,8 +121,8 @@ impl Watches {
                     }
                 };
 
-                let nodes_to_reconcile = digests.update(&event, K::reconcile_digest);
-                let event = trimmed(event, &readers);
+                let nodes_to_reconcile = reconcile_digests.update(&event, K::reconcile_digest);
+                let event = trimmed(event, &known_nodes);
 
                 // If an object has just left its peer list, only its previous version shows that the change matters.
                 let previous = match &event {
@@ -130,16 +134,18 @@ impl Watches {
 
                 // Update both halves of the cache under one lock, because the object may be moving between them.
                 let mut packed_store = task_cache.lock();
-                let (Some(event), is_relevant_packed_object) = packed_store.route_event(event, K::placement) else {
+                let routed = packed_store.route_event(event, K::placement);
+                let Some(store_event) = routed.store_event else {
+                    // The packed store took an item of a list response. Nobody is woken until the list is complete.
                     continue;
                 };
-                writer.apply_watcher_event(&event);
+                writer.apply_watcher_event(&store_event);
                 drop(packed_store);
 
                 triggers.send(nodes_to_reconcile);
-                if change_filter.is_relevant(&event, &readers)
-                    || is_relevant_packed_object
-                    || previous.is_some_and(|previous| previous.concerns(&readers))
+                if change_filter.is_relevant(&store_event, &known_nodes)
+                    || routed.changed_requested_object
+                    || previous.is_some_and(|previous| previous.concerns(&known_nodes))
                 {
                     changed.notify_one();
                 }
@@ -166,9 +172,9 @@ impl Watches {
     }
 }
 
-fn trimmed<K: Cached>(mut event: Event<K>, readers: &Readers) -> Event<K> {
+fn trimmed<K: Cached>(mut event: Event<K>, known_nodes: &KnownNodes) -> Event<K> {
     if let Event::Apply(object) | Event::InitApply(object) = &mut event {
-        object.trim_for_nodes(readers);
+        object.trim_for_nodes(known_nodes);
     }
     event
 }
@@ -181,12 +187,12 @@ struct ChangeFilter(HashMap<String, u64>);
 
 impl ChangeFilter {
     /// Records the event, and returns `true` if it can change a decision.
-    fn is_relevant<K: Cached>(&mut self, event: &Event<K>, readers: &Readers) -> bool {
+    fn is_relevant<K: Cached>(&mut self, event: &Event<K>, known_nodes: &KnownNodes) -> bool {
         let object = match event {
             Event::Apply(object) => object,
             Event::Delete(object) => {
                 self.0.remove(object.meta().uid.as_deref().unwrap_or_default());
-                return object.concerns(readers);
+                return object.concerns(known_nodes);
             }
             Event::Init | Event::InitApply(_) => return false,
             Event::InitDone => return true,
@@ -194,7 +200,7 @@ impl ChangeFilter {
 
         let is_stellar_node = K::kind(&()) == labels::KIND;
         if !is_stellar_node {
-            return object.concerns(readers);
+            return object.concerns(known_nodes);
         }
 
         let metadata = object.meta();
@@ -250,7 +256,7 @@ mod tests {
     async fn a_watch_that_panics_breaks_the_caches() {
         let mut watches = Watches::default();
         let panics = stream::once(ready(())).map(|()| -> watcher::Result<Event<ConfigMap>> { panic!("a defect") });
-        watches.start(&Readers::default(), panics);
+        watches.start(&KnownNodes::default(), panics);
         watches.broken.notified().await;
     }
 
@@ -258,7 +264,7 @@ mod tests {
     async fn a_watch_that_goes_on_keeps_the_caches() {
         let mut watches = Watches::default();
         let events = stream::iter([Ok(Event::<ConfigMap>::Init), Ok(Event::InitDone)]).chain(stream::pending());
-        let store = watches.start(&Readers::default(), events).store;
+        let store = watches.start(&KnownNodes::default(), events).store;
         watches.changed.notified().await;
         store.wait_until_ready().await.unwrap();
         let broken = tokio::time::timeout(Duration::from_millis(10), watches.broken.notified());
@@ -280,9 +286,9 @@ mod tests {
             (condition("Voting"), false),
         ] {
             let mut seen = ChangeFilter::default();
-            seen.is_relevant(&node(&json!({})), &Readers::default());
+            seen.is_relevant(&node(&json!({})), &KnownNodes::default());
             assert_eq!(
-                seen.is_relevant(&node(&status), &Readers::default()),
+                seen.is_relevant(&node(&status), &KnownNodes::default()),
                 is_news,
                 "{status}"
             );

@@ -49,7 +49,8 @@ const PRIVATE_REQUESTS: DefaultRequests = DefaultRequests {
 /// The space reserved for the operator's binary and libraries, which take 36 MiB when copied into a pod's `emptyDir`.
 const BINARY_MIB: u64 = 64;
 
-/// An ephemeral storage limit of at least this size is left alone. The binary fits, and a LimitRange may forbid more.
+/// If a pod's ephemeral storage limits add up to this much, the binary fits. They are then not raised, because a
+/// LimitRange may forbid higher limits.
 const SUFFICIENT_LIMIT_MIB: u64 = 512;
 
 /// The containers that get stellar-core's resources, because they run its image or may restore its ledger.
@@ -84,6 +85,8 @@ pub(super) fn helper_resources(overrides: Option<&ResourceRequirements>) -> Valu
 /// Only the sum matters, so the space is added to the smallest limit.
 pub(super) fn reserve_storage_for_binary(pod_spec: &mut Value) {
     let mut limits = Vec::new();
+    // Collect the limits of the regular containers and native sidecars. No other list in a pod spec has a matching
+    // item.
     for (field, containers) in pod_spec.as_object_mut().into_iter().flatten() {
         for container in containers.as_array_mut().into_iter().flatten() {
             let is_long_running = field == "containers" || container["restartPolicy"] == "Always";
@@ -109,7 +112,8 @@ pub(super) fn reserve_storage_for_binary(pod_spec: &mut Value) {
 ///
 /// Without requests, the validator would be the first pod that a kubelet evicts when memory runs short.
 pub fn request_defaults(stateful_set: &mut Value, network: &Network) {
-    let requests = if network.is_public() {
+    let is_mainnet = network.is_public();
+    let requests = if is_mainnet {
         MAINNET_REQUESTS
     } else if network.is_private() {
         PRIVATE_REQUESTS

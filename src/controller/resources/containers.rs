@@ -30,8 +30,8 @@ pub(super) const CORE_IMAGE: &str = "stellar/stellar-core";
 
 /// Returns the init containers, including the native sidecars, in the order in which they start.
 ///
-/// Backups have no container of their own, because the kubelet divides the space for termination messages, which carry
-/// the pod's reports, by the number of containers.
+/// Backups are handled by existing containers. The kubelet divides a fixed space for termination messages among all
+/// containers, so another container would leave less room for the pod's reports to the operator.
 pub(super) fn init_containers(validator: &ValidatorInput<'_>) -> Vec<Value> {
     let mut containers = vec![render_config(validator)];
     if awaits_quorum_set(validator) {
@@ -57,7 +57,8 @@ pub(super) fn init_containers(validator: &ValidatorInput<'_>) -> Vec<Value> {
 /// `render-config` could block the pod by failing instead, but a healthy first start would then look broken.
 fn awaits_quorum_set(validator: &ValidatorInput<'_>) -> bool {
     let quorum = validator.config.quorum.as_ref();
-    validator.network().is_private() && quorum.is_some_and(|quorum| quorum.made.is_none())
+    let lacks_generated_set = quorum.is_some_and(|quorum| quorum.made.is_none());
+    validator.network().is_private() && lacks_generated_set
 }
 
 fn render_config(validator: &ValidatorInput<'_>) -> Value {
@@ -83,6 +84,7 @@ fn render_config(validator: &ValidatorInput<'_>) -> Value {
         args.extend(core_config::made_quorum_args(quorum));
     }
     if awaits_quorum_set(validator) {
+        // Exit successfully after reporting the public key, and leave the waiting to `await-quorum-set`.
         args.push(pod_paths::SUCCEED_FLAG.to_owned());
     }
 
@@ -131,6 +133,7 @@ pub(super) fn seed_dir<'a>(validator: &'a ValidatorInput<'_>) -> Option<&'a str>
 
 /// Builds the `new-db` container. It exits before stellar-core starts, so its resources do not add to the pod's total.
 fn new_db(validator: &ValidatorInput<'_>) -> Value {
+    // The StellarNode's UID is recorded in an external database to mark its owner.
     let has_external_database = validator.config.database.is_some();
     let uid = if has_external_database {
         validator.owner["uid"].as_str()
@@ -158,6 +161,9 @@ fn new_db(validator: &ValidatorInput<'_>) -> Value {
 }
 
 /// Builds a container that runs one `step` of the `await-ledger` subcommand.
+///
+/// The steps are `hold` (wait for the quorum set), `report` (report the ledger) and `wait` (wait for the start permit).
+/// The last may restore a backup, in which case it gets stellar-core's resources and serves its progress over HTTP.
 fn await_ledger(validator: &ValidatorInput<'_>, name: &str, step: &str) -> Value {
     let peers_as = match validator.config.peers_as() {
         PeersAs::Known => "Known",
@@ -400,6 +406,8 @@ fn backup_credentials(backup: &BackupConfig) -> Option<Value> {
     Some(json!({ "secretRef": { "name": backup.credentials_secret_ref.as_ref()?, "optional": true } }))
 }
 
+/// Passes the Secret's `AWS_REGION` under another name, because on EKS a webhook sets that variable to the cluster's
+/// region.
 fn backup_region(backup: &BackupConfig) -> Option<Value> {
     let key = json!({ "name": backup.credentials_secret_ref.as_ref()?, "key": "AWS_REGION", "optional": true });
     Some(secret_env(REGION_ENV, &key))
@@ -433,7 +441,8 @@ enum Access {
 
 /// Mounts the directory that holds the copy of the operator's binary.
 ///
-/// The rest of the volume stays hidden. It is the `HOME` of the user's commands, which may store credentials there.
+/// The rest of the `/tmp` volume stays hidden. It is the `HOME` of the user's archive commands, which may store
+/// credentials there.
 fn program_mount(access: Access) -> Value {
     without_empty(json!({
         "name": TMP_VOLUME,

@@ -36,6 +36,7 @@ pub(crate) fn hash_spec(spec: &StellarNodeSpec, added: &AddedSpec) -> String {
     embed_added_fields(&mut spec, added);
     normalise_spec(&mut spec);
 
+    // The pod settings are encoded separately, because their false and empty values do affect the pod.
     let pod_fingerprint = pod_settings::fingerprint(&std::mem::take(&mut spec.pod));
     let mut value = serde_json::to_value(&spec).unwrap_or_default();
     if let Value::Object(fields) = &mut value {
@@ -201,6 +202,7 @@ fn normalise_validator(config: &mut ValidatorConfig) {
 }
 
 fn normalise_horizon(config: &mut HorizonConfig) {
+    // This field is accepted but has no effect.
     config.ingest_workers = None;
     clear_if_default(&mut config.database_secret_key, labels::DATABASE_URL_KEY);
 
@@ -211,6 +213,7 @@ fn normalise_horizon(config: &mut HorizonConfig) {
 }
 
 fn normalise_rpc(config: &mut SorobanConfig) {
+    // This field is accepted but has no effect.
     config.enable_preflight = None;
 }
 

@@ -46,7 +46,8 @@ pub use crate::released::{build, check, spec_hash};
 
 /// The user ID of the stellar/quickstart image. The official images would otherwise run as root.
 ///
-/// Rootless container engines usually map only 65,536 users, but the ID cannot change because it owns existing volumes.
+/// The ID is too high for rootless container engines, which usually map only 65,536 users. It cannot be changed,
+/// because it owns the files on existing volumes.
 const STELLAR_UID: i64 = 10_011_001;
 
 /// The reason why a StellarNode's objects cannot be built.
@@ -187,8 +188,8 @@ pub(crate) fn build_validator(node: Node<'_>, settings: &BuildSettings) -> Resul
 
 /// Copies the fields that an update must not change from the stored StatefulSet into `desired`.
 ///
-/// These are the default resource requests, the volume's name and the fields that Kubernetes treats as immutable
-/// (`ValidateStatefulSetUpdate`). In particular, the PVC template keeps its original size after the PVC has grown.
+/// These are the default resource requests, the `stellar.org/volume` annotation and the fields that Kubernetes treats
+/// as immutable (`ValidateStatefulSetUpdate`). In particular, the PVC template keeps its size after the PVC has grown.
 pub fn keep_what_never_changes(desired: &mut Value, stored: &StatefulSet) {
     compute::keep_default_requests(desired, stored);
     if let Some(name) = stored_volume_name(stored) {
@@ -252,8 +253,8 @@ pub(crate) fn user_managed_disruption_budget(list: &str, min_available: u32) -> 
     budget["spec"] = json!({
         "minAvailable": min_available,
         "selector": { "matchLabels": { labels::PEERS: labels::peers_value(list) } },
-        // A user-managed pod may be voting without being Ready. With a minimum of zero, however, the strict policy
-        // would never allow such a pod to be evicted.
+        // The strict policy also protects unready pods, because a user-managed pod may be voting without being Ready.
+        // It is not used with a minimum of zero, where Kubernetes would never allow such a pod to be evicted.
         "unhealthyPodEvictionPolicy": if min_available > 0 { labels::STRICT_EVICTION } else { "AlwaysAllow" },
     });
     budget["metadata"]["annotations"] = json!({ "kubernetes.io/description":

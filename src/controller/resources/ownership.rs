@@ -8,7 +8,7 @@ use kube::{Resource as _, ResourceExt as _};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{holds, object_labels, stateful_set, without_type};
+use super::{holds as contains_fields, object_labels, stateful_set, without_type};
 use crate::crd::StellarNode;
 use crate::kubernetes::stored::is_ours;
 use crate::kubernetes::watched::StatefulSet;
@@ -48,7 +48,7 @@ where
     check_ours(read)?;
     check_owner(read, desired)?;
 
-    let is_up_to_date = serde_json::to_value(read).is_ok_and(|actual| holds(&actual, &without_type(desired)));
+    let is_up_to_date = serde_json::to_value(read).is_ok_and(|actual| contains_fields(&actual, &without_type(desired)));
     Ok(!is_up_to_date)
 }
 
@@ -113,7 +113,7 @@ pub fn belonging(
     }
 
     let labels = object_labels(&node.name_any(), labels::VALIDATOR);
-    if owners.contains(&node_ref) && holds(&json!(stored.labels()), &labels) {
+    if owners.contains(&node_ref) && contains_fields(&json!(stored.labels()), &labels) {
         return Ok(None);
     }
 
@@ -134,7 +134,12 @@ pub fn is_convertible(stored: &StatefulSet, node: &StellarNode) -> bool {
     let would_run_second_core = containers.any(|container| {
         container.name != labels::CORE_CONTAINER && labels::CORE_CONTAINERS.contains(&container.name.as_str())
     });
-    if would_run_second_core || belonging(stored, node).is_err() {
+    if would_run_second_core {
+        return false;
+    }
+
+    let has_other_controller = belonging(stored, node).is_err();
+    if has_other_controller {
         return false;
     }
 

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use super::holds;
+use super::holds as contains_fields;
 use crate::crd::{RetentionPolicy, StorageConfig};
 use crate::kubernetes::quantity::Quantity;
 
@@ -114,5 +114,5 @@ fn has_desired_metadata(stored: &PersistentVolumeClaim, desired: &Value, owner_u
     let actual = json!(stored.metadata);
     ["labels", "annotations"]
         .into_iter()
-        .all(|field| desired[field].is_null() || holds(&actual[field], &desired[field]))
+        .all(|field| desired[field].is_null() || contains_fields(&actual[field], &desired[field]))
 }

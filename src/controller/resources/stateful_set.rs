@@ -15,8 +15,8 @@ use crate::labels::{self, BASE_VOLUME, CONFIG_VOLUME, DATA_VOLUME, PEERS_VOLUME,
 /// `DefaultTimeoutStopSec` (stellar/packages, `stellar-core.service`).
 const TERMINATION_GRACE_SECONDS: i64 = 90;
 
-/// The size limit of the in-memory config volume, which could otherwise use all of the machine's memory. It fits a
-/// `stellar-core.cfg` with about 100,000 peers twice, as is needed while the file is being replaced.
+/// The size limit of the in-memory config volume, which could otherwise use all of the machine's memory. Two copies of
+/// `stellar-core.cfg` exist while the file is being replaced, and both fit with about 100,000 peers each.
 const CONFIG_SIZE_LIMIT: &str = "16Mi";
 
 pub(super) fn build(validator: &ValidatorInput<'_>) -> Value {
@@ -33,7 +33,8 @@ pub(super) fn build(validator: &ValidatorInput<'_>) -> Value {
             // Under OrderedReady Kubernetes never replaces a pod that is not Ready.
             "podManagementPolicy": "Parallel",
             // Without `rollingUpdate`, Kubernetes takes a new pod's revision from the StatefulSet's status, which may
-            // be stale and bring the old revision back (`newVersionedStatefulSetPod`). Users may set the partition.
+            // be stale and bring the old revision back (`newVersionedStatefulSetPod`). The object is left empty, so
+            // that users can set its `partition`.
             "updateStrategy": { "type": "RollingUpdate", "rollingUpdate": {} },
             "selector": { "matchLabels": selector(&validator.name) },
             // With `Delete`, deleting the StatefulSet by hand would also delete the PVC.
@@ -95,6 +96,7 @@ fn pod_annotations(validator: &ValidatorInput<'_>) -> BTreeMap<String, String> {
         annotations.insert(labels::RESTART.to_owned(), restart.clone());
     }
 
+    // These are defaults, which do not replace a value that is already set.
     for (name, value) in [
         (labels::DEFAULT_CONTAINER, labels::CORE_CONTAINER.to_owned()),
         (labels::SAFE_TO_EVICT, [CONFIG_VOLUME, TMP_VOLUME].join(",")),
@@ -158,8 +160,8 @@ fn pod_labels(validator: &ValidatorInput<'_>) -> Value {
 
 /// Returns a preference that spreads the validators of a namespace across machines and zones.
 ///
-/// The scheduler's default spreading works only within a StatefulSet, and each validator has its own. A zonal volume
-/// then makes the first placement permanent.
+/// The scheduler's default spreading works only within a StatefulSet, and each validator has its own StatefulSet. The
+/// first placement matters, because a zonal volume ties the pod to that zone for good.
 fn anti_affinity(validator: &ValidatorInput<'_>) -> Value {
     let terms = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"].map(|topology| {
         json!({

@@ -1,7 +1,8 @@
 //! Reads and writes the `stellar.org/volume` annotation in a validator's pod template.
 //!
-//! On a private network, a starting pod compares this name with a marker on its data volume. If they differ, the pod
-//! treats the volume as unverified and waits for a start permit. The operator forces that check by choosing a new name.
+//! The annotation holds the *volume name*, a token that the operator chooses. On a private network, a starting pod
+//! compares it with a marker file on its data volume. If they differ, the pod treats the volume as unverified and waits
+//! for a start permit. The operator can therefore have a volume verified by choosing a new name.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use serde_json::{Value, json};

@@ -58,7 +58,7 @@ impl StatusCache {
         }
     }
 
-    /// Returns `node` with the newest known status, which is its own, the latest write's or the watch cache's.
+    /// Returns `node` with the newest of three statuses: the one passed in, the latest written, and the watch cache's.
     pub fn freshest<'a>(&self, node: &'a StellarNode) -> Cow<'a, StellarNode> {
         let written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
         let mut freshest = Cow::Borrowed(node);

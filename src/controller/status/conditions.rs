@@ -26,7 +26,8 @@ impl Condition<'_> {
 
 /// Returns `true` if applying `desired` would leave the stored conditions unchanged.
 ///
-/// `owns` tells which condition types belong to the caller's field manager. An apply removes those that it omits.
+/// `owns` tells which condition types belong to the caller's field manager. If a stored condition of such a type is
+/// missing from `desired`, a server-side apply would remove it.
 pub(super) fn are_stored(
     desired: &[Condition<'_>],
     stored: &[crd::Condition],

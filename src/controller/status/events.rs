@@ -80,8 +80,9 @@ impl Events {
         (Self { caches, queue }, Reporting { recorder, receiver })
     }
 
-    /// Logs each new warning among these conditions and queues an Event for it. A warning is new unless the node's
-    /// status already has its reason.
+    /// Logs each new warning among these conditions and queues an Event for it.
+    ///
+    /// A warning is new unless the node's status already has a condition with the same type and reason.
     pub fn warn_of(&self, node: &StellarNode, conditions: &[Finding]) {
         self.warn(node, conditions.iter().map(Condition::from));
     }
@@ -128,6 +129,7 @@ impl Events {
             return;
         };
 
+        // If each pod of the StatefulSet is a separate node, `id` is named after the pod.
         let is_one_of_several_pods = set.name_any() != id.name;
         if is_one_of_several_pods && let Some((name, ordinal)) = split_pod_name(&id.name) {
             // Each pod needs its own action, because Events with the same action are merged and show only the first

@@ -119,7 +119,8 @@ pub fn unreadable_part(invalid: &InvalidObject, stored: &Value, now: Timestamp) 
     // The status itself may be what cannot be parsed.
     let stored_conditions: Vec<crd::Condition> =
         serde_json::from_value(stored["conditions"].clone()).unwrap_or_default();
-    // The node's type is unknown, so it is treated as a validator. Peer discovery writes nothing to such a node.
+    // The node's type is unknown. It only decides which conditions belong to peer discovery, which writes nothing to
+    // an unparsable node, so the node is simply treated as a validator.
     if are_conditions_current(&stored_conditions, &desired, NodeType::Validator, generation) {
         return None;
     }

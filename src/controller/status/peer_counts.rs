@@ -16,7 +16,7 @@ pub(super) const COUNT_WRITE_INTERVAL: Duration = Duration::from_secs(5);
 /// Once the counts are steady, the rate rises if necessary so that all of them are written in about this many seconds.
 const CATCH_UP_SECONDS: usize = 128;
 
-/// How long the counts must stay unchanged to be steady. While a group is growing, each write is soon outdated again.
+/// How long the counts must stay unchanged to be steady. Writing faster any earlier would be wasted on a growing group.
 const STEADY_AFTER: Duration = Duration::from_secs(30);
 
 /// Decides how many count-only writes each round of the status writer may make.

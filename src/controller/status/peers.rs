@@ -51,14 +51,14 @@ pub struct PeersReport {
     /// Whether this report is responsible for the `Reconciling` and `Stalled` conditions. It is not if another operator
     /// manages the StellarNodes.
     pub tells_progress: bool,
-    /// The value for `status.observedGeneration`, which is the generation that the StellarNode controller has also
-    /// handled. `None` if another operator manages the StellarNodes.
+    /// The value for `status.observedGeneration`: the generation that the StellarNode controller last reconciled.
+    /// `None` if another operator manages the StellarNodes.
     pub observed: Option<i64>,
 }
 
 /// Returns a report for every validator that uses the group's peer list, even if it is on the wrong network.
 ///
-/// `connected` says whether all members can reach each other.
+/// `plans` is keyed by the short hash of each network. `connected` says whether all members can reach each other.
 pub fn of_group(
     snapshot: &Snapshot,
     options: &Options,
@@ -90,8 +90,8 @@ pub(crate) fn group_reports(
         let slot_plan = plans.get(network);
         let lease = snapshot.slots.get(network);
 
-        let needs = needs.get(&validator.id).map(Vec::as_slice).unwrap_or_default();
-        let needs = apply_hold(needs, holds.get(&validator.id));
+        let validator_needs = needs.get(&validator.id).map(Vec::as_slice).unwrap_or_default();
+        let validator_needs = apply_hold(validator_needs, holds.get(&validator.id));
         let left_behind_from = validator.left_behind_from(snapshot.now, options.catch_up);
 
         let reporter = Reporter {
@@ -100,7 +100,7 @@ pub(crate) fn group_reports(
             reconnection: if connected { None } else { Some(reconnection.as_str()) },
             catch_up_deadline: validator.catches_up_until(snapshot.now, options.catch_up),
             is_left_behind: left_behind_from.is_some_and(|from| from <= snapshot.now),
-            needs: &needs,
+            needs: &validator_needs,
             slot: slot_state(validator, lease, slot_plan, snapshot.now),
             pause: wait_if_paused(snapshot, validator),
             slot_plan,
@@ -111,17 +111,21 @@ pub(crate) fn group_reports(
         if !options.no_node_controller {
             let has_slot = reporter.slot.is_held;
             let progress =
-                readiness::validator_condition(snapshot.now, validator, &report.conditions, &needs, has_slot);
+                readiness::validator_condition(snapshot.now, validator, &report.conditions, &validator_needs, has_slot);
             report.conditions.extend(progress);
             report.tells_progress = true;
-            report.observed = validator.verdict.observed;
+
+            let last_reconciled_generation = validator.verdict.observed;
+            report.observed = last_reconciled_generation;
         }
 
         (validator.id.clone(), report)
     })
 }
 
-/// Attaches the gate's reason for waiting to the need that the gate examined: the first that has no wait of its own.
+/// Returns `needs` with the gate's hold, if any, recorded as a wait.
+///
+/// The gate examines the first need that is not already waiting for something else, so the hold belongs to that need.
 fn apply_hold<'a>(needs: &'a [Need], hold: Option<&Hold>) -> Cow<'a, [Need]> {
     let mut needs = Cow::Borrowed(needs);
     if let Some(hold) = hold
@@ -213,12 +217,13 @@ impl Reporter<'_> {
         let validator = self.validator;
 
         // A validator whose public key is already known gets no StatefulSet until the quorum set has been generated.
+        // `made_quorum` is set if the spec requests a generated set, and `present` once that set exists.
         let awaits_quorum_set = validator
             .made_quorum
             .as_ref()
             .is_some_and(|quorum| quorum.present.is_none());
-        if awaits_quorum_set && validator.workload.is_none() && validator.public_key.is_some() && validator.is_wanted()
-        {
+        let is_active = validator.is_wanted();
+        if awaits_quorum_set && validator.workload.is_none() && validator.public_key.is_some() && is_active {
             let message = "the pod will be created once the group's quorum set has been generated";
             return Some(Finding::new(PodBlocked::AwaitsQuorumSet, true, message));
         }
@@ -278,8 +283,9 @@ impl Reporter<'_> {
 
     /// Returns `true` if the validator's pod is not yet ready and its membership has not been recorded anywhere.
     ///
-    /// Such a validator can already be listed by its DNS name, but must not be reported as `Joined`. The status serves
-    /// as a fallback for the StatefulSet's membership record, and would be read back as a member that has voted.
+    /// Such a validator can already be on the peer list under its DNS name, but must not be reported as `Joined`. When
+    /// a StatefulSet has no membership record, the operator rebuilds the record from the `Joined` condition (`mirror`),
+    /// and would wrongly conclude that this validator has voted.
     fn awaits_member_record(&self) -> bool {
         let workload = self.validator.workload.as_ref();
         let is_missing_from_stateful_set = workload.is_some_and(|workload| workload.ours && workload.member.is_none());
@@ -333,6 +339,7 @@ impl Reporter<'_> {
 
     fn voting(&self) -> Finding {
         if self.validator.is_voting() {
+            // `reports` is true if the operator built the pod template, and with it the readiness probe.
             let has_operator_probe = self.validator.workload.as_ref().is_none_or(|workload| workload.reports);
             let message = if has_operator_probe {
                 "the pod is Ready"
@@ -531,8 +538,8 @@ impl ExpectedStart {
 
 /// Returns the last address of a member that has lost its pod, and the time of the loss.
 ///
-/// The status needs these only if they could otherwise be forgotten. The StatefulSet records both but may be deleted,
-/// and the peer list drops the address after a grace period.
+/// Returns `None` while the peer list still has the address and the operator's StatefulSet records the loss. Otherwise
+/// the status keeps a copy, because the list drops the address after a grace period and the StatefulSet may be deleted.
 fn lost_address(member: &Member<'_>) -> Option<LostAddress> {
     let workload = member.validator.workload.as_ref();
     if member.address.is_some() && workload.is_some_and(|workload| workload.ours) {

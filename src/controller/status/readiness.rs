@@ -21,8 +21,8 @@ pub(super) fn consumer_condition(findings: &[Finding]) -> Option<Finding> {
     progress_condition(Progress::found(findings))
 }
 
-/// Returns the fault that peer discovery has found in a Horizon or RPC node, and the time from which it stalls the
-/// node.
+/// Returns the fault that peer discovery has found in a Horizon or RPC node, and the time at which the node becomes
+/// `Stalled` if the fault persists.
 pub(crate) fn consumer_stall(node: &StellarNode) -> Option<(Condition<'_>, Timestamp)> {
     let (fault, mut since) = stored_fault(node)?;
 
@@ -46,6 +46,7 @@ pub(crate) fn pod_matches_spec(validator: &Validator, findings: &[Finding]) -> b
     }
 
     let Some(pod) = &validator.pod else { return true };
+    // The pod's revision can be judged only after the StatefulSet controller has `observed` the latest spec.
     let workload = validator.workload.as_ref();
     workload.is_some_and(|workload| workload.observed && !workload.is_outdated(pod))
 }
@@ -82,6 +83,8 @@ pub(super) fn validator_condition(
         return progress_condition(controller_progress);
     }
 
+    // A blocker that `warns` is not expected to clear by itself. It stalls the validator after a grace period, or at
+    // once if it is unknown when the pod stopped voting, for example because there is no pod.
     let is_pod_current = pod_matches_spec(validator, findings);
     if let Some(blocked) = find(findings, ConditionType::PodBlocked)
         && blocked.warns

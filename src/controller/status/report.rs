@@ -22,8 +22,8 @@ use crate::crd::{AddedStatus, NodeType, PeersStatus, RecoveryStatus, StellarNode
 /// The types of the progress condition. Its reason names the condition that has the details.
 const PROGRESS_TYPES: [ConditionType; 2] = [ConditionType::Reconciling, ConditionType::Stalled];
 
-/// Conditions that do not always stall a validator. [`readiness`](super::readiness) has already decided whether they
-/// do.
+/// Conditions that stall a validator only in some cases. [`readiness`](super::readiness) has already taken them into
+/// account for the progress condition in [`Report::base`].
 const JUDGED_BY_READINESS: [ConditionType; 2] = [ConditionType::PodBlocked, ConditionType::RolloutStalled];
 
 /// Peer discovery's whole part of a node's status. Applying it removes any field or condition that it omits.
@@ -40,7 +40,8 @@ pub(crate) struct Report {
     pub(crate) has_foreign_probe: bool,
     /// The status fields that the released `StellarNode` type lacks.
     pub(crate) added: AddedStatus,
-    /// The `status.recovery` on which the decision was based.
+    /// The `status.recovery` that peer discovery saw when it made this report. The writer uses it to detect a stale
+    /// report.
     pub(crate) observed_recovery: Option<RecoveryStatus>,
 }
 
@@ -62,10 +63,12 @@ impl From<PeersReport> for Report {
 impl Report {
     /// Returns all conditions, with the progress condition last.
     pub(crate) fn conditions(&self) -> Vec<Condition<'_>> {
+        // Set the rollout's progress condition aside, because another source may have a more severe one.
         let mut conditions = Vec::new();
         let mut rollout_progress = None;
         for finding in &self.base.conditions {
             let mut condition = Condition::from(finding);
+            // Report `Voting=True` as `Unknown` if the pod's probe does not prove it.
             if self.has_foreign_probe
                 && let Some(unverified) = condition.as_unverified_voting()
             {
@@ -79,8 +82,8 @@ impl Report {
             }
         }
 
-        // A pending restart has the same reason whether or not it needs the user. Only the progress condition shows
-        // the difference, so its severity is passed on to the condition that it names.
+        // Raise the severity of the condition that the progress condition names. For example, `PeersReady` has the
+        // reason `RestartPending` whether or not the restart needs the user, and only `Stalled` shows the difference.
         if let Some(progress) = rollout_progress {
             for condition in &mut conditions {
                 if condition.r#type == progress.reason {
@@ -92,15 +95,20 @@ impl Report {
         conditions.extend(self.ledger.iter().map(Condition::from));
         conditions.extend(self.upgraded.iter().map(Condition::from));
         conditions.extend(self.problems.iter().map(Condition::from));
-        if self.base.tells_progress {
+        if self.owns_progress_condition() {
             conditions.extend(self.overall_progress(&conditions, rollout_progress));
         }
 
         conditions
     }
 
-    /// Returns the most severe progress condition. Ties go to the ledger, then to the rollout, and then to other
-    /// faults.
+    /// Returns `true` if peer discovery writes this node's progress condition. For a Horizon or RPC node, or a node
+    /// that another operator manages, it does not.
+    fn owns_progress_condition(&self) -> bool {
+        self.base.tells_progress
+    }
+
+    /// Returns the most severe progress condition. Ties go to the ledger, then the rollout, then other faults.
     fn overall_progress<'a>(
         &'a self,
         conditions: &[Condition<'a>],
@@ -142,9 +150,10 @@ impl Report {
     /// Returns `true` if the node's status, whose extra fields are in `added`, already matches this report.
     pub(crate) fn is_stored(&self, node: &StellarNode, added: &AddedStatus) -> bool {
         let stored = stored_status(node);
+        let observed_generation = self.base.observed;
         let are_fields_current = *added == self.added
             && stored.peers.as_ref() == self.peers(node)
-            && (self.base.observed.is_none() || stored.observed_generation == self.base.observed);
+            && (observed_generation.is_none() || stored.observed_generation == observed_generation);
         if !are_fields_current {
             return false;
         }
@@ -156,7 +165,7 @@ impl Report {
 
     /// Returns `true` if conditions of this type belong to peer discovery's part of the status.
     fn owns_condition(&self, condition_type: &str, node_type: NodeType) -> bool {
-        if !self.base.tells_progress && is_one_of(condition_type, &PROGRESS_TYPES) {
+        if !self.owns_progress_condition() && is_one_of(condition_type, &PROGRESS_TYPES) {
             return false;
         }
 

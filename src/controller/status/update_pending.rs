@@ -14,13 +14,13 @@ pub(super) struct SlotState<'a> {
     pub(super) is_held: bool,
     /// Whether the slot is only for reloading the peer list. Such a restart keeps the current pod template.
     pub(super) is_for_peers: bool,
-    /// Whether the validator's previous slot ended without a successful write, and this slot has had none yet either.
+    /// Whether the operator failed to start the restart in the previous slot, and has not yet succeeded in this slot.
     pub(super) is_retrying_write: bool,
     /// Why the validator has not been given a slot.
     pub(super) wait_reason: Option<&'a str>,
 }
 
-/// Returns the condition.
+/// Returns the validator's `UpdatePending` condition.
 ///
 /// `needs` are the validator's reasons to restart, and `pause` is set if its restarts are paused. `halt_suffix` is
 /// appended to messages about an ongoing restart. It is empty unless that restart halts the network.
@@ -60,7 +60,8 @@ pub(super) fn condition(
         }
         None => slot.wait_reason.unwrap_or("waiting for a restart slot").to_owned(),
     };
-    let message = format!("{}; {wait}", template::reason(validator));
+    let cause_of_update = template::reason(validator);
+    let message = format!("{cause_of_update}; {wait}");
     if has_drifted {
         return Finding::new(UpdatePending::Drifted, true, message).warning();
     }

@@ -74,7 +74,8 @@ impl Running<'_> {
     fn ready(&self) -> Finding {
         let is_rolled_out = self.progressing().reason == Progressing::RolloutComplete.into();
 
-        if awaits_release(self.node) {
+        let is_suspension_delayed = awaits_release(self.node);
+        if is_suspension_delayed {
             let message = "the validator is suspended, and will stop once its group can keep a quorum without it";
             Finding::new(Ready::Suspended, false, message)
         } else if self.node.spec.suspended {
@@ -111,10 +112,11 @@ impl Running<'_> {
         let config = self.node.spec.validator_config.as_ref()?;
         let network = Network::parse(&self.node.spec.network);
 
-        let is_archive_missing = runs(stored)
-            && core_config::publishes(config, &network) == Publish::Volume
-            && built_from(stored) == Some(self.spec_hash)
-            && !serves_history(stored);
+        let has_or_needs_pod = runs(stored);
+        let should_serve_history = has_or_needs_pod && core_config::publishes(config, &network) == Publish::Volume;
+        // If the spec has changed, the pending update adds the archive anyway.
+        let is_spec_applied = built_from(stored) == Some(self.spec_hash);
+        let is_archive_missing = should_serve_history && is_spec_applied && !serves_history(stored);
         if !is_archive_missing {
             return None;
         }

@@ -145,6 +145,8 @@ impl StatusWriter {
     }
 
     /// Writes all reports, starting at `offset` and wrapping around. At most `count_quota` writes are count-only.
+    ///
+    /// `settled` holds the previous round's up-to-date nodes, and is replaced with this round's.
     async fn write_round<T>(
         &self,
         reports: &CompleteReports,
@@ -173,8 +175,7 @@ impl StatusWriter {
                     return (node, Outcome::Superseded);
                 }
 
-                // Boxing keeps the enclosing future small, which matters because one is created up front for every
-                // node.
+                // Every node's future is created up front, so boxing the write keeps them small.
                 let write = Box::pin(self.write(id, report, count_quota));
                 // A panic in one write must not prevent the others.
                 let outcome = survive(write).await.unwrap_or_else(|| {
@@ -207,23 +208,24 @@ impl StatusWriter {
         };
 
         let node = &*self.status_cache.freshest(node);
-        let added = self.status_cache.freshest_added(&cached);
-        let report = with_newest_state(node, &added, report);
+        let stored_added = self.status_cache.freshest_added(&cached);
+        let report = with_newest_state(node, &stored_added, report);
 
-        // Fields that an earlier release's field managers own have to be taken over, even if their values are correct.
+        // If field managers of an earlier release still own part of the status, write even if nothing has changed, so
+        // that the current manager takes their fields over.
         if cached.former_managers.is_empty() {
-            if report.is_stored(node, &added) {
+            if report.is_stored(node, &stored_added) {
                 return Outcome::Unchanged;
             }
-            if report.is_stored_except_peer_count(node, &added) && !try_consume(count_quota) {
+            if report.is_stored_except_peer_count(node, &stored_added) && !try_consume(count_quota) {
                 return Outcome::Postponed;
             }
         }
 
         // Later decisions depend on the generated quorum set and the recovery state. A former leader may still be
-        // working from a stale cache, and the precondition stops it from overwriting newer values.
+        // working from a stale cache, so such a write requires the resource version to be unchanged.
         let has_durable_state =
-            uses_generated_quorum(node) || report.added.recovery.is_some() || added.recovery.is_some();
+            uses_generated_quorum(node) || report.added.recovery.is_some() || stored_added.recovery.is_some();
         let expected_version = if has_durable_state {
             node.metadata.resource_version.as_deref()
         } else {
@@ -258,8 +260,9 @@ impl StatusWriter {
 
     /// Releases the fields that an earlier release's field managers own, and then passes `write_result` on.
     ///
-    /// This comes after the status write, so that a condition is never missing in between. It also runs if the write
-    /// was rejected as invalid, which can happen when it removes a condition whose key a former manager still owns.
+    /// This comes after the status write, because releasing a condition first would briefly remove it. It also runs if
+    /// the write was rejected as invalid. That can happen when the write removes a condition that a former manager
+    /// partly owns, and the retry can then succeed only after the release.
     async fn release_former_managers(
         &self,
         node: &StellarNode,
@@ -296,6 +299,7 @@ fn uses_generated_quorum(node: &StellarNode) -> bool {
 fn with_newest_state<'a>(node: &StellarNode, added: &AddedStatus, report: &'a Report) -> Cow<'a, Report> {
     let mut report = Cow::Borrowed(report);
 
+    // The stored state is newer if it is neither what the decision saw nor what the decision wants to write.
     let has_recovery_moved_on = added.recovery != report.observed_recovery && added.recovery != report.added.recovery;
     if has_recovery_moved_on {
         let report = report.to_mut();

@@ -25,9 +25,9 @@ use kube::{Resource, ResourceExt as _};
 
 use super::blocked::is_container_blocked;
 use super::cached_node::CachedNode;
+use super::known_nodes::KnownNodes;
 use super::namespaces::is_paused;
 use super::packed_store::Placement;
-use super::readers::Readers;
 use super::starts::{awaits_checkpoint, init_container_statuses};
 use super::triggers;
 use crate::controller::exclusivity::seeds::seeds_of;
@@ -46,12 +46,12 @@ use template::{
     truncate_message,
 };
 
-/// The length at which annotations are cut off. The longest that the operator writes to a StatefulSet is a third of
-/// this.
+/// The length at which annotations are cut off: three times the longest that the operator writes to a StatefulSet.
 pub(crate) const MAX_ANNOTATION_LEN: usize = 1024;
 
-/// The maximum number of containers to keep per pod, not counting well-known ones, and of ports and seeds per
-/// container.
+/// The limit for each list in a cached pod: its containers, and each container's ports and seed variables.
+///
+/// Containers that the operator recognises, such as stellar-core's, are counted separately from the others.
 pub(crate) const MAX_ENTRIES: usize = 64;
 
 const KEPT_LABELS: [&str; 9] = [
@@ -78,7 +78,7 @@ const MAX_PARSE_ERROR_CHARS: usize = 1024;
 
 /// Describes how the objects of one kind are cached.
 ///
-/// [`Readers`] gives access to the nodes that the operator looks after: StellarNodes and user-managed StatefulSets.
+/// [`KnownNodes`] gives access to the nodes that the operator looks after: StellarNodes and user-managed StatefulSets.
 pub(crate) trait Cached: Resource<DynamicType = ()> {
     /// Whether trimming depends on which nodes exist. If so, the watch starts only once their caches are complete.
     const DEPENDS_ON_NODES: bool = false;
@@ -90,11 +90,12 @@ pub(crate) trait Cached: Resource<DynamicType = ()> {
     fn trim(&mut self);
 
     /// Like [`trim`](Self::trim), but may drop more if the object is irrelevant to all nodes.
-    fn trim_for_nodes(&mut self, _readers: &Readers) {
+    fn trim_for_nodes(&mut self, _known_nodes: &KnownNodes) {
         self.trim();
     }
 
-    /// Decides where the cache keeps the trimmed object.
+    /// Decides how the cache keeps the trimmed object: in the reflector store, *packed* (compactly encoded until a node
+    /// or peer list needs it), or as a resource version only.
     fn placement(&self) -> Placement {
         Placement::Store
     }
@@ -110,7 +111,7 @@ pub(crate) trait Cached: Resource<DynamicType = ()> {
     }
 
     /// Returns `true` if a change to this object can affect peer discovery's decisions about the nodes.
-    fn concerns(&self, _readers: &Readers) -> bool {
+    fn concerns(&self, _known_nodes: &KnownNodes) -> bool {
         true
     }
 }
@@ -129,6 +130,8 @@ fn trim_metadata(metadata: &mut ObjectMeta) {
 }
 
 /// Drops finalizers, `managedFields` and other programs' annotations. The last two often make up most of an object.
+///
+/// *Synthetic* annotations are kept. They exist only in memory, and carry fields that the released cache types lack.
 fn drop_unused_metadata(metadata: &mut ObjectMeta) {
     metadata.managed_fields = None;
     metadata.finalizers = None;
@@ -137,8 +140,9 @@ fn drop_unused_metadata(metadata: &mut ObjectMeta) {
     }
 }
 
-/// Truncates annotations that are too long to be the operator's. They are not removed, as some take effect with any
-/// value.
+/// Truncates annotations that are too long to be the operator's.
+///
+/// Removing them could change their meaning. For example, any value but `false` in `pause-restarts` pauses restarts.
 fn truncate_annotations(metadata: &mut ObjectMeta) {
     for value in metadata.annotations.iter_mut().flat_map(BTreeMap::values_mut) {
         if value.len() > MAX_ANNOTATION_LEN {
@@ -150,9 +154,9 @@ fn truncate_annotations(metadata: &mut ObjectMeta) {
 /// Returns `true` if the object's instance label names an existing node.
 ///
 /// Nothing is missed if the node is created later, because its creation triggers a decision too.
-fn belongs_to_node(object: &impl Resource, readers: &Readers) -> bool {
+fn belongs_to_node(object: &impl Resource, known_nodes: &KnownNodes) -> bool {
     match (&object.meta().namespace, object.labels().get(labels::INSTANCE)) {
-        (Some(namespace), Some(instance)) => readers.contains(namespace, instance),
+        (Some(namespace), Some(instance)) => known_nodes.contains(namespace, instance),
         _ => false,
     }
 }
@@ -212,9 +216,11 @@ impl Cached for CachedNode {
             .collect();
         let saved_state = serde_json::to_vec(&(saved_conditions, &self.added.status)).ok();
 
+        let controller_progress = Verdict::of(node);
+        let generated_quorum = node.made_quorum();
         Some(triggers::digest_of((
-            Verdict::of(node),
-            node.made_quorum(),
+            controller_progress,
+            generated_quorum,
             saved_state,
         )))
     }
@@ -252,7 +258,7 @@ impl Cached for StatefulSet {
     ///
     /// All StatefulSets have to be watched, because `stellar.org/join` may be on the pod template, where a label
     /// selector cannot see it.
-    fn trim_for_nodes(&mut self, _readers: &Readers) {
+    fn trim_for_nodes(&mut self, _known_nodes: &KnownNodes) {
         if self.joined_peer_list().is_none() && !self.labels().contains_key(labels::INSTANCE) {
             self.spec = None;
             self.status = None;
@@ -276,8 +282,8 @@ impl Cached for StatefulSet {
         triggers::stateful_set_digest(self)
     }
 
-    fn concerns(&self, readers: &Readers) -> bool {
-        self.joined_peer_list().is_some() || belongs_to_node(self, readers)
+    fn concerns(&self, known_nodes: &KnownNodes) -> bool {
+        self.joined_peer_list().is_some() || belongs_to_node(self, known_nodes)
     }
 }
 
@@ -299,7 +305,7 @@ fn numbered_pod_records(set: &StatefulSet) -> Vec<(String, String)> {
 
 /// Keeps just enough of a selector to compare it with the operator's own.
 ///
-/// Any expression or unknown label makes a selector different, so one of each is enough.
+/// The operator's selectors have no expressions or unknown labels, so keeping one of each preserves the difference.
 fn trimmed_selector(mut selector: LabelSelector) -> LabelSelector {
     if let Some(expressions) = &mut selector.match_expressions {
         expressions.truncate(1);
@@ -351,8 +357,8 @@ impl Cached for Pod {
         Placement::packed_under(self.labels().get(labels::INSTANCE), self)
     }
 
-    fn concerns(&self, readers: &Readers) -> bool {
-        self.labels().contains_key(labels::JOINED) || belongs_to_node(self, readers)
+    fn concerns(&self, known_nodes: &KnownNodes) -> bool {
+        self.labels().contains_key(labels::JOINED) || belongs_to_node(self, known_nodes)
     }
 }
 
@@ -385,13 +391,13 @@ impl Cached for ConfigMap {
     /// Drops the data of a peer list that no node uses, or that is larger than the operator could have written it.
     ///
     /// The list then counts as unreadable, and the operator repairs it as it would after a manual edit.
-    fn trim_for_nodes(&mut self, readers: &Readers) {
+    fn trim_for_nodes(&mut self, known_nodes: &KnownNodes) {
         self.trim();
         let Some(data) = &self.data else { return };
 
         let size: usize = data.iter().map(|(key, value)| key.len() + value.len()).sum();
-        let max_size = MAX_EMPTY_LIST_BYTES + readers.max_members() * MAX_BYTES_PER_MEMBER;
-        if size > max_size || !readers.uses_peer_list(self) {
+        let max_size = MAX_EMPTY_LIST_BYTES + known_nodes.max_members() * MAX_BYTES_PER_MEMBER;
+        if size > max_size || !known_nodes.uses_peer_list(self) {
             self.data = None;
         }
     }
@@ -411,8 +417,9 @@ impl Cached for PartialObjectMeta<ConfigMap> {
         Placement::packed_under(self.metadata.name.as_ref(), self)
     }
 
-    /// Always returns `false`, because the packed store already detects changes under the name of a peer list.
-    fn concerns(&self, _readers: &Readers) -> bool {
+    /// Always returns `false`. These objects are packed, and the packed store itself wakes peer discovery when a
+    /// ConfigMap with the name of a peer list changes.
+    fn concerns(&self, _known_nodes: &KnownNodes) -> bool {
         false
     }
 }
@@ -433,7 +440,7 @@ impl Cached for PartialObjectMeta<Namespace> {
         }
     }
 
-    fn concerns(&self, _readers: &Readers) -> bool {
+    fn concerns(&self, _known_nodes: &KnownNodes) -> bool {
         is_paused(&self.metadata)
     }
 }
@@ -477,27 +484,27 @@ impl Cached for Event {
     }
 
     /// Drops the subject and the message of an Event about an unrelated object.
-    fn trim_for_nodes(&mut self, readers: &Readers) {
+    fn trim_for_nodes(&mut self, known_nodes: &KnownNodes) {
         self.trim();
-        if !self.concerns(readers) {
+        if !self.concerns(known_nodes) {
             self.involved_object = ObjectReference::default();
             self.message = None;
         }
     }
 
     /// Returns `true` if the Event is about a StatefulSet or a pod that is named after a node.
-    fn concerns(&self, readers: &Readers) -> bool {
+    fn concerns(&self, known_nodes: &KnownNodes) -> bool {
         let (Some(namespace), Some(name)) = (&self.metadata.namespace, &self.involved_object.name) else {
             return false;
         };
         if self.involved_object.kind.as_deref() != Some("Pod") {
-            return readers.contains(namespace, name);
+            return known_nodes.contains(namespace, name);
         }
 
         // A StatefulSet's pod is called `{node}-{ordinal}`, and a Deployment's pod `{node}-{hash}-{suffix}`.
         name.rmatch_indices('-')
             .take(2)
-            .any(|(dash, _)| readers.contains(namespace, &name[..dash]))
+            .any(|(dash, _)| known_nodes.contains(namespace, &name[..dash]))
     }
 }
 

@@ -149,9 +149,11 @@ pub(crate) fn trimmed_conditions(conditions: Vec<PodCondition>) -> Vec<PodCondit
         .collect()
 }
 
+/// Returns `None` for a condition that the operator does not read. Only a scheduling failure keeps its message.
 fn trimmed_condition(mut condition: PodCondition, is_pod_unready: bool) -> Option<PodCondition> {
     condition.message = match condition.type_.as_str() {
         "Ready" => None,
+        // Ready containers in an unready pod are a sign that the pod's machine has stopped reporting.
         "ContainersReady" if is_pod_unready && condition.status == "True" => None,
         "PodScheduled" if condition.status == "False" => condition.message.as_deref().map(truncate_message),
         _ => return None,

@@ -324,7 +324,7 @@ fn the_error_of_an_unreadable_node_is_shortened() {
 #[test]
 fn the_data_of_an_unreferenced_list_is_dropped() {
     let (reader, mut writer) = store::<CachedNode>();
-    let of = |nodes: &Readers| {
+    let of = |nodes: &KnownNodes| {
         let mut list = list();
         list.trim_for_nodes(nodes);
         list.data.is_some()

@@ -68,12 +68,14 @@ pub(crate) fn build(
     // Use the hash of the user's spec. The hash of the completed spec would change with every new peer.
     annotations[labels::SPEC_HASH] = json!(node.spec_hash());
     annotations[labels::UPSTREAM] = json!(upstream_hash(&upstream));
+    // Record the quorum set as JSON text, from which `quorum_set_to_keep` reads it back.
     annotations[labels::TRUSTED] = json!(json!(upstream.quorum_set).to_string());
 
     let health = sidecar(HEALTH_CONTAINER, CONSUMER_HEALTH_PORT, node, settings);
     let mut sidecars = vec![with_probe(health, "readinessProbe", VOTING_PATH, 3)];
     if has_history_sidecar {
-        // Stellar RPC exits if no archive responds, and neither program can serve before the first checkpoint.
+        // Stellar RPC exits if no archive responds, and neither it nor Horizon can serve before the first checkpoint.
+        // The startup probe therefore holds back the main container for as long as it takes.
         let history = sidecar(HISTORY_CONTAINER, HISTORY_PORT, node, settings);
         sidecars.push(with_probe(history, "startupProbe", CHECKPOINT_PATH, i32::MAX));
     }
@@ -104,15 +106,16 @@ fn upstream_hash(upstream: &Upstream) -> String {
     digest::short_hex(settings.to_string().as_bytes(), 16)
 }
 
-/// Returns the Deployment's existing quorum set, if keeping it avoids an outage and it can stand in for `latest`.
+/// Returns the Deployment's existing quorum set if the pod should keep it instead of restarting with `latest`.
 ///
-/// A `Recreate` Deployment stops its pod before it starts the next. If the spec has changed, the pod is replaced
-/// anyway and so gets the latest quorum set.
+/// A `Recreate` Deployment stops its pod before it starts the next, so every update is an outage. Its quorum set is
+/// therefore kept while it is compatible with `latest`, unless a changed spec replaces the pod anyway.
 fn quorum_set_to_keep(node: Node<'_>, deployment: &Deployment, latest: &CaptiveQuorumSet) -> Option<CaptiveQuorumSet> {
     let spec = deployment.spec.as_ref()?;
     let template = spec.template.metadata.as_ref()?;
     let update_causes_outage = spec.strategy.as_ref()?.type_.as_deref() == Some("Recreate");
-    if !update_causes_outage || stored::template_from(template) != Some(&node.spec_hash()) {
+    let applied_spec_hash = stored::template_from(template);
+    if !update_causes_outage || applied_spec_hash != Some(&node.spec_hash()) {
         return None;
     }
 
@@ -199,6 +202,7 @@ fn sidecar(name: &str, port: u16, node: Node<'_>, settings: &BuildSettings) -> V
     })
 }
 
+/// Adds an HTTP probe that runs every second and gives up after `failures` attempts. `probe` is the name of its field.
 fn with_probe(mut sidecar: Value, probe: &str, path: &str, failures: i32) -> Value {
     sidecar[probe] = json!({
         "httpGet": { "path": path, "port": sidecar["name"] },

@@ -58,6 +58,7 @@ fn strategy(consumer: &ConsumerInput<'_>) -> Value {
 fn template(consumer: &ConsumerInput<'_>, security: PodSecurity) -> Result<Value, BuildError> {
     let mut annotations = consumer.spec.pod.pod_annotations.clone().unwrap_or_default();
     annotations.insert(labels::SPEC_HASH.to_owned(), hash_spec(consumer.spec, consumer.added));
+    // Tell the cluster autoscaler that the `/tmp` volume is no reason to keep the pod's machine.
     let safe_to_evict = annotations.entry(labels::SAFE_TO_EVICT.to_owned());
     safe_to_evict.or_insert_with(|| TMP_VOLUME.to_owned());
 
@@ -145,8 +146,9 @@ fn tcp_port(name: &str, number: u16) -> Value {
     json!({ "name": name, "containerPort": number, "protocol": "TCP" })
 }
 
-/// Returns a probe that only checks that the API port is open. A restart cannot fix a halted network or a lost
-/// database.
+/// Returns a probe that only checks that the API port is open.
+///
+/// A stricter probe would restart the container when the network halts or the database is down, which fixes neither.
 fn listening_probe(period_seconds: i64, failure_threshold: i64) -> Value {
     json!({
         "tcpSocket": { "port": labels::API_PORT_NAME },

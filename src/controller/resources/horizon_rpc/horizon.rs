@@ -58,9 +58,12 @@ fn bool_text(value: bool) -> &'static str {
 /// that ingests, because requests for accounts and offers fail with 503 until it has built its first ledger state. Its
 /// probe therefore requests an offer too.
 ///
-/// All replicas share the ledger state and can serve history without it. A pod therefore stops checking once it has
-/// seen the state, and accepts the 500 that an invalid state causes (`StateMiddleware`). The probe also accepts 429,
-/// because a port-forward can exhaust the rate limit of 127.0.0.1.
+/// The script makes three allowances:
+///
+/// - Once an offer request has succeeded, the pod checks only `/health`. All replicas share the ledger state, so losing
+///   it would make them all unready at once, although they can still serve history.
+/// - For the same reason, it accepts the 500 that Horizon's `StateMiddleware` returns for an invalid state.
+/// - It accepts 429, because the clients of a port-forward share the probe's address and can exhaust its rate limit.
 pub(super) fn readiness(config: &HorizonConfig) -> Value {
     if config.enable_ingest {
         let port = labels::API_PORT;

@@ -111,8 +111,9 @@ pub fn kept(node: &StellarNode) -> Result<Value, BuildError> {
 pub(super) fn check(spec: &StellarNodeSpec) -> Result<(), BuildError> {
     let kind = Kind::new(spec)?;
 
-    // A node that follows the validators in its namespace gets both settings from them later.
-    if !is_consumer(spec) {
+    // On a private network, the `consumer` module later fills in missing settings from the namespace's validators.
+    let is_completed_from_validators = is_consumer(spec);
+    if !is_completed_from_validators {
         kind.captive_core_config(spec)?;
         kind.archive_urls(spec)?;
     }
@@ -151,7 +152,7 @@ impl<'a> Kind<'a> {
             return Ok(None);
         }
 
-        // On a private network, a config without validators is unusable until `consumer` has completed it.
+        // On a private network, a config that names no validators is unusable, and is treated as absent.
         let network = Network::parse(&spec.network);
         let usable_config = self
             .user_captive_core_config()

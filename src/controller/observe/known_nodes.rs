@@ -1,4 +1,4 @@
-//! Looks up the *readers* of peer lists: StellarNodes and user-managed StatefulSets.
+//! Looks up the nodes that currently exist: StellarNodes and user-managed StatefulSets.
 //!
 //! The watches of other kinds use this to tell which of their objects are relevant, so that they can drop the data of
 //! the rest and ignore changes to them.
@@ -11,14 +11,14 @@ use super::stores::{for_part, wait_for_stores};
 use crate::kubernetes::join::MAX_PODS;
 use crate::kubernetes::watched::StatefulSet;
 
-/// The stores that hold the readers. Each kind has a store for each watched namespace, or one for the whole cluster.
+/// The stores that hold the nodes. Each kind has a store for each watched namespace, or one for the whole cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Readers {
+pub(crate) struct KnownNodes {
     pub(crate) nodes: Vec<Store<CachedNode>>,
     pub(crate) stateful_sets: Vec<Store<StatefulSet>>,
 }
 
-impl From<Vec<Store<CachedNode>>> for Readers {
+impl From<Vec<Store<CachedNode>>> for KnownNodes {
     fn from(nodes: Vec<Store<CachedNode>>) -> Self {
         Self {
             nodes,
@@ -27,14 +27,18 @@ impl From<Vec<Store<CachedNode>>> for Readers {
     }
 }
 
-impl Readers {
-    /// Waits until the stores at `index` are complete. The others are ignored, because they may never complete.
+impl KnownNodes {
+    /// Waits until the stores at `index`, which cover one namespace or the cluster, have received their initial list.
+    ///
+    /// Other namespaces are ignored, because their lists may never arrive, for example for lack of permission.
     pub(super) async fn wait_for(&self, index: usize) {
         wait_for_stores(for_part(&self.nodes, index)).await;
         wait_for_stores(for_part(&self.stateful_sets, index)).await;
     }
 
     /// Returns an upper bound on the number of members that a peer list can have.
+    ///
+    /// A user-managed StatefulSet is a single member, unless each of its pods has a distinct seed.
     pub(super) fn max_members(&self) -> usize {
         let user_managed_pods: usize = self
             .stateful_sets
@@ -62,7 +66,7 @@ impl Readers {
             .any(|set| set.joined_peer_list().is_some())
     }
 
-    /// Returns `true` if any reader uses this ConfigMap as its peer list.
+    /// Returns `true` if any node uses this ConfigMap as its peer list.
     pub(super) fn uses_peer_list(&self, config_map: &impl Resource) -> bool {
         let namespace = &config_map.meta().namespace;
         let name = config_map.name_any();
