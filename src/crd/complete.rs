@@ -3,6 +3,8 @@
 //! Other crates construct [`StellarNode`] and its parts with struct literals, so a new field would break them. It goes
 //! into the `Added*` struct that mirrors its parent instead. [`CompleteNode`] parses both halves from one JSON object and
 //! merges them when it is serialised. The CRD's schema is merged in the same way.
+//!
+//! Fields that are deserialised with `readable` fall back to their default if their value is invalid.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;

@@ -25,7 +25,8 @@ pub enum SeedSource {
 impl SeedSource {
     /// Returns the source described by a validator's settings.
     ///
-    /// Returns `None` if they name no source, or if an agent injects the file, since the spec does not reveal which seed.
+    /// Returns `None` if the settings name no source. That includes a seed file that is injected by an agent instead of
+    /// a CSI driver, because the spec then does not reveal which seed the file contains.
     pub fn of(source: KeySource, secret: SecretKeyRef, kms: Option<&KmsConfig>) -> Option<Self> {
         match source {
             KeySource::Secret if secret.name.is_empty() => None,

@@ -63,7 +63,7 @@ use super::storage::StorageConfig;
         .message("sorobanConfig must be set if, and only if, nodeType is SorobanRpc"),
     validation = Rule::new("self.nodeType != 'Validator' || self.replicas <= 1")
         .message("replicas must be 1 for a Validator: two nodes with one seed harm consensus"),
-    // The API server does not ask the webhook about `/scale`. Of other updates the webhook says more, with the field.
+    // This rule catches `kubectl scale --replicas=0`, because requests to `/scale` bypass the webhook.
     validation = Rule::new("self.nodeType != 'Validator' || self.replicas != 0 || oldSelf.replicas == 0")
         .message("replicas must be 1 for a Validator: to stop it, set suspended: true"),
     validation = Rule::new("self.nodeType != 'SorobanRpc' || self.replicas <= 1 || self.replicas <= oldSelf.replicas || \

@@ -2,6 +2,9 @@
 //!
 //! Before it starts, a pod reports the [`BackupContents`], which a recovery may restore. While it uploads or restores, it
 //! reports its [`Progress`] for the status. Field and variant names are part of the JSON format, and cannot change.
+//!
+//! Three containers take part: `await-ledger` downloads a backup before stellar-core starts, `history` uploads new
+//! checkpoints, and `health` passes the progress on to the operator.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,7 +15,8 @@ use super::Ledger;
 
 /// The environment variable with the backup's URL.
 pub(crate) const URL_ENV: &str = "STELLAR_BACKUP";
-/// The environment variable with the Secret's `AWS_REGION`. On EKS, a webhook sets `AWS_REGION` to the cluster's region.
+/// The environment variable with the `AWS_REGION` from the credentials Secret. It needs its own name because, on EKS, a
+/// webhook sets `AWS_REGION` to the cluster's region.
 pub(crate) const REGION_ENV: &str = "STELLAR_BACKUP_REGION";
 /// The environment variable with the address on which a restore serves its progress.
 pub(crate) const LISTEN_ENV: &str = "STELLAR_RESTORE_LISTEN";
@@ -32,7 +36,8 @@ pub(crate) enum BackupContents {
     Holds {
         /// The last ledger of the newest complete checkpoint.
         ledger: Ledger,
-        /// Seconds until the next checkpoint is overdue, which shows that the uploaders have stopped. 0 if it already is.
+        /// Seconds until the next checkpoint is overdue, or 0 if it already is. An overdue checkpoint shows that no
+        /// validator is uploading to this backup any more.
         rests_in: u64,
     },
     /// The backup belongs to another network, or has diverged from the volume.
@@ -69,7 +74,8 @@ pub(crate) struct Progress {
     /// The bytes that a restore has downloaded. Set only by the `await-ledger` container, before `health` takes over.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fetched: Option<u64>,
-    /// stellar-core's ledger while it is still below `ledger`, as after a download. Set only by the `health` container.
+    /// The ledger that stellar-core has reached while it is replaying a downloaded backup, or is otherwise behind the
+    /// `ledger` field. Set only by the `health` container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replayed: Option<u32>,
     /// Why the last upload failed, if it did.
@@ -77,7 +83,8 @@ pub(crate) struct Progress {
     /// The Secret key or the archive file that caused the failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) culprit: Option<Name>,
-    /// Whether the backup is far behind the volume. `health` also sets this if `ledger` stalls, as when `history` hangs.
+    /// Whether the backup is far behind the volume. The `health` container also sets this if the `ledger` field stops
+    /// advancing, for example because the `history` container hangs.
     pub(crate) is_stale: bool,
 }
 

@@ -35,7 +35,8 @@ pub(crate) struct Report {
     /// The requested earlier ledgers, except those that the sidecar has not seen.
     #[serde(default)]
     pub(crate) earlier: Vec<Ledger>,
-    /// The newest ledger that stellar-core knows the network to have closed. Set only while it lacks earlier ledgers.
+    /// The newest ledger that stellar-core believes the network to have closed. Set only while stellar-core cannot apply
+    /// that ledger, because it is missing earlier ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) heard: Option<u32>,
     #[serde(default, skip_serializing_if = "UpgradeReport::is_unknown")]

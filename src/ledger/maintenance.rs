@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 /// The HTTP path of the report.
 pub(crate) const PATH: &str = "/maintenance";
 
-/// The environment variable that lists the organisation's public keys. Older sidecars would reject an unknown flag.
+/// The environment variable that passes the organisation's public keys to the sidecar. A command-line flag would not do,
+/// because older sidecars reject unknown flags.
 pub(crate) const MEMBERS_ENV: &str = "HEALTH_ORGANISATION";
 
 /// Maximum number of organisation members that a pod reports on. Each costs one request to stellar-core.

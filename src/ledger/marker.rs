@@ -14,19 +14,20 @@ const MAX_KEYS: usize = 3;
 
 /// The contents of the marker file, which is stored as JSON.
 ///
-/// Pods from older releases (template formats 3 to 5) search the file for the quoted volume name and the word `after`.
+/// Pods from older releases (template formats 3 to 5) do not parse the JSON, but search it for the quoted volume name and
+/// the word `after`. That key must therefore be left out when it is unset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Marker {
     /// The name that the pod template gave the volume.
     volume: String,
-    /// The UID of the PVC. After a suspension, a template of format 3 uses this as the volume name.
+    /// The UID of the PVC. It is also accepted as a volume name, which is how templates of format 3 name a resumed volume.
     claim: Option<String>,
     /// If set, the volume counts as verified only once it has a ledger with a higher number than this.
     #[serde(skip_serializing_if = "Option::is_none")]
     after: Option<u32>,
-    /// Whether startup steps required by the permit are unfinished. A reboot loses their config files, so the next start
-    /// needs the permit again.
+    /// Whether the pod has yet to finish the steps that its permit requires before stellar-core runs. If the machine
+    /// reboots meanwhile, the config files for those steps are lost, and the pod must read its permit again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) unfinished: bool,
     /// The public keys that have used this volume, most recent first.
@@ -37,10 +38,11 @@ impl Marker {
     /// Returns the marker for a volume whose pod is starting with `permit`.
     pub(crate) fn from_permit(previous: Option<Self>, volume: &str, permit: &StartPermit) -> Self {
         let after = match &permit.role {
-            // A follower has forgotten its votes up to its source's ledger, so its own quorum set is safe only beyond
-            // that. If the source is still closing ledgers, that point is unknown and the next start needs a permit.
+            // A follower may have forgotten votes for any ledger up to its source's. It may use its own quorum set only
+            // after passing that ledger. If the source is still closing ledgers, there is no such fixed ledger, and
+            // `u32::MAX` ensures that the next pod needs a permit too.
             Role::Follow(source) => Some(source.ledger.unwrap_or(u32::MAX)),
-            // The pod may be killed before the restore finishes.
+            // The pod may be killed during the restore, so the volume is verified only once it has passed this ledger.
             Role::Restore(ledger) => Some(ledger.number),
             Role::Start | Role::Resume => None,
         };

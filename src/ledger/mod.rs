@@ -26,7 +26,8 @@ use serde_json::Value;
 
 use crate::crd::ClosedLedger;
 
-/// The number of hexadecimal digits kept from a ledger hash. That detects accidents, and reports are untrusted anyway.
+/// The number of hexadecimal digits kept from a ledger hash. This is enough to detect an accidental fork. A longer hash
+/// would not stop a hostile pod, which can report any hash.
 const HASH_LENGTH: usize = 16;
 
 /// A closed ledger, serialised as `number:hash`.

@@ -30,7 +30,7 @@ pub(crate) fn find_fatal_error(line: &str) -> Option<&str> {
 pub(crate) struct VolumeReport {
     /// The last ledger on the volume. `None` means that stellar-core cannot read the volume, not that it is empty.
     pub(crate) ledger: Option<Ledger>,
-    /// Whether the volume has a marker file. Older releases wrote none.
+    /// Whether the volume has a marker file, which records an earlier start permit. Older releases wrote none.
     pub(crate) is_marked: bool,
     /// The UID of the PVC on which the validator last ran with this data and its own quorum set.
     pub(crate) claim: Option<String>,
@@ -104,8 +104,8 @@ pub(crate) struct Source {
     pub(crate) ledger: Option<u32>,
     /// The port on which the source serves its history archive.
     pub(crate) history: Option<u16>,
-    /// Whether the source's backup ends at `ledger`. The source may then have no saved votes, so that followers can reach
-    /// that ledger only through its archive.
+    /// Whether the source may have restored `ledger` from its backup, because the backup ends there. A restored source
+    /// has no saved votes to replay, so followers can reach that ledger only through its archive.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) restored: bool,
 }
@@ -126,7 +126,8 @@ pub(crate) struct Started {
     /// Whether the previous pod used a different key: the first of `earlier_keys`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_new_seed: bool,
-    /// The [`Report`](crate::peers::Report) for the peers that came with the permit. It supersedes `render-config`'s.
+    /// The peers that the pod loaded from the list that came with its permit, as a [`Report`](crate::peers::Report). This
+    /// replaces the report of the earlier `render-config` init container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) loaded: Option<String>,
 }

@@ -41,8 +41,11 @@ impl Format {
     }
 }
 
-/// Converts OpenMetrics to the older format: there a counter's family is named like its samples, an info is a gauge,
-/// and `UNIT` and `EOF` do not exist.
+/// Converts OpenMetrics to the Prometheus text format. Samples stay the same, but the `#` lines differ:
+///
+/// - `HELP` and `TYPE` use the name of the samples, so `# TYPE calls counter` becomes `# TYPE calls_total counter`.
+/// - The type `info` does not exist, and becomes `gauge`.
+/// - `UNIT` and `EOF` lines do not exist, and are dropped.
 fn to_prometheus_text(open_metrics: &str) -> String {
     let suffixes: Vec<(&str, &str)> = open_metrics
         .lines()
@@ -58,6 +61,7 @@ fn to_prometheus_text(open_metrics: &str) -> String {
 
     let mut text = String::with_capacity(open_metrics.len());
     for line in open_metrics.lines() {
+        // A metadata line has the form `# KEYWORD name rest`.
         let mut words = line.splitn(4, ' ');
         match (words.next(), words.next(), words.next(), words.next()) {
             (Some("#"), Some(keyword @ ("HELP" | "TYPE")), Some(name), Some(rest)) => {

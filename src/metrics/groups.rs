@@ -46,7 +46,7 @@ pub struct GroupMetrics {
     pub connected: bool,
     /// Whether a restart missed its deadline, or the Lease of the slots cannot be read.
     pub stalled: bool,
-    /// Validators that need a restart, by their first cause.
+    /// Validators that need a restart, by cause. A validator with several causes is counted under the first.
     pub pending: BTreeMap<&'static str, usize>,
     /// Validators whose pod cannot run, by reason.
     pub blocked: BTreeMap<&'static str, usize>,
@@ -93,17 +93,19 @@ impl GroupMetrics {
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     /// The result of the last planning cycle. `None` on a non-leader, so that a cycle that finishes late is ignored.
-    last: Mutex<Option<Decision>>,
+    last: Mutex<Option<CycleResult>>,
     /// Unlike the gauges, these counters outlive their group.
     restarts: Family<LabelsWith, Counter>,
 }
 
+/// The values that a planning cycle leaves for later scrapes.
 #[derive(Debug, Default)]
-struct Decision {
+struct CycleResult {
     groups: Vec<GroupMetrics>,
+    /// The number of restart slots in use.
     slots: usize,
     nodes: Option<LazyCounts>,
-    /// The namespaces whose caches have not caught up.
+    /// The namespaces in which the leader writes nothing yet, because its caches are not up to date.
     awaited: Vec<String>,
     pvcs: Option<LazyPvcs>,
 }
@@ -122,7 +124,7 @@ impl Groups {
 
     /// Starts or stops the export of the gauges.
     pub(super) fn set_leading(&self, leads: bool) {
-        *self.last() = leads.then(Decision::default);
+        *self.last() = leads.then(CycleResult::default);
     }
 
     /// Replaces the exported groups and the number of slots in use, if this replica is the leader.
@@ -164,7 +166,7 @@ impl Groups {
         self.restarts.get_or_create(&labels).inc();
     }
 
-    fn last(&self) -> MutexGuard<'_, Option<Decision>> {
+    fn last(&self) -> MutexGuard<'_, Option<CycleResult>> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -172,8 +174,8 @@ impl Groups {
 impl Collector for Groups {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let last = self.last();
-        let empty = Decision::default();
-        let Decision {
+        let empty = CycleResult::default();
+        let CycleResult {
             groups,
             slots,
             nodes,

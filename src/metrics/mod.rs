@@ -176,13 +176,14 @@ impl Metrics {
         self.groups.set_leading(leads);
     }
 
-    /// Sets the groups and the number of slots held, while this replica [leads](Self::leading).
+    /// Sets the state of all groups and the number of restart slots in use. Ignored unless this replica is the leader.
     pub fn groups(&self, groups: Vec<GroupMetrics>, slots: usize) {
         self.groups.set_groups(groups, slots);
     }
 
-    /// Sets the conditions of all StellarNodes, while this replica [leads](Self::leading). The next scrape calls
-    /// `count`.
+    /// Sets the function that counts the nodes by condition. Ignored unless this replica is the leader.
+    ///
+    /// `count` is not called until a scrape needs its result.
     pub fn nodes(&self, count: impl FnOnce() -> NodeCounts + Send + 'static) {
         self.groups.set_node_counts(LazyCounts::new(Box::new(count)));
     }
@@ -192,7 +193,7 @@ impl Metrics {
         self.groups.set_awaited_namespaces(namespaces.iter().cloned().collect());
     }
 
-    /// Sets the namespace and name of each node's PVC, while this replica leads. The next scrape calls `list`.
+    /// Like [`Self::nodes`], for the function that lists the namespace and name of each node's PVC.
     pub(crate) fn set_pvcs(&self, list: impl FnOnce() -> Vec<(String, String)> + Send + 'static) {
         self.groups.set_pvcs(LazyPvcs::new(Box::new(list)));
     }

@@ -109,10 +109,13 @@ pub(super) fn configured_resource(node: &StellarNode, what: Exclusive) -> Option
     })
 }
 
-/// Returns the resources that a validator acquires with the next write of its StatefulSet, which is currently `stored`.
+/// Returns the resources that a validator acquires with the next write of its StatefulSet.
 ///
-/// The seed is acquired on every start. The database is acquired when the StatefulSet is created, even if it is
-/// suspended, and on each start until the validator has been a member of its group and so has initialised the database.
+/// `is_to_run` is whether that write asks for a pod. `stored` is the StatefulSet before the write, if it exists.
+///
+/// - The seed is acquired on every start.
+/// - The database is acquired when the StatefulSet is created, even for a suspended validator. It is acquired again on
+///   each start until the validator has joined its group, which shows that it has initialised the database.
 pub fn taken_into_use(is_to_run: bool, stored: Option<&StatefulSet>) -> Vec<Exclusive> {
     let is_starting = is_to_run && stored.is_none_or(|stored| !runs(stored));
 
@@ -126,9 +129,10 @@ pub fn taken_into_use(is_to_run: bool, stored: Option<&StatefulSet>) -> Vec<Excl
     acquired
 }
 
-/// Returns `true` if the `rival` StatefulSet holds the resource against a validator whose own StatefulSet is `stored`.
+/// Returns `true` if the `rival` StatefulSet already holds the resource that a validator wants to acquire.
 ///
-/// If both StatefulSets exist, the database belongs to the one that has been a member of its group.
+/// `stored` is that validator's own StatefulSet. A rival holds a seed while it runs. It holds a database if the
+/// validator has no StatefulSet yet, or if the rival has joined its group and so has initialised the database.
 pub fn has_it(rival: &StatefulSet, what: Exclusive, stored: Option<&StatefulSet>) -> bool {
     match what {
         Exclusive::Seed => runs(rival),
@@ -225,9 +229,10 @@ impl Contest {
 
         self.find_conflict(|what| self.rival_with_priority(node, what, stored))
             .or_else(|| self.find_conflict(|what| self.present.holder(node, what, metadata, &self.nodes)))
-            .or_else(|| self.find_conflict(|what| self.rival_started_here(node, what)))
+            .or_else(|| self.find_conflict(|what| self.rival_started_by_this_process(node, what)))
     }
 
+    /// Returns a conflict for the first resource in `self.kinds` for which `find_holder` finds a holder.
     fn find_conflict(&self, find_holder: impl Fn(Exclusive) -> Option<Holder>) -> Option<InUse> {
         self.kinds
             .iter()
@@ -255,7 +260,7 @@ impl Contest {
     /// Finds a rival that this process has started with the resource.
     ///
     /// The seed of a rival that has since been suspended is ignored here. Its StatefulSet shows whether it still runs.
-    fn rival_started_here(&self, node: &StellarNode, what: Exclusive) -> Option<Holder> {
+    fn rival_started_by_this_process(&self, node: &StellarNode, what: Exclusive) -> Option<Holder> {
         rivals(node, what, &self.nodes)
             .into_iter()
             .filter(|rival| needs_resource(rival, what))

@@ -24,16 +24,16 @@ const MAX_VALUE_LENGTH: usize = 256;
 /// The existing StatefulSets and pods that may be using a seed or a database.
 #[derive(Clone, Debug, Default)]
 pub struct Present {
-    /// StatefulSets that carry the instance label.
+    /// StatefulSets with the `app.kubernetes.io/instance` label, which names a StellarNode.
     pub stateful_sets: Vec<Arc<StatefulSet>>,
-    /// Pods that carry the instance label.
+    /// Pods with the same label.
     pub pods: Vec<Arc<Pod>>,
     /// Maps the UID of each StatefulSet to the UID of the StellarNode that owns it.
     pub owners: Arc<HashMap<String, String>>,
 }
 
 impl Present {
-    /// Records the owners of the StatefulSets, and adds those whose pods use a Secret or a seed from a CSI driver.
+    /// Adds the StatefulSets whose pods use a Secret or a seed from a CSI driver, and records the owners of all `found`.
     ///
     /// To save memory, objects are reduced to the fields that [`holder`](Self::holder) reads.
     pub fn add_stateful_sets(&mut self, found: Vec<StatefulSet>) {
@@ -59,8 +59,8 @@ impl Present {
     ) -> Option<Holder> {
         let resource = configured_resource(node, what)?;
 
-        // Names are unique, so the node's next pod cannot start until the current one is gone. A pod of the same
-        // StatefulSet with a higher ordinal would run alongside it, and does count.
+        // The node's own pod (`NAME-0`) is no conflict, because its replacement has the same name and cannot start until
+        // it is gone. Another pod of the same StatefulSet (`NAME-1`) would run at the same time, and is a conflict.
         let own_set_name = own_set
             .and_then(|set| set.name.clone())
             .unwrap_or_else(|| node.name_any());
@@ -151,7 +151,7 @@ pub(crate) fn network_hash(
     }
 
     // Older releases set no label. Use the StellarNode's network instead, provided that the pod was built from the
-    // current spec. Those releases had none of the `AddedFields`, so hashing the base spec is enough.
+    // current spec. `node.spec` lacks the added fields, but those releases did not have them either.
     let owner = owner?;
     let mut nodes = nodes.iter().filter_map(|guarded| guarded.0.as_ref().ok());
     let node = nodes.find(|node| node.metadata.uid.as_ref() == Some(owner))?;
@@ -247,7 +247,8 @@ fn trim_pod_spec(pod: PodSpec) -> Option<PodSpec> {
     Some(pod)
 }
 
-/// Keeps only the variables that come from Secrets, and the arguments of `render-config`, which can name a seed file.
+/// Keeps only the variables that come from Secrets, and the arguments of the `render-config` init container, which can
+/// name a seed file.
 fn trim_containers(containers: Vec<Container>) -> Vec<Container> {
     let mut trimmed = Vec::new();
 

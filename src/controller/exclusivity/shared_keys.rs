@@ -109,11 +109,13 @@ fn node_uid<'a>(pod: &Pod, owners: &'a HashMap<String, String>) -> Option<&'a St
     owners.get(seeds::controller_uid(&pod.metadata)?)
 }
 
-/// The indices of the first few pods on each network, which are enough for a message. `None` is an unknown network.
+/// The indices of the first few pods on each network, by network hash. The key `None` stands for an unknown network.
+///
+/// A message names only a few pods, so this avoids comparing every pair of pods that share a public key.
 struct ExamplePods<'a>(BTreeMap<Option<&'a str>, Vec<usize>>);
 
 impl<'a> ExamplePods<'a> {
-    /// One more than a message names, because a pod does not name itself.
+    /// One more than `MAX_NAMED_PODS`, because a validator's own pod is left out of its message.
     const PER_NETWORK: usize = MAX_NAMED_PODS + 1;
 
     fn new(pod_networks: &'a [Option<String>]) -> Self {
@@ -160,8 +162,9 @@ pub(crate) fn reported_key(pod: &Pod) -> Option<&str> {
     unchecked_reported_key(pod).filter(|key| is_valid(key))
 }
 
-/// Like [`reported_key`], but for a pod that is held before it runs: one that exists only to report its key, or that
-/// may be waiting for a start permit.
+/// Returns the valid public key of a pod that is deliberately kept from running, which [`reported_key`] would ignore.
+///
+/// Such a pod either exists only to report its key for a generated quorum set, or may be waiting for a start permit.
 pub(crate) fn announced_key(pod: &Pod) -> Option<&str> {
     unchecked_announced_key(pod).filter(|key| is_valid(key))
 }
@@ -185,7 +188,8 @@ fn unchecked_announced_key(pod: &Pod) -> Option<&str> {
     let render_config = init_container(pod, labels::RENDER_CONTAINER)?;
     let may_wait_for_permit = init_container(pod, labels::AWAIT_CONTAINER).is_some();
 
-    // The kubelet restarts a container that exits with `KEY_REPORTED`, so the message may be in its previous state.
+    // In a pod that only reports its key, `render-config` exits with the non-zero code `KEY_REPORTED`. The kubelet then
+    // restarts the container, so the message may be in its previous state.
     let terminated = [&render_config.state, &render_config.last_state]
         .into_iter()
         .flatten()

@@ -1,7 +1,7 @@
 //! Plans a PodDisruptionBudget for each group, so that a node drain takes down no more validators than a rollout would.
 //!
 //! A budget is named after the group's peer list, and selects pods by the label that names this list. An organisation
-//! gets a *strict* budget, which also limits the eviction of pods that are not Ready.
+//! gets a *strict* budget, which also limits the eviction of pods that are not Ready. Other budgets are *ordinary*.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,8 +63,8 @@ pub(crate) fn plan_with(
     for (&id, &max_unavailable) in &desired_limits {
         let stored = snapshot.budgets.get(id);
 
-        // Under a strict budget, Kubernetes evicts a pod that is not Ready only while another pod is Ready. A lone
-        // validator that may be evicted therefore gets an ordinary budget.
+        // A strict budget lets Kubernetes evict an unready pod only while another pod is Ready. If all pods may be
+        // unavailable, as with a single validator, that could block a drain forever, so the budget stays ordinary.
         let is_strict = organisations.contains(id) && expected_pods.count(id) > max_unavailable;
         let stored_limit = if is_strict {
             strict_lists.insert(id.clone());
@@ -82,7 +82,7 @@ pub(crate) fn plan_with(
         }
     }
 
-    // A budget without a group may belong to a StellarNode that cannot be parsed.
+    // Keep unused budgets while any StellarNode cannot be parsed, because they may belong to that node's group.
     let may_remove = snapshot.unreadable.is_empty() || options.no_disruption_budgets;
     for (id, budget) in &snapshot.budgets {
         if may_remove && !desired_limits.contains_key(id) && !has_user_managed(id) {
@@ -96,6 +96,8 @@ pub(crate) fn plan_with(
     (steps, strict_lists)
 }
 
+/// Returns `true` if the group has StellarNodes, or if its budget selects the pod of a validator that refers to the
+/// same peer list from another network.
 fn has_validators_to_cover(group: &Group<'_>) -> bool {
     !group.nodes.is_empty() || group.other_network.iter().any(|validator| covers(validator))
 }

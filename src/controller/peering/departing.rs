@@ -88,21 +88,24 @@ pub(crate) fn status_message(validator: &Validator) -> String {
     )
 }
 
-/// Returns `true` if the validator is suspended, but still able to run as part of its own generated set.
+/// Returns `true` if the validator is suspended but has not been stopped, and is in the generated set in its status.
 fn is_candidate(validator: &Validator) -> bool {
     if !validator.suspended || validator.deleting {
         return false;
     }
 
-    // Letting a validator stop clears its member record, which makes that decision final.
+    // When the operator lets a validator stop, it clears the `member` record on the StatefulSet (`workload`), so the
+    // validator does not become a candidate again. `ours` means that the operator manages the StatefulSet.
     let workload = validator.workload.as_ref();
     let is_member =
         workload.is_some_and(|workload| workload.ours && workload.replicas > 0 && workload.member.is_some());
-    let can_run = validator.blocked().is_none_or(|blocked| blocked.passes);
-    is_member && can_run && recorded_set(validator).is_some_and(|set| is_in_set(validator, set))
+    let has_lasting_problem = validator.blocked().is_some_and(|blocked| !blocked.passes);
+    is_member && !has_lasting_problem && recorded_set(validator).is_some_and(|set| is_in_set(validator, set))
 }
 
 /// Returns the group's suspended validators that are still needed.
+///
+/// A *staying* validator is one that is neither suspended nor being deleted.
 fn find_in_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stage)> {
     let Some(set) = newest_set(group) else {
         return Vec::new();
@@ -116,26 +119,30 @@ fn find_in_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stag
         .filter(|validator| is_in_set(validator, set))
         .collect();
 
+    // Reason 1 to keep them: a quorum is voting now, but would not be without the suspended validators.
     let has_voting_quorum = is_quorum(group, set, Validator::is_voting);
     let needed_for_quorum =
         has_voting_quorum && !is_quorum(group, set, |validator| is_staying(validator) && validator.is_voting());
 
-    // If no validator can be spared, a restart halts the network and no pod is Ready. That halt ends by itself, provided
-    // that the suspended validators are still there.
+    // Reason 2: a restart has briefly halted a network that can spare no validator, so reason 1 sees no voting quorum.
+    // The halt ends by itself after the restart, but only if the suspended validators are still there.
     let is_restarting = set_members
         .iter()
         .any(|member| !runs_with(member, set) || has_slot(snapshot, member));
     let needed_after_restart = is_restarting && !is_quorum(group, set, is_staying);
 
-    // For example, if four of five validators remain, all four are needed until they have restarted with a set that
-    // needs three. The fifth keeps those restarts from halting the network.
+    // Reason 3: they keep the restarts that shrink the set from halting the network. For example, if four of five
+    // validators stay, the old set needs all four and the new set only three. The fifth votes while each one restarts.
     let remaining = set_members.iter().filter(|member| is_staying(member)).count();
     let needed_as_spare = remaining == threshold(set) && QuorumSet::can_spare_one(remaining, set.threshold_percent);
 
-    // A previous set may have a higher threshold, which is not recorded anywhere. A follower also counts as using one.
+    // Reason 4: some pod does not use the newest set, because it has an earlier set or is a follower. Earlier sets are
+    // not recorded, so that pod may need any validator that is still voting.
     let older_set_in_use = set_members
         .iter()
         .any(|member| member.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set));
+
+    // A validator that is no longer in the set runs until all pods are configured with that set and a quorum votes.
     let set_is_in_effect = has_voting_quorum && set_members.iter().all(|member| is_built_with(member, set));
 
     let mut departing = Vec::new();

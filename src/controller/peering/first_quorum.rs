@@ -4,6 +4,9 @@
 //! of whichever validators appear first could then resume from an old ledger, or begin a second history. The operator
 //! therefore reuses the set that is recorded on the PVCs. If there is none, and a pod or PVC from an earlier network is
 //! unaccounted for, it waits for the user's approval.
+//!
+//! Below, a *staying* validator is neither suspended nor being deleted. The *quiet period* (`--quiet`) follows the
+//! creation of a validator, and gives the others time to appear before the set is chosen.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +49,8 @@ pub(crate) fn requeue_at(snapshot: &Snapshot, options: &Options) -> Option<Times
 }
 
 fn needs_first_set(validator: &Validator) -> bool {
-    validator.made_quorum.is_some() && recorded_set(validator).is_none()
+    let requests_generated_set = validator.made_quorum.is_some();
+    requests_generated_set && recorded_set(validator).is_none()
 }
 
 /// Returns `true` if the validator was created so recently that more validators may be about to follow.
@@ -56,7 +60,7 @@ fn is_in_quiet_period(validator: &Validator, snapshot: &Snapshot, options: &Opti
 
 /// Returns the group's first set, or a status message that explains why it cannot be chosen yet.
 ///
-/// `staying` are the validators that are neither suspended nor being deleted. `percent` is their desired threshold.
+/// `percent` is the threshold that the validators' specs request.
 pub(super) fn for_group<'a>(
     snapshot: &Snapshot,
     options: &Options,
@@ -85,14 +89,14 @@ pub(super) fn for_group<'a>(
         ));
     }
 
-    let Some(volumes) = volumes.in_namespace(&group.id.namespace) else {
+    let Some(namespace_pvcs) = volumes.in_namespace(&group.id.namespace) else {
         return Err("waiting for the operator to read the namespace's PVCs".to_owned());
     };
-    let volumes = volumes_with_history(snapshot, &group.id, &group.network, &group.nodes, volumes);
+    let group_pvcs = volumes_with_history(snapshot, &group.id, &group.network, &group.nodes, namespace_pvcs);
 
     // Reuse the newest set on the PVCs, unless validators are already voting and so are more up to date.
     let has_voter = members.iter().any(|member| member.is_voting());
-    let recorded_sets = volumes
+    let recorded_sets = group_pvcs
         .iter()
         .filter_map(|volume| volume.record.as_ref()?.quorum.as_ref());
     if !has_voter && let Some(set) = recorded_sets.max_by_key(|set| set.since.0) {
@@ -102,7 +106,7 @@ pub(super) fn for_group<'a>(
 
     let keys = members.iter().filter_map(|member| member.public_key.as_deref());
     let set = (keys.collect(), percent);
-    if let Some(risk) = describe_fork_risk(snapshot, group, &members, &volumes) {
+    if let Some(risk) = describe_fork_risk(snapshot, group, &members, &group_pvcs) {
         approval::require(staying, &(&set, &risk))
             .map_err(|command| format!("{risk}. To start anyway, run: {command}"))?;
     }
@@ -148,15 +152,22 @@ pub(crate) fn volumes_with_history<'a>(
 
     volumes
         .iter()
-        .filter(
-            |volume| match (&volume.record, group_validators.get(volume.node.as_str())) {
-                (Some(record), owner) => {
-                    record.network == network.short_hash() && (owner.is_some() || record.list == list.name)
-                }
-                (None, Some(owner)) => volume.created < owner.created,
-                (None, None) => volume.is_labelled && !names_in_namespace.contains(volume.node.as_str()),
-            },
-        )
+        .filter(|volume| {
+            let owner_name = volume.node.as_str();
+            let owner_in_group = group_validators.get(owner_name);
+
+            if let Some(record) = &volume.record {
+                let belongs_to_group = owner_in_group.is_some() || record.list == list.name;
+                return record.network == network.short_hash() && belongs_to_group;
+            }
+
+            match owner_in_group {
+                // A PVC that is older than its StellarNode was restored or left behind.
+                Some(owner) => volume.created < owner.created,
+                // A PVC with the operator's label whose validator is gone may have belonged to any group.
+                None => volume.is_labelled && !names_in_namespace.contains(owner_name),
+            }
+        })
         .collect()
 }
 

@@ -5,6 +5,9 @@
 //!
 //! A change of members restarts validators, so membership is deliberately stable (rule R5). It is kept in a
 //! [`MemberRecord`] that outlives the pod, and an object that cannot be parsed never causes a member to be removed.
+//!
+//! In the snapshot, `unreadable` lists the StellarNodes that cannot be parsed, a `workload` is a StatefulSet, and `ours`
+//! marks an object that the operator manages. `is_credible` rejects a timestamp that lies too far in the future.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +36,7 @@ pub struct Group<'a> {
     pub network: Network,
     /// The validators that read this ConfigMap, whether or not they are members, sorted by name.
     pub validators: Vec<&'a Validator>,
-    /// The `validators` that are StellarNodes, for which this module's budgets and generated quorum sets are planned.
+    /// The `validators` that are StellarNodes, as opposed to user-managed nodes.
     pub(crate) nodes: Vec<&'a Validator>,
     /// The joined peer lists in other namespaces. Each has its own [`Group`] and ConfigMap.
     pub joined: BTreeSet<&'a ListId>,
@@ -66,10 +69,10 @@ pub struct Member<'a> {
 }
 
 impl Member<'_> {
-    /// Returns how long other restarts wait for this member's first vote, or `None` if it has already voted.
+    /// Returns until when other validators' restarts wait for this member's first vote, or `None` if it has voted.
     ///
-    /// They wait because the others' quorum sets may already rely on this member. The wait is limited because the others
-    /// reach consensus without it, and their delayed change may be the very one that lets it vote.
+    /// Restarts wait because the other validators' quorum sets may already rely on the new member. The wait is limited,
+    /// because the network works without the member, and a delayed restart may be just what it needs in order to vote.
     pub fn awaited_until(&self, join_wait: Duration) -> Option<Timestamp> {
         if !self.record.never_voted || self.validator.is_voting() {
             return None;
@@ -175,6 +178,7 @@ struct LocalGroup<'a> {
     network: Network,
     validators: Vec<&'a Validator>,
     other_network: Vec<&'a Validator>,
+    /// The other namespaces that these validators consent to be joined with.
     agreement: Option<Agreement<'a>>,
     /// Whether a StellarNode in this namespace cannot be parsed, so that its `peerGroup` is unknown.
     has_unreadable: bool,
@@ -212,15 +216,16 @@ impl<'a> LocalGroup<'a> {
     }
 
     fn agrees_with(&self, other: &Self) -> bool {
-        let (Some(ours), Some(theirs)) = (&self.agreement, &other.agreement) else {
+        let (Some(agreement), Some(other_agreement)) = (&self.agreement, &other.agreement) else {
             return false;
         };
-        ours.agrees_with(self.id, theirs, other.id)
+        agreement.agrees_with(self.id, other_agreement, other.id)
     }
 
     /// Returns `true` if the two sides were joined before, and neither is known to have withdrawn its consent (rule R5).
     ///
-    /// Only the Lease in the operator's namespace proves an earlier join, because tenants can forge their peer lists.
+    /// Earlier joins are recorded in the Lease that holds the network's restart slots. Unlike the peer lists, that Lease
+    /// is in the operator's namespace, where tenants cannot forge it.
     fn stays_joined_with(&self, other: &Self, snapshot: &Snapshot) -> bool {
         let pair = (self.id.min(other.id).clone(), self.id.max(other.id).clone());
         let lease = snapshot.slots.get(self.network.short_hash());
@@ -367,7 +372,8 @@ pub(crate) fn membership_with(
     now: Timestamp,
     options: &Options,
 ) -> Option<MemberRecord> {
-    if !validator.is_wanted() {
+    let should_run = validator.is_wanted();
+    if !should_run {
         return None;
     }
 
@@ -414,12 +420,14 @@ pub(crate) fn membership_with(
 /// Returns `true` if a validator that is not yet a member is ready to become one.
 fn may_join(validator: &Validator, mode: AddressMode, options: &Options) -> bool {
     let pod = validator.pod.as_ref();
-    if options.probe_before_listing && !pod.is_some_and(|pod| pod.ready && pod.answers) {
+    let serves_peer_port = pod.is_some_and(|pod| pod.ready);
+    let responds_to_probes = pod.is_some_and(|pod| pod.ready && pod.answers);
+    if options.probe_before_listing && !responds_to_probes {
         return false;
     }
 
     match mode {
-        AddressMode::PodIp => pod.is_some_and(|pod| pod.ready),
+        AddressMode::PodIp => serves_peer_port,
         AddressMode::Dns => validator.workload.is_some(),
     }
 }
@@ -435,7 +443,8 @@ fn mark_address_lost(record: &MemberRecord, now: Timestamp) -> MemberRecord {
 
 /// Returns how the validator is addressed in peer lists.
 ///
-/// A user-managed node is always listed by IP. Pods accept only DNS names of the operator's Services, and it has none.
+/// A user-managed node is always listed by IP. Pods accept a DNS name only if it belongs to a Service that the operator
+/// has created, and a user-managed node has no such Service.
 pub(crate) fn address_mode(validator: &Validator, roster: &Roster, options: &Options) -> AddressMode {
     if roster.is_user_managed(validator) {
         AddressMode::PodIp

@@ -87,10 +87,11 @@ fn are_linked(members: &[Member<'_>], reports: &Acquaintance, a: usize, b: usize
 pub fn assess(group: &Group<'_>) -> Links {
     let members = &group.members;
 
-    // More than `MIN_LINKS` members without a report connect everyone. This always applies to large groups, whose peers
-    // do not fit in a report, so they skip the quadratic search below.
+    // A member without a report is linked to all others, so enough such members give everyone `MIN_LINKS` links. Large
+    // groups always take this shortcut past the quadratic search, because their peers do not fit in a report.
     let mut linked_to_all = members.iter().filter(|member| is_linked_to_all(member));
-    if linked_to_all.nth(MIN_LINKS).is_some() {
+    let exceeds_min_links = linked_to_all.nth(MIN_LINKS).is_some();
+    if exceeds_min_links {
         return Links::default();
     }
 

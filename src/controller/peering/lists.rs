@@ -142,7 +142,9 @@ fn record_matches(record: &PeerRecord, member: &Member<'_>, now: Timestamp) -> b
         && is_credible(record.since, now)
 }
 
-/// Returns `true` if the two copies of the version in the ConfigMap differ, which means that one was edited.
+/// Returns `true` if someone has edited the list's version, which is the time of its last change.
+///
+/// The ConfigMap stores the version twice: in the list itself, and as `discovered_at` in the metadata key.
 fn has_edited_version(published: &PublishedList) -> bool {
     /// Unlike a `Value`, this allocates nothing for any other fields that a tenant may have added.
     #[derive(serde::Deserialize)]
@@ -228,13 +230,17 @@ pub(crate) fn required_action(list: &PeerList, network: &Network, published: Opt
     }
 
     let repair = match &published.list {
+        // The stored list is missing or cannot be parsed.
         None => true,
+        // The list is right, so another key or the network label was edited.
         Some(previous) if previous == list => true,
+        // The group has changed its network, which is an ordinary update.
         Some(_) if !is_same_network => false,
-        // A list from an older release names no network. It is not intact, but that alone is not damage.
+        // The members have changed, and the ConfigMap may have been edited as well.
         Some(previous) => {
-            previous.other_network(network.passphrase()).is_some()
-                || (!intact && data_of(previous, network) != published.data)
+            let names_wrong_network = previous.other_network(network.passphrase()).is_some();
+            // `!intact` is not enough: a list from an older release names no network, and so is never intact.
+            names_wrong_network || (!intact && data_of(previous, network) != published.data)
         }
     };
     ListAction::Write { data, repair }

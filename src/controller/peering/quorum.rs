@@ -3,11 +3,13 @@
 //! Validators restart one at a time, so during a change some run with the old set and some with the new one. The set
 //! therefore changes in steps that are small enough for every old quorum to intersect every new quorum.
 //!
-//! The intersection passes on the newest ledger only if each set closes a ledger of its own. The next step is therefore
-//! taken only when all validators run with the current set and a quorum of it is voting. The set also stays unchanged
-//! while the membership is uncertain: a public key is missing or duplicated, or a StellarNode cannot be parsed.
+//! A quorum is guaranteed to intersect only those of the previous set, so each set must close a ledger to hand the
+//! history on to the next. A step is therefore taken only when all validators run with the current set and a quorum of
+//! it is voting. The set also stays unchanged while the membership is uncertain: a public key is missing or duplicated,
+//! or a StellarNode cannot be parsed.
 //!
-//! Below, `staying` means the validators that are neither suspended nor being deleted.
+//! Below, `nodes` are the validators that are StellarNodes, and `staying` are those that are neither suspended nor being
+//! deleted. A validator's `made_quorum` is set if its spec requests a generated set.
 
 #[cfg(test)]
 #[path = "quorum_tests.rs"]
@@ -63,6 +65,7 @@ impl Blocker {
 pub(crate) struct Generator<'a> {
     snapshot: &'a Snapshot,
     volumes: &'a Volumes,
+    /// The suspended validators that still have to run. `snapshot` shows them as not suspended.
     departing: &'a DepartingValidators,
     options: &'a Options,
     /// The groups whose volumes have been compared, and that may continue with their remaining validators.
@@ -134,11 +137,12 @@ impl<'a> Generator<'a> {
         let uncertainty = find_uncertainty(self.snapshot, group, staying)
             .or_else(|| self.key_index.find_outside_group(&group.id, current));
 
-        let blocker = match (self.next_set(group, staying, current, percent), uncertainty) {
-            (Ok(Some(set)), None) => return GeneratedSet { set, blocker: None },
-            (Ok(None), _) => None,
-            (_, Some(message)) => Some(Blocker::Temporary(message)),
-            (Err(blocker), None) => Some(blocker),
+        // Uncertainty matters only if the set needs to change. It then takes precedence over any other blocker.
+        let blocker = match self.next_set(group, staying, current, percent) {
+            Ok(None) => None,
+            _ if uncertainty.is_some() => uncertainty.map(Blocker::Temporary),
+            Ok(Some(set)) => return GeneratedSet { set, blocker: None },
+            Err(blocker) => Some(blocker),
         };
         GeneratedSet {
             set: current.clone(),
@@ -305,8 +309,8 @@ fn find_step_blocker(
         }
     }
 
-    // Wait for a validator with a new seed, so that its keys are swapped in one step. Removing the old key first would
-    // leave fewer validators to spare in between.
+    // Do not shrink the set while a validator is switching to a new seed. Once it votes, its old key is replaced by the
+    // new key in one step. Removing the old key first would leave fewer validators to spare in between.
     if next.validators.len() >= current.validators.len() {
         return None;
     }
@@ -354,7 +358,8 @@ fn describe_duplicate_key(first: &Validator, second: &Validator) -> String {
 /// affected by what other namespaces report.
 #[derive(Debug, Default)]
 struct KeyIndex<'a> {
-    /// The peer lists of the staying validators with each key. Two are enough to find one that is not a given list.
+    /// The peer lists of the staying validators with each key. At most two are kept, which is enough to tell whether the
+    /// key is used outside any given list.
     lists: BTreeMap<(&'a str, &'a str), BTreeSet<&'a ListId>>,
     /// The keys of pods whose StellarNode no longer exists.
     without_node: BTreeSet<(&'a str, &'a str)>,

@@ -15,7 +15,9 @@ pub(crate) fn newest_set<'a>(validators: &[&'a Validator]) -> Option<&'a QuorumS
     sets.max_by_key(|set| (set.since.0, &set.validators))
 }
 
-/// Returns the generated set in the validator's status. `made_quorum` is `None` if the spec has a written set.
+/// Returns the generated set in the validator's status.
+///
+/// `made_quorum` is `None` if the spec has a written set, and `present` is `None` until a set has been generated.
 pub(crate) fn recorded_set(validator: &Validator) -> Option<&QuorumStatus> {
     validator.made_quorum.as_ref()?.present.as_ref()
 }
@@ -43,7 +45,7 @@ pub(crate) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, predicate
     set.validators.iter().filter(|key| keys.contains(key)).count() >= threshold(set)
 }
 
-/// Returns `true` if the validator is not running with a generated set older than `set`, and cannot start with one.
+/// Returns `true` if the validator uses no generated set other than `set`, either now or when its next pod starts.
 pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
     let runs_with_other_set = validator.made_quorum.is_some()
         && validator.workload.is_some()
@@ -52,17 +54,22 @@ pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
     is_built_with(validator, set) && !runs_with_other_set
 }
 
-/// Like [`runs_with`], but also `true` for a follower, whose pod is configured with `set` but temporarily ignores it.
+/// Returns `true` if the validator's status, pod template and pod have all been updated to `set`, or need no update.
+///
+/// Unlike [`runs_with`], this accepts a follower, whose pod is configured with `set` but temporarily ignores it.
 pub(super) fn is_built_with(validator: &Validator, set: &QuorumStatus) -> bool {
+    let has_written_set = validator.made_quorum.is_none();
+    let should_run = validator.is_wanted();
     // A stopped validator gets the current pod template before it starts again.
-    let is_stopped = !validator.is_wanted() && validator.pod.is_none();
-    if validator.made_quorum.is_none() || is_stopped {
+    let is_stopped = !should_run && validator.pod.is_none();
+    if has_written_set || is_stopped {
         return true;
     }
     if recorded_set(validator) != Some(set) {
         return false;
     }
     let Some(workload) = &validator.workload else {
+        // The StatefulSet does not exist yet, and will be created with the set in the status.
         return true;
     };
 
@@ -70,7 +77,8 @@ pub(super) fn is_built_with(validator: &Validator, set: &QuorumStatus) -> bool {
         .pod
         .as_ref()
         .is_some_and(|pod| pod.deleting || workload.is_outdated(pod));
-    workload.spec_hash == validator.spec_hash && !has_old_pod
+    let template_is_current = workload.spec_hash == validator.spec_hash;
+    template_is_current && !has_old_pod
 }
 
 /// Returns `true` if the validator's StatefulSet records that it has voted since it joined the group.

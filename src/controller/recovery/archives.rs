@@ -9,6 +9,9 @@
 //! - [`allow_join`] when a validator joins a running network.
 //! - [`find_blocker`] when a halted network is recovered.
 //!
+//! In a report, `checkpoint` is the last ledger in any of the validator's archives, or 0 if they are all empty. An archive
+//! is *foreign* if it contains a different history from the network's.
+//!
 //! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use super::Recovery;
@@ -38,13 +41,14 @@ pub(super) fn allow_genesis(member: &Participant<'_>) -> bool {
         return false;
     }
 
-    member.archives() == Archives::default()
+    let empty_and_readable = Archives::default();
+    member.archives() == empty_and_readable
 }
 
 /// Returns `true` if the validator's archives permit it to join the running network.
 ///
-/// An outage does not keep the validator out: it may join if its archive is unreadable, or if the voting pods do not
-/// respond to the operator.
+/// The network must have reached the archive's last ledger. If that cannot be checked, because the archive is unreadable
+/// or the voting pods do not respond to the operator, the validator may join, so that an outage does not keep it out.
 pub(super) fn allow_join(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
     let checkpoint = member.archives().checkpoint;
     if checkpoint == 0 || !Clause::JoinBeyondArchives.applies() {
@@ -111,10 +115,11 @@ pub(super) fn describe_conflict(group: &RecoveryGroup<'_>, member: &Participant<
     (LedgerReason::ArchiveAhead, message)
 }
 
-/// Returns the reason under which a problem of the whole group is reported on `member`.
+/// Returns the `Ledger` condition's reason for `member`, given the reason that applies to its whole group.
 ///
-/// A foreign backup is reported as `ForeignArchive`. On a validator with an external archive, [`is_foreign`] would read
-/// that back as a verdict on the archive, so such a validator gets `ArchiveAhead` instead.
+/// The group's reason is `ForeignArchive` if a *backup* is foreign. However, [`is_foreign`] treats that reason in a stored
+/// condition as proof that the validator's *external archive* is foreign. To avoid that false proof in the next cycle,
+/// a validator with an external archive gets `ArchiveAhead` instead.
 pub(super) fn reason_for(member: &Participant<'_>, group_reason: LedgerReason) -> LedgerReason {
     let has_external_archive = member.details.volume.has_external_archive || member.archives().checkpoint > 0;
     if group_reason == LedgerReason::ForeignArchive && has_external_archive {
@@ -126,7 +131,8 @@ pub(super) fn reason_for(member: &Participant<'_>, group_reason: LedgerReason) -
 
 /// Returns `true` if the validator's archive is known to contain a different history from the network's.
 ///
-/// The proof is that the network closed a ledger below the archive's checkpoint after the pod had read the archive.
+/// For example, a waiting pod finds ledger 500 in its archive, and the network then closes ledger 90. The archive's
+/// ledgers cannot have come from this network.
 fn is_foreign(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
     let checkpoint = member.archives().checkpoint;
     if checkpoint == 0 {

@@ -1,7 +1,7 @@
 //! Recovers a halted network by comparing its volumes and resuming from the newest ledger.
 //!
 //! 1. Every validator stops, and its next pod reports the last ledger on its volume. The reports yield a [`Plan`].
-//! 2. The user confirms the plan, unless it is lossless and the operator is allowed to act alone.
+//! 2. The user confirms the plan, unless it is *lossless* (proven to keep every ledger) and the operator may act alone.
 //! 3. Horizon and RPC nodes stop, unless the plan is lossless.
 //! 4. If a generated quorum set can no longer be satisfied, it is replaced by a set of the remaining validators.
 //! 5. The validators with the newest ledger start. The others follow one of them, or join once the network votes.
@@ -65,6 +65,7 @@ fn must_stop(member: &Participant<'_>, plan: Option<&Plan<'_, '_>>) -> bool {
         return false;
     }
 
+    // `startup_ledger` is set only for a pod that has reported its volume and has not voted since.
     let is_executing_plan =
         member.startup_ledger().is_some() && plan.is_some_and(|plan| has_planned_role(member, plan));
     member.is_stop_requested() || member.is_outdated() || !is_executing_plan
@@ -122,7 +123,8 @@ fn stop_validators(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>], reco
         group.stop_for_inspection(member, recovery);
     }
 
-    // A stuck pod never reports. If the user has corrected its spec, no rollout will apply the change now.
+    // A pod that cannot start, for example because of a wrong image, never reports. If the user has since corrected the
+    // spec, replace the pod here, because rollouts no longer do.
     for member in group.local() {
         if member.is_active()
             && member.is_outdated()
@@ -147,6 +149,7 @@ fn find_plan_blocker(
         return Some((LedgerReason::Forked, message));
     }
 
+    // Written quorum sets that allow two independent quorums would fork the network as soon as it resumes.
     if let Some(message) = group.active().find_map(|member| split::explain(group, member)) {
         return Some((LedgerReason::Halted, message));
     }
@@ -191,6 +194,7 @@ fn execute_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut R
     }
 
     if plan.status.replaces_quorum_set {
+        // Step 4. This lets the quorum set generator shrink the set. The validators start in a later cycle.
         recovery.compared.insert(group.list.clone());
     } else if group.waiting().all(|member| is_up_to_date(group, member)) {
         let waiting: Vec<_> = group.waiting().collect();

@@ -14,12 +14,13 @@ use crate::controller::model::plan_text;
 use crate::crd::RecoveryPlan;
 use crate::labels;
 
-/// How long a network may be without a voting quorum before it counts as halted. Restarting after a power cut is faster.
+/// How long a network may be without a voting quorum before it counts as halted. This leaves enough time for all pods to
+/// restart after a power cut.
 const HALT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Describes the contents of the validator's volume. Most condition messages begin with this.
 ///
-/// The text is part of the message that older releases parse: see [`for_plan`].
+/// The text must not contain the separators that older releases parse: see [`for_plan`].
 pub(super) fn describe_volume(member: &Participant<'_>) -> String {
     match member.ledger() {
         Some(ledger) if ledger.is_genesis() => "its volume is empty".to_owned(),
@@ -33,8 +34,9 @@ pub(super) fn describe_volume(member: &Participant<'_>) -> String {
 
 /// Returns the condition that presents a recovery plan for one validator.
 ///
-/// Older releases of `stellar-operator recover` (format 3) parse this message. They print its first sentence for each
-/// validator, and treat the text from there to "To confirm" as the risks. If that is empty, they promise no loss.
+/// Older releases of `stellar-operator recover` split this message at its first `". "`, at `" To confirm: "` and at
+/// `" Plan: "`, which precedes the hash. The wording may change, but those separators must not. The text between the
+/// first two is shown as the plan's risks, and if there is none, the command promises that no ledger is lost.
 pub(super) fn for_plan(
     group: &RecoveryGroup<'_>,
     member: &Participant<'_>,
@@ -171,6 +173,7 @@ pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> b
     let has_unknown_quorum = group
         .voting()
         .any(|member| member.pod_quorum_set().is_none() && !member.is_follower());
+    // A proven voter is a Ready pod that demonstrably has a quorum or is closing ledgers.
     if has_unknown_quorum || Voters::new(group).has_proven_voter() {
         return false;
     }
@@ -180,6 +183,7 @@ pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> b
         return false;
     }
 
+    // The timeout starts over whenever a pod ceases to be Ready (`silent_since`) or a new pod renders its config.
     let pods = group.active().filter_map(|member| member.pod);
     let last_change = pods.filter_map(|pod| pod.silent_since.max(pod.rendered)).max();
     last_change.is_some_and(|since| group.elapsed_or_requeue(since, HALT_TIMEOUT, recovery))
@@ -213,8 +217,9 @@ fn describe_halt(group: &RecoveryGroup<'_>) -> String {
         );
     }
 
-    // A follower replays its source's saved consensus messages. A new seed or a catch-up leaves a gap in them that only
-    // a new checkpoint can bridge, so another comparison would end in the same halt. The others must continue alone.
+    // A follower catches up by replaying its source's saved consensus messages. Those have a gap if the source has
+    // changed its seed or has itself caught up. The follower then needs a new checkpoint, which a halted network cannot
+    // produce, so the other validators must first resume without it.
     let edit_sets = match group.generated_set() {
         Some(_) => "",
         None => ", remove them from the quorum sets",

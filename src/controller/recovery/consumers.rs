@@ -4,8 +4,8 @@
 //! some validators, which halts or forks the network. Stopping the pod discards those votes. The lost ledgers remain in
 //! the consumer's database, however, so the user may also have to *reset* the consumer by deleting its data.
 //!
-//! A consumer is stopped through `status.recovery.hold`, which the StellarNode controller obeys. `spec.suspended`
-//! belongs to the user and is never changed.
+//! The operator stops a consumer by putting it *on hold*: it sets `status.recovery.hold`, which the StellarNode
+//! controller obeys. `spec.suspended` belongs to the user and is never changed.
 //!
 //! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
@@ -34,19 +34,21 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, newest
         return false;
     }
 
-    // A stopped consumer no longer reports its ledger, so keep the result from the time when it was stopped.
+    // A consumer on hold no longer reports its ledger, so reuse the decision in the hold. A required reset carries over
+    // to any later plan, whereas "no reset" is valid only for a plan that resumes from the same ledger.
     if let Some(hold) = consumer.hold()
         && (hold.needs_reset || hold.ledger == newest.into())
     {
         return awaits_reset(consumer, hold);
     }
 
+    // A consumer that has never been Ready, in a cluster that has never had a ledger, cannot have ingested any.
     if consumer.data == PersistentData::Unused && is_new_cluster(group) && is_empty(consumer.last_ledger) {
         return false;
     }
 
-    // A captive core that starts during a halt stays at a checkpoint, whatever the consumer's database contains. Its
-    // ledger therefore proves nothing if it may be the last one of a checkpoint.
+    // A consumer that reports exactly the plan's ledger has nothing newer, unless that ledger ends a checkpoint or is
+    // genesis. A captive core that starts during a halt stays at such a ledger, whatever the database contains.
     let may_be_checkpoint = newest.number % MIN_CHECKPOINT_LENGTH == MIN_CHECKPOINT_LENGTH - 1;
     let is_at_plan_ledger = consumer.current_ledger == Some(newest) && !may_be_checkpoint && !newest.is_genesis();
     !is_at_plan_ledger
@@ -74,7 +76,8 @@ pub(super) fn stop<'a>(
     plan: &Plan<'_, '_>,
     recovery: &mut Recovery,
 ) -> Option<&'a Consumer> {
-    if plan.is_lossless || group.waiting().next().is_none() || !Clause::ConsumersStop.applies() {
+    let has_waiting_validators = group.waiting().next().is_some();
+    if plan.is_lossless || !has_waiting_validators || !Clause::ConsumersStop.applies() {
         return None;
     }
 

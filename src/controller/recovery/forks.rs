@@ -3,6 +3,9 @@
 //! The evidence is short-lived. A stopped validator reports only the last ledger on its volume, and a running pod
 //! remembers only the ledgers that it has seen. The ledger at which a validator was found to differ is therefore stored
 //! in `status.recovery.fork`. It identifies the validator's *side* of the fork until one side gives up its history.
+//!
+//! A pod's `startup_ledger` is the last ledger that it found on its volume before starting. Its `live_report` contains
+//! ledgers that it has seen while running.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,8 +34,8 @@ struct Side<'a> {
 pub(super) fn detect<'a>(group: &'a RecoveryGroup<'a>) -> BTreeMap<&'a NodeId, Fork<'a>> {
     let known = known_sides(group);
 
-    // A sidecar misses ledgers that close between two of its polls, possibly including the disputed one. Sharing a
-    // later ledger with another validator reveals its side just as well.
+    // A sidecar misses ledgers that close between two of its polls, possibly including the disputed ledger. Such a
+    // validator is assigned to the side of any validator with which it shares a later ledger.
     let mut sides = Vec::new();
     for member in &group.participants {
         let known_ledger = known
@@ -80,8 +83,8 @@ fn known_sides<'a>(group: &'a RecoveryGroup<'a>) -> Vec<Side<'a>> {
             .get(&index)
             .and_then(|(_, number)| member.live_report()?.ledgers().find(|ledger| ledger.number == *number));
 
-        // Sides can only be compared at the same ledger number. A validator that notices the fork late therefore adopts
-        // the ledger that its side has already stored.
+        // Sides can only be compared at the same ledger number. If the others have stored ledger 54 and this validator
+        // first differs from a peer at ledger 60, it therefore adopts its side's version of ledger 54.
         let ledger = stored_fork_ledger(member)
             .or_else(|| infer_fork_ledger(member, &stored))
             .or(live_ledger);
@@ -108,11 +111,11 @@ fn stored_fork_ledger(member: &Participant<'_>) -> Option<Ledger> {
         return Some(fork_ledger);
     };
 
-    // The volume reports the PVC for which it last received a start permit. A mismatch alone does not show a recent
-    // replacement, because the validator may since have started on the current PVC without a permit.
-    let names_other_pvc =
-        member.volume_report().is_some_and(|report| report.claim.is_some()) && !member.has_original_pvc();
-    let is_replaced = names_other_pvc && member.volume.is_some_and(|volume| !volume.has_voted());
+    // The data on a volume names the PVC (`claim`) on which it last received a start permit. If that is not the current
+    // PVC, the data was restored at some point. If the validator has voted with the current PVC, however, the restore
+    // may be older than the fork, so the stored ledger is kept.
+    let is_restored = member.volume_report().is_some_and(|report| report.claim.is_some()) && !member.has_original_pvc();
+    let is_replaced = is_restored && member.volume.is_some_and(|volume| !volume.has_voted());
     if is_replaced || volume_ledger.number < fork_ledger.number {
         return None;
     }

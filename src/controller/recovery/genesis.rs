@@ -15,6 +15,7 @@ use crate::ledger::Ledger;
 /// Returns `true` if no volume, archive, backup, PVC, StatefulSet or status shows that the network has closed a ledger.
 pub(super) fn is_new_network(group: &RecoveryGroup<'_>) -> bool {
     let Some(volumes) = group.volumes_with_history() else {
+        // The PVCs have not been read yet.
         return false;
     };
     if !Clause::NeverBegan.applies() {
@@ -36,6 +37,7 @@ fn is_proven_empty(group: &RecoveryGroup<'_>, volume: &Volume) -> bool {
             .any(|member| member.id().name == volume.node && has_empty_volume(member))
 }
 
+/// Returns `true` if the validator's pod reported, before starting, that its volume has no ledger after genesis.
 fn has_empty_volume(member: &Participant<'_>) -> bool {
     member.startup_ledger().is_some_and(Ledger::is_genesis)
 }
@@ -60,8 +62,8 @@ fn has_no_history(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
         return has_empty_volume(member);
     }
 
-    // Without a report, the PVC must be absent or have been created for this StellarNode. An older PVC may contain a
-    // ledger even though no vote is recorded on it.
+    // Without a report, the PVC must be absent or have been created for this StellarNode: it is no older than the node,
+    // and has the operator's label. Any other PVC may contain a ledger even though no vote is recorded on it.
     let pvcs_are_known = group.input.volumes.in_namespace(&member.id().namespace).is_some();
     pvcs_are_known
         && member

@@ -4,6 +4,11 @@
 //! namespace are *local*, and those in joined namespaces are *remote*. Most methods are queries. Those that take a
 //! [`Recovery`] add an action to it, which the operator carries out after planning.
 //!
+//! A starting pod reports the last ledger on its volume, and its `await-ledger` init container waits for a start permit.
+//! The pod skips both steps if the *volume name* in its template matches the marker file on its volume. By changing that
+//! name, the operator both replaces a pod and makes the next pod report and wait. Doing so for a comparison is called
+//! stopping the pod *for inspection*.
+//!
 //! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,6 +89,7 @@ impl<'a> RecoveryGroup<'a> {
             participants.push(participant);
         }
 
+        // Unlisted nodes are user-managed watchers, and user-managed nodes that have not reported their network and key.
         for node in &input.roster.unlisted {
             let validator = &node.validator;
             if validator.list == *list && (validator.network == *network || validator.public_key.is_none()) {
@@ -172,7 +178,8 @@ impl<'a> RecoveryGroup<'a> {
         (self.is_plain_resume() || self.generated_set().is_some()) && self.allows_automatic_restarts()
     }
 
-    /// Returns `true` if the waiting validators are returning unchanged, and every quorum set can be satisfied.
+    /// Returns `true` if all waiting validators have intact volumes and unedited quorum sets, as after a suspension, and
+    /// the active validators can satisfy every quorum set.
     fn is_plain_resume(&self) -> bool {
         let active_keys = self.keys_where(Participant::is_active);
 
@@ -195,8 +202,8 @@ impl<'a> RecoveryGroup<'a> {
 
         !self.active().any(|member| {
             let workload = member.validator.workload.as_ref();
-            wait_if_paused(self.input.snapshot, member.validator).is_some()
-                || workload.is_some_and(|workload| workload.waits_for_person)
+            let is_updated_manually = workload.is_some_and(|workload| workload.waits_for_person);
+            wait_if_paused(self.input.snapshot, member.validator).is_some() || is_updated_manually
         })
     }
 
@@ -276,7 +283,7 @@ impl<'a> RecoveryGroup<'a> {
 
             let keep_existing = match recovery.conditions.get(member.id()).map(|condition| condition.reason) {
                 Some(LedgerReason::Forked) => true,
-                // A new seed is announced once, and then gives way to other conditions.
+                // Keep `NewSeed` only while the status has no `Ledger` condition yet, so that it is announced once.
                 Some(LedgerReason::NewSeed) => member.details.volume.ledger_condition.is_none(),
                 _ => false,
             };
@@ -295,6 +302,7 @@ impl<'a> RecoveryGroup<'a> {
             return None;
         }
 
+        // The filter leaves out watchers and other nodes that are on no peer list.
         let user_managed = self
             .user_managed
             .iter()
@@ -358,7 +366,8 @@ impl<'a> RecoveryGroup<'a> {
             return;
         };
 
-        // The volume name is part of the pod template, so changing it replaces the pod.
+        // Either name is new, and so replaces the pod. The kind of name records whether a comparison stopped the
+        // validator, which must carry over to the next pod.
         let volume = if start.is_for_inspection() {
             inspected_volume_name(&pod.uid)
         } else {
@@ -379,10 +388,12 @@ impl<'a> RecoveryGroup<'a> {
         }
 
         let volume = match member.start {
-            // A legacy template (format 3) counts as up to date, so only a new volume name replaces its pod.
+            // A pod of format 3 may lose its report, but its template counts as up to date. The suffix forces its
+            // replacement.
             Some(start) if !member.is_running() && start.is_legacy => format!("{}.4", start.volume_name),
+            // The pod has not started, so it is replaced only to apply the current spec.
             Some(start) if !member.is_running() => start.volume_name.clone(),
-            // The next pod will find a different name in the volume's marker file, which makes it wait.
+            // A new name makes the next pod report and wait.
             _ => inspected_volume_name(&pod.uid),
         };
         let node = member.id().clone();

@@ -1,8 +1,11 @@
 //! Restarts a validator that is stuck behind its network after an absence, and would take up to 37 minutes to recover.
 //!
-//! Peers send their oldest consensus messages first. stellar-core 27 latches onto a ledger that does not follow its own,
-//! and then advances by only one ledger every 35 s until it passes a checkpoint (`HerderImpl::herderOutOfSync`). The
-//! restart marks the volume as unverified, which makes the next pod fetch the latest checkpoint before it starts.
+//! Peers send their oldest consensus messages first. A returning stellar-core 27 can mistake one of those old ledgers
+//! for the network's current ledger. It then corrects this by only one ledger every 35 s, and cannot catch up until it
+//! passes a checkpoint (`HerderImpl::herderOutOfSync`).
+//!
+//! The restart makes the volume unverified, so the next pod needs a start permit. The permit tells the pod which ledger
+//! the network has reached, and the pod fetches the latest checkpoint before it starts stellar-core.
 
 use std::cell::LazyCell;
 
@@ -42,25 +45,27 @@ pub(super) fn find(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             continue;
         };
 
-        // Restart only if the next pod would get a start permit.
+        // Restart only if the next pod would get a start permit: validators known to be voting must satisfy its set.
         let set = member.validator.quorum_set.as_deref();
         let can_rejoin = set.is_some_and(|set| is_satisfied(set, |key| voters.is_proven(key)));
         if can_rejoin && !pod.has_older_quorum_set {
-            recovery
-                .lagging
-                .insert(member.id().clone(), inspected_volume_name(&pod.uid));
+            // A volume is verified under the name that the pod template gives it, so a new name makes it unverified.
+            let new_volume_name = inspected_volume_name(&pod.uid);
+            recovery.lagging.insert(member.id().clone(), new_volume_name);
         }
     }
 }
 
+/// Returns `true` if the validator tracks an old ledger, and is too far behind to catch up from its peers.
 fn is_lagging(member: &Participant<'_>, network_ledger: u32) -> bool {
     let (Some(live), Some((started, _))) = (member.live_report(), member.started()) else {
         return false;
     };
 
-    // A pod that started with a permit and has made no progress found no checkpoint. Its successor would not find one
-    // either, so restarting it would only cause a loop (rule R2).
-    if started.ledger == Some(live.ledger) {
+    // `started.ledger` is set only if this pod started with a permit, and so has already tried to fetch a checkpoint.
+    // If the ledger has not moved since, that attempt failed, and restarting again would only cause a loop (rule R2).
+    let checkpoint_fetch_failed = started.ledger == Some(live.ledger);
+    if checkpoint_fetch_failed {
         return false;
     }
 
@@ -81,6 +86,7 @@ pub(super) fn restart_need(input: Input<'_>, validator: &Validator, recovery: &R
         return None;
     }
 
+    // The hash identifies this restart of this pod, so that the user can approve it.
     let hash = link_hash(validator);
     let needs_approval = input.options.restart == RestartMode::Manual && validator.approved.as_ref() != Some(&hash);
     let mut wait = wait_if_paused(input.snapshot, validator).or_else(|| wait_if_manual_strategy(validator));

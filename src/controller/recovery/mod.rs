@@ -16,7 +16,7 @@
 //! | `genesis` | decides whether a network is new |
 //! | `archives` | prevents a start from overwriting an external archive |
 //! | `backup` | decides when a backup is restored, and when it blocks a plan |
-//! | `voters` | finds the validators that are proven to close ledgers |
+//! | `voters` | finds the validators that are known to be closing ledgers |
 //! | `user_managed` | takes user-managed nodes into account |
 //! | `consumers` | stops Horizon and RPC nodes for a plan, and restarts them |
 //! | `split` | detects written quorum sets that would split the network |
@@ -64,7 +64,7 @@ use crate::peers::{NodeId, PeerList};
 use group::RecoveryGroup;
 use participant::Participant;
 
-/// How often a pod is updated again while it has not acted on its start permit.
+/// How often the operator updates a pod that has not acted on its start permit, to make the kubelet deliver the permit.
 pub(crate) const REMINDER_INTERVAL: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// The observed state on which a planning cycle is based.
@@ -90,7 +90,7 @@ pub(crate) struct Recovery {
     pub(crate) statuses: BTreeMap<NodeId, RecoveryStatus>,
     /// The groups whose volumes have been compared, and whose generated set may now shrink to the remaining validators.
     pub(crate) compared: BTreeSet<ListId>,
-    /// The validators that need a restart to fetch a checkpoint, each with the volume name for its next pod.
+    /// The validators that need a restart to fetch a checkpoint, each with a new [volume name](StopForInspection::volume).
     pub(crate) lagging: BTreeMap<NodeId, String>,
     /// The validators whose pods recovery replaces directly, without a restart slot.
     without_slot: BTreeSet<NodeId>,
@@ -115,7 +115,8 @@ pub(crate) struct IssuedPermit {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StopForInspection {
     pub(crate) node: NodeId,
-    /// The volume name for the new pod template. The pod waits unless the marker file on its volume has this name.
+    /// The name that the new pod template gives the volume. A pod that starts records this name in a marker file on the
+    /// volume. A pod whose name differs from the recorded one treats the volume as unverified.
     pub(crate) volume: String,
 }
 
@@ -185,7 +186,8 @@ fn has_recovery_state(validator: &Validator, roster: &Roster) -> bool {
     }
 
     let Details { volume, polled, .. } = roster.get(&validator.id);
-    validator.made_quorum.is_some()
+    let has_generated_set = validator.made_quorum.is_some();
+    has_generated_set
         || volume.start.is_some()
         || volume.comparison_request.is_some()
         || volume.recovery_status.is_some()
@@ -195,17 +197,18 @@ fn has_recovery_state(validator: &Validator, roster: &Roster) -> bool {
 
 /// Returns the namespaces whose PVCs must be read before planning.
 pub(crate) fn pvc_namespaces<'a>(snapshot: &'a Snapshot, roster: &Roster) -> BTreeSet<&'a str> {
-    let namespaces = snapshot
+    let local_namespaces = snapshot
         .validators
         .iter()
         .filter(|validator| needs_pvcs(validator, roster))
         .map(|validator| validator.id.namespace.clone())
         .collect();
-    let namespaces = snapshot.with_joined_namespaces(namespaces);
+    let namespaces = snapshot.with_joined_namespaces(local_namespaces);
     if namespaces.is_empty() {
         return BTreeSet::new();
     }
 
+    // Keep the namespaces that have validators, and borrow their names from the snapshot.
     snapshot
         .validators
         .iter()
@@ -223,5 +226,6 @@ fn needs_pvcs(validator: &Validator, roster: &Roster) -> bool {
 
     // Unlike `Participant::is_waiting`, this includes a suspended validator that its generated set cannot spare yet.
     let is_waiting = member.volume_report().is_some() && !member.is_running();
-    member.is_comparison_requested() || is_waiting || !member.earlier_keys().is_empty()
+    let has_changed_seed = !member.earlier_keys().is_empty();
+    member.is_comparison_requested() || is_waiting || has_changed_seed
 }

@@ -119,6 +119,7 @@ impl<'a> Participant<'a> {
         self.pod.and(self.details.polled.ledger_report.as_ref())
     }
 
+    /// Returns whether the pod's ledger is advancing, or `None` if the leader has not polled the pod.
     pub(super) fn progress(&self) -> Option<LedgerProgress> {
         self.pod.and(self.details.polled.progress)
     }
@@ -192,6 +193,7 @@ impl<'a> Participant<'a> {
     pub(super) fn is_running(&self) -> bool {
         match self.start {
             Some(start) => start.started.is_some() || start.permit.is_some(),
+            // A pod without `await-ledger` never waits, so it counts as running once it has rendered its config.
             None => self.pod.is_some_and(|pod| pod.rendered.or(pod.started).is_some()),
         }
     }
@@ -202,6 +204,7 @@ impl<'a> Participant<'a> {
             return self.volume_report()?.ledger;
         };
 
+        // `silent_since` is when the pod last ceased to be Ready. If that was after its start, it has voted in between.
         let stopped_voting_after_start = pod.silent_since.is_some_and(|since| since > *started_at);
         if pod.voting_since.is_some() || stopped_voting_after_start {
             return None;
@@ -247,7 +250,7 @@ impl<'a> Participant<'a> {
 
     /// Returns `true` if the pod follows a source that was already closing ledgers, as opposed to the source of a plan.
     ///
-    /// Such a pod cannot tell when it has caught up, so its successor needs another start permit.
+    /// Such a follower has no fixed ledger to reach, so its volume stays unverified and its next pod needs a permit too.
     pub(super) fn follows_a_voter(&self) -> bool {
         let permit = self.start.and_then(|start| start.permit.as_ref());
         permit.is_some_and(|permit| matches!(&permit.role, Role::Follow(source) if source.ledger.is_none()))
@@ -274,12 +277,13 @@ impl<'a> Participant<'a> {
     ///
     /// It must still have the PVC with which it voted, and that must contain at least the last live ledger.
     pub(super) fn is_intact(&self) -> bool {
+        // Ephemeral data contains votes only in a running pod that has voted or that needed no permit.
         if self.is_ephemeral() {
             return self.is_running() && self.startup_ledger().is_none();
         }
 
-        // Requesting a comparison while a validator is stopped is how the user declares a rollback. The last live ledger
-        // may be too old to reveal it.
+        // After rolling back a volume, the user requests a comparison before resuming the validator. A validator that
+        // the comparison did not stop itself may therefore have been rolled back, even if no live ledger reveals that.
         let was_already_stopped = self.start.is_some_and(|start| !start.is_for_inspection());
         if self.is_comparison_requested() && was_already_stopped && Clause::RequestShowsRollback.applies() {
             return false;
@@ -393,7 +397,8 @@ impl<'a> Participant<'a> {
         // The kubelet may forget the report of a waiting pod from an older release (format 3).
         let may_lose_report = self.is_waiting() && self.start.is_some_and(|start| start.is_legacy);
 
-        (differs_from_spec || may_lose_report) && self.is_replaceable() && !workload.waits_for_person
+        let is_updated_manually = workload.waits_for_person;
+        (differs_from_spec || may_lose_report) && self.is_replaceable() && !is_updated_manually
     }
 
     /// Like [`Self::is_outdated`], but also `true` until Kubernetes has observed the StatefulSet's latest template.
@@ -406,12 +411,15 @@ impl<'a> Participant<'a> {
     pub(super) fn is_replaceable(&self) -> bool {
         let validator = self.validator;
         let workload = validator.workload.as_ref();
-        workload.is_some_and(|workload| workload.ours && workload.convertible)
-            && validator.spec_hash.is_some()
-            && validator.seed_held_by.is_none()
-            && validator
-                .made_quorum
-                .as_ref()
-                .is_none_or(|generated| generated.present.is_some())
+        // `convertible` means that no immutable field of the StatefulSet stands in the way.
+        let can_write_stateful_set = workload.is_some_and(|workload| workload.ours && workload.convertible);
+        let has_valid_spec = validator.spec_hash.is_some();
+        let seed_is_in_use_elsewhere = validator.seed_held_by.is_some();
+        let awaits_generated_set = validator
+            .made_quorum
+            .as_ref()
+            .is_some_and(|generated| generated.present.is_none());
+
+        can_write_stateful_set && has_valid_spec && !seed_is_in_use_elsewhere && !awaits_generated_set
     }
 }

@@ -56,19 +56,23 @@ impl<'a, 'b> Plan<'a, 'b> {
     ///
     /// `volumes` are the PVCs that may contain a ledger of this network.
     pub(super) fn new(group: &'b RecoveryGroup<'a>, volumes: &[&Volume]) -> Option<Self> {
-        let from_volumes = Self::build(group, volumes, has_lost_quorum(group), None)?;
+        // First try a plan that uses only the volumes, and that keeps the saved votes if their quorum still exists.
+        let drops_votes = has_lost_quorum(group);
+        let from_volumes = Self::build(group, volumes, drops_votes, None)?;
         let backup = backup::restore_point(group).filter(|backup| backup.number >= from_volumes.newest.number);
         let backup_is_ahead = backup > Some(from_volumes.newest);
         if !from_volumes.needs_confirmation && !backup_is_ahead {
             return Some(from_volumes);
         }
 
-        // A confirmed plan is the last resort, so it also drops the saved votes in case they are causing the halt.
+        // The user has to confirm, so build the most thorough plan instead. It uses the backup, and drops the saved votes
+        // in case they are causing the halt.
         let mut plan = Self::build(group, volumes, true, backup)?;
         plan.needs_confirmation = true;
         Some(plan)
     }
 
+    /// Builds a plan that resumes from `backup` if given, and otherwise from the newest ledger on a volume.
     fn build(
         group: &'b RecoveryGroup<'a>,
         volumes: &[&Volume],
@@ -80,6 +84,7 @@ impl<'a, 'b> Plan<'a, 'b> {
         let from_backup = newest != newest_on_volumes;
         let source = choose_source(group, newest)?;
 
+        // `active`, `continuing` and `intact` are sets of public keys.
         let sets = group.quorum_sets();
         let active = group.keys_where(Participant::is_active);
         let continuing = group.keys_where(|member| {
@@ -87,13 +92,15 @@ impl<'a, 'b> Plan<'a, 'b> {
         });
         let intact = current_and_earlier_keys(group, counts_as_intact);
 
-        // Proof, step 1: every closed ledger is on an intact volume, or is in the saved vote of one.
+        // Try to prove that the plan is lossless.
+        // Step 1: every closed ledger is on an intact volume, either applied or as a saved vote.
         let history_is_complete = !newest.is_genesis()
             && !from_backup
             && sets.iter().all(|set| every_slice_has(set, |key| intact.contains(key)))
             && !has_edited_quorum_set(group);
 
-        // Step 2: the saved votes reproduce the next ledger, unless they are dropped or a quorum can do without them.
+        // Step 2: the ledger after `newest` may already have been decided. The saved votes reproduce it, unless they
+        // are dropped or a quorum can do without them.
         let uses_saved_votes = history_is_complete && !drops_votes;
         let followers = choose_followers(&sets, &active, &continuing, uses_saved_votes);
         let starting: BTreeSet<&str> = continuing.union(&followers).copied().collect();
@@ -234,8 +241,9 @@ fn choose_followers<'a>(
     }
     followers.extend(active.difference(continuing));
 
-    // Followers know nothing of the saved votes, so use as few as possible. The limits are those of a generated set:
-    // with any other set, followers need the user's confirmation, which drops the votes anyway.
+    // Followers have no saved votes, so remove each one that the quorum does not need. This costly search is done only
+    // for what could be a generated set: one shared set of limited size. With written sets, a plan with followers needs
+    // the user's confirmation, and such a plan drops the saved votes anyway.
     if uses_saved_votes && sets.len() == 1 && active.len() <= MAX_GENERATED_VALIDATORS {
         for key in followers.clone().into_iter().rev() {
             followers.remove(key);
@@ -253,8 +261,10 @@ fn satisfy_all_sets(sets: &BTreeSet<&QuorumSet>, continuing: &BTreeSet<&str>, fo
         .all(|set| is_satisfied(set, |key| continuing.contains(key) || followers.contains(key)))
 }
 
-/// Returns `true` if the starting validators contain a slice of `set` that shares no intact validator with some other
-/// slice. That other slice may have decided the next ledger, and no validator in the new slice would remember it.
+/// Returns `true` if the `starting` validators could close the next ledger without knowing of an earlier decision on it.
+///
+/// For example, `set` needs three of A, B, C and D. Just before the halt, A, B and C decide a ledger. If B and C then
+/// lose their volumes (they are *forgetful*), B, C and D form a slice in which no validator remembers that decision.
 fn can_bypass_saved_votes(set: &QuorumSet, starting: &BTreeSet<&str>, intact: &BTreeSet<&str>) -> bool {
     let keys = set.validators.iter().map(String::as_str);
     let forgetful_validators = keys
@@ -266,12 +276,14 @@ fn can_bypass_saved_votes(set: &QuorumSet, starting: &BTreeSet<&str>, intact: &B
         .filter(|inner| can_bypass_saved_votes(inner, starting, intact))
         .count();
 
-    // Both slices need `threshold` entries, and may overlap only in entries that have forgotten their vote.
+    // The old and the new slice each need `threshold` entries, and may overlap only in forgetful ones.
     let max_overlap = (forgetful_validators + forgetful_inner_sets).min(set.threshold);
     is_satisfied(set, |key| starting.contains(key)) && 2 * set.threshold <= set.entry_count() + max_overlap
 }
 
-/// Returns `true` if the remaining validators cannot satisfy the generated set, or one with which any of them last voted.
+/// Returns `true` if too few validators remain for the current generated set, or for the set of any saved vote.
+///
+/// Each PVC records the generated set with which its validator last voted.
 fn has_lost_quorum(group: &RecoveryGroup<'_>) -> bool {
     group
         .active()
@@ -372,8 +384,8 @@ fn display_name(group: &RecoveryGroup<'_>, key: &str) -> String {
 
 /// Returns the hash with which the user confirms the plan. It covers each active validator's key, PVC and ledger.
 ///
-/// A new pod or quorum set leaves the hash unchanged. Resuming a suspended validator changes its volume name, so
-/// restoring the same snapshot again needs another confirmation.
+/// A new pod or quorum set leaves the hash unchanged. The hash also covers the volume name in the pod template, which
+/// changes whenever a validator is resumed, so restoring the same snapshot a second time needs another confirmation.
 fn confirmation_hash(group: &RecoveryGroup<'_>, backup: Option<Ledger>) -> String {
     let mut validators = Vec::new();
     let mut states = Vec::new();

@@ -88,8 +88,8 @@ fn delay_unsafe_restarts(
         member.is_ephemeral() && member.has_voted() && member.is_running() && is_indispensable(group, member.validator);
 
     for need in pending {
-        // Readiness proves nothing during a fork. A validator on the other history may be Ready, and a voter that has
-        // adopted that history's old close times is not.
+        // Restarts rely on readiness, which is misleading during a fork. A validator on the wrong history can be Ready,
+        // and a voting validator can be unready because its ledgers carry the other history's old close times.
         if network_is_forked && member.is_active() {
             let message = "the network has forked: see the Ledger condition for the next steps";
             need.wait = Some(Wait::ForPerson(message.into()));
@@ -140,12 +140,15 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
 
 /// Returns `true` if enough other validators are Ready for the follower to restart with `set`.
 ///
-/// If its next pod would only be allowed to follow again, the restarts would never end.
+/// Restarting too early would make the next pod a follower again, and the restarts would never end.
 fn can_stop_following(member: &Participant<'_>, set: &QuorumSet, voters: &Voters<'_>) -> bool {
+    // A follower that joined a running network needs another start permit, so the others must satisfy its set alone.
     if member.follows_a_voter() {
         return is_satisfied(set, |key| voters.is_ready(key) && member.key() != Some(key));
     }
 
+    // A follower from a recovery plan needs no further permit. It is enough that every slice of its set (every way to
+    // satisfy the set) contains another Ready validator, or that the set names only one validator.
     set.keys().len() == 1 || every_slice_has(set, |key| voters.is_ready(key) && member.key() != Some(key))
 }
 
@@ -176,7 +179,9 @@ fn follower_need(input: Input<'_>, member: &Participant<'_>, recovery: &Recovery
     })
 }
 
-/// Returns `true` if a private network halts without the validator, which could then not catch up from an empty volume.
+/// Returns `true` if the network is private, and the other active validators cannot satisfy this validator's quorum set.
+///
+/// Restarting such a validator with an empty volume would halt the network, leaving no quorum to catch up with.
 fn is_indispensable(group: &Group<'_>, validator: &Validator) -> bool {
     let absent_keys: BTreeSet<&str> = group
         .validators

@@ -15,7 +15,7 @@ use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 /// The advice for quorum sets that would split the network.
 pub(super) const SAME_SET_HINT: &str = "Set the same spec.validatorConfig.quorumSet on all validators";
 
-/// Finds validators in `member`'s written quorum set that form a quorum of their own, and that `member` can do without.
+/// Finds validators that form a quorum among themselves, while `member` can satisfy its written set without them.
 ///
 /// Returns an empty list if there are none. Tenants choose the quorum sets and this runs for every waiting validator, so
 /// the number of candidates and of rounds is limited.
@@ -28,6 +28,8 @@ pub(super) fn independent_quorum<'a, 'b>(
         _ => return Vec::new(),
     };
 
+    // The candidates are validators that `member` trusts and that may have a different quorum set. Validators with the
+    // same set as `member` are not considered.
     let trusted_keys: BTreeSet<&str> = set.keys().into_iter().collect();
     let mut candidates: Vec<&Participant<'a>> = group
         .local()
@@ -44,7 +46,7 @@ pub(super) fn independent_quorum<'a, 'b>(
         .take(MAX_GENERATED_VALIDATORS)
         .collect();
 
-    // Repeatedly drop the candidates whose sets the candidates cannot satisfy. What remains is a quorum.
+    // Repeatedly drop each candidate whose quorum set needs a validator outside `candidates`. What remains is a quorum.
     for _ in 0..MAX_ROUNDS {
         let keys: BTreeSet<&str> = candidates.iter().filter_map(|other| other.key()).collect();
         let previous_count = candidates.len();
@@ -72,7 +74,7 @@ pub(super) fn independent_quorum<'a, 'b>(
     Vec::new()
 }
 
-/// Returns `true` if `follower` follows `other`, whose pod still runs with an older quorum set.
+/// Returns `true` if `follower` joined a running network by following `other`, whose pod still has an older quorum set.
 ///
 /// The operator does not know that set, and so assumes that `other` may be a quorum by itself.
 fn is_source_with_unknown_set(other: &Participant<'_>, follower: &Participant<'_>) -> bool {

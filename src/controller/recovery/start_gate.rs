@@ -8,10 +8,14 @@
 //! can start without a permit. If too few are voting, or if its set would split the network, the validator follows one
 //! voter instead, which puts that voter in all of its quorums. Otherwise it waits.
 //!
-//! Being Ready is not enough to count as voting. There must be evidence that the validator does not depend on the
-//! waiting ones, because they may have closed a ledger without it, and would now close that number again with it.
+//! Being Ready is not enough to count as voting, because a pod stays Ready for a while after a halt. The waiting
+//! validators may have closed a ledger that the Ready pod never saw, and together they would close that number again.
+//! [`Voters`] therefore calls a validator *proven* only if it demonstrably votes without the waiting validators.
 //!
-//! There are two exceptions: the first start of a new network, and a recovery plan that is lossless or confirmed.
+//! The rule has two exceptions: the first start of a new network, and a recovery plan that either loses no ledger or has
+//! been confirmed by the user.
+//!
+//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use std::cell::LazyCell;
 
@@ -43,6 +47,7 @@ pub(super) fn issue_permits<'a>(
     basis: StartBasis<'a, '_>,
     recovery: &mut Recovery,
 ) {
+    // If the network is down, each permit carries the addresses of the validators that start together.
     let peers = LazyCell::new(|| {
         if group.has_ready_pod() {
             None
@@ -50,7 +55,7 @@ pub(super) fn issue_permits<'a>(
             group.starting_peers()
         }
     });
-    let reached = group
+    let network_ledger = group
         .voting()
         .filter(|member| member.validator.list == *group.list)
         .filter_map(|member| Some(member.live_report()?.ledger.number))
@@ -81,7 +86,7 @@ pub(super) fn issue_permits<'a>(
                 ledger: report.ledger,
                 claim: member.volume.map(|volume| volume.uid.clone()),
                 role,
-                reached,
+                reached: network_ledger,
                 request: member.last_request().map(|request| request.digest.to_owned()),
             },
             peers: (*peers).clone(),
@@ -100,16 +105,19 @@ fn role_for_join<'a>(
 ) -> Option<Role> {
     let set = member.pod_quorum_set()?;
 
-    // Without a Ready pod, the only voters are external validators, which are merely assumed to vote. That is not enough
-    // to dismiss the user's request, or to start what may be a restored copy of a running validator.
+    // Without a Ready pod, the only voters are validators outside the cluster, which are merely assumed to vote. That
+    // assumption is too weak to skip a requested comparison, or to start a restored copy of a validator that is still
+    // running in another namespace.
     if !group.has_ready_pod()
         && (group.is_comparison_requested() || (!is_new_validator(member) && group.is_running_elsewhere()))
     {
         return None;
     }
 
-    // Ready pods count as voting if they satisfy the set without the waiting validators. Written sets name a new
-    // validator before it votes, so one at a time may count itself: it cannot be all that two quorums have in common.
+    // Unproven Ready pods also count as voting if they satisfy the set without the waiting validators.
+    //
+    // A written set may need a new validator that has never voted, so that validator may count itself as Ready. Only one
+    // at a time may do so, because several new validators could be all that two quorums have in common.
     let counts_itself = is_new_validator(member) && (!another_is_joining || !Clause::OneNewcomer.applies());
     let ready_pods_satisfy_set = is_satisfied(set, |key| {
         voters.is_ready(key) || (counts_itself && member.key() == Some(key))
@@ -124,7 +132,8 @@ fn role_for_join<'a>(
         return Some(Role::Start);
     }
 
-    // Follow a proven voter from the validator's own set, preferably one in the quorum that it would have split from.
+    // Follow a proven voter from the validator's own set. If some validators form a quorum that is independent of this
+    // validator, prefer one of those.
     let trusted_keys = set.keys();
     let source = independent_quorum
         .into_iter()
@@ -140,11 +149,13 @@ fn role_for_join<'a>(
 
 /// Returns the role in which `plan` starts the validator, or `None` if it has to wait.
 fn role_in_plan(group: &RecoveryGroup<'_>, member: &Participant<'_>, plan: &Plan<'_, '_>) -> Option<Role> {
+    // Validators that were removed from the generated set still have the old set, and could form a second quorum.
     if group.has_left_generated_set(member) && member.id() != plan.source.id() {
         return None;
     }
 
     match plan.role(member) {
+        // `Resume` differs from `Start` in discarding the vote that stellar-core saved for the ledger in progress.
         RecoveryRole::Continue if plan.drops_votes => Some(Role::Resume),
         RecoveryRole::Continue => Some(Role::Start),
         RecoveryRole::Restore => Some(Role::Restore(plan.newest)),
@@ -175,7 +186,8 @@ fn is_new_validator(member: &Participant<'_>) -> bool {
 
 /// Returns `true` if the pod waits only because an older release (format 2) did not mark its volume as verified.
 ///
-/// The validator has not been suspended since it voted, so its volume can be trusted.
+/// The validator still has its record of having voted, which a suspension would have cleared, and no comparison has
+/// stopped it. Its volume can therefore be trusted.
 fn predates_markers(member: &Participant<'_>) -> bool {
     let Some(report) = member.volume_report() else {
         return false;

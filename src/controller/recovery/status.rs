@@ -1,7 +1,8 @@
 //! Builds each validator's `status.recovery`.
 //!
 //! Besides informing users and tools, this field is the operator's persistent memory. Later planning cycles read back
-//! the last live ledger, the state of the user's request, and whether the validator has ever voted.
+//! the *last live ledger* (the newest that stellar-core reported while running), the state of the user's request for a
+//! comparison, and whether the validator has ever voted.
 
 use super::Recovery;
 use super::group::RecoveryGroup;
@@ -55,10 +56,10 @@ fn ledger_to_remember(member: &Participant<'_>) -> Option<Ledger> {
     }
 }
 
-/// Returns `true` if the status must record that the network is not new, until the validator votes again.
+/// Returns `true` if the status must record that the network has had ledgers, so that it is not restarted from genesis.
 ///
-/// The other evidence can disappear: a suspension clears the StatefulSet's member record, and a restored volume or an
-/// archive may be deleted before the validator votes.
+/// The record is needed only while the validator is not voting. During that time the other evidence can disappear: a
+/// suspension clears the StatefulSet's record of past votes, and the user may delete a volume, an archive or a backup.
 fn must_remember_history(member: &Participant<'_>) -> bool {
     if member.is_active() && member.validator.is_voting() {
         return false;

@@ -55,6 +55,8 @@ pub(super) fn has_unidentified_node(group: &RecoveryGroup<'_>) -> bool {
 /// Returns `true` if no user-managed node is known to have a ledger, and every active one confirms this when polled.
 pub(super) fn allow_genesis(group: &RecoveryGroup<'_>) -> bool {
     nodes(group).all(|(member, node)| {
+        // The sidecar's identity report says whether stellar-core has ledgers. `polled_identity` comes from the latest
+        // poll, and `node.identity()` is the last known one.
         let report = member.details.polled.identity_report.as_ref();
         let polled_identity = report.and_then(|report| report.core.as_ref());
         if node.is_active && polled_identity.is_none() {
@@ -80,6 +82,7 @@ pub(super) fn find_starting<'a, 'b>(group: &'b RecoveryGroup<'a>) -> Option<&'b 
 ///
 /// They would otherwise relay the ledgers and votes that the plan gives up back to the other validators.
 pub(super) fn find_blocker(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>) -> Option<String> {
+    // The plan has begun once the validator with the newest ledger (`source`) has started with a permit.
     let has_begun = plan.is_confirmed && plan.source.is_running() && plan.source.startup_ledger().is_some();
     if plan.is_lossless || has_begun {
         return None;

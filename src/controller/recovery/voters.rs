@@ -1,8 +1,12 @@
 //! Determines which validators of a group are really voting, so that waiting validators can safely join them.
 //!
 //! Readiness alone is not proof. A pod stays Ready for 45 s after its last ledger, and indefinitely if its machine is
-//! lost at the wrong moment (kubernetes/kubernetes#125618). A Ready validator is therefore *proven* only if other proven
-//! validators give it a quorum, or if its ledger has advanced since the waiting pods began to wait.
+//! lost at the wrong moment (kubernetes/kubernetes#125618). In this module, a Ready validator is therefore *proven* to
+//! vote only if one of the following holds:
+//!
+//! - It belongs to a quorum that consists entirely of Ready validators.
+//! - Its ledger has advanced since the group's other pods began to wait for start permits.
+//! - Validators that are proven in these ways satisfy its quorum set.
 //!
 //! A written quorum set may also name *external* validators, for example on machines outside Kubernetes. The operator
 //! cannot observe them, and assumes that they vote.
@@ -27,7 +31,7 @@ pub(super) struct Voters<'a> {
     ready: BTreeSet<&'a str>,
     /// The subset of `ready` that is proven to vote.
     proven: BTreeSet<&'a str>,
-    /// The keys that are not external, or `None` if no key may be treated as external.
+    /// The keys that belong to this group. Any other key is external. If this is `None`, no key counts as external.
     known: Option<BTreeSet<&'a str>>,
 }
 

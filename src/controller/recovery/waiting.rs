@@ -15,13 +15,13 @@ use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::controller::model::times::is_past;
 use crate::peers::NodeId;
 
-/// How long to wait for other pods to report or vote. Validators that can vote without help have begun to by then.
+/// How long to wait for other pods to report or vote. This is long enough for pods that need no permit to begin voting.
 const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a pod waits before its condition says so. Most waits are too short to be worth reporting.
 const REPORT_DELAY: Duration = Duration::from_secs(10);
 
-/// The minimum time allowed for creating a new validator's StatefulSet. The controller creates them one by one.
+/// The minimum time allowed for creating a new validator's StatefulSet. A longer `--quiet` period extends it.
 const MIN_CREATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Adds the group's next step to `recovery`.
@@ -41,6 +41,7 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let has_ready_pod = group.has_ready_pod();
     let is_requested = must_compare_on_request(group);
 
+    // Candidates for a permit are up-to-date pods. A permit names the pod's PVC, so wait a while for that to be read.
     let mut candidates = Vec::new();
     let mut any_timed_out = false;
     for member in group.waiting() {
@@ -50,13 +51,15 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
         let timed_out = has_waited(group, member, PEER_TIMEOUT, recovery);
         any_timed_out |= timed_out;
         if member.is_outdated() {
+            // This replaces the pod with one that has the current spec, and that waits in turn.
             group.stop_for_inspection(member, recovery);
         } else if member.volume.is_some() || member.is_ephemeral() || timed_out {
             candidates.push(member);
         }
     }
 
-    // If the network is down, start all pods together. Otherwise the first would not know the others' addresses.
+    // If the network is down, start all pods together, so that each permit can list the others' addresses. A group that
+    // is too large for such a list gains nothing by waiting.
     if !has_ready_pod && !any_timed_out && group.fits_in_permit() {
         if let Some(id) = find_pending_validator(group) {
             report_after_delay(
@@ -179,6 +182,7 @@ fn find_pending_validator<'a>(group: &RecoveryGroup<'a>) -> Option<&'a NodeId> {
 /// Returns `true` if the validator's pod is expected to report its volume or to start shortly.
 pub(super) fn is_starting(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
     let expects_pod = match &member.validator.workload {
+        // `ours` means that the operator manages the StatefulSet.
         Some(workload) => workload.ours,
         None => {
             let timeout = group.input.options.quiet.max(MIN_CREATION_TIMEOUT);
@@ -191,6 +195,7 @@ pub(super) fn is_starting(group: &RecoveryGroup<'_>, member: &Participant<'_>) -
 
 /// Returns `true` if the validators that need no permit could form a quorum by themselves, as after a power cut.
 fn may_vote_soon(group: &RecoveryGroup<'_>, voters: &Voters<'_>) -> bool {
+    // A running pod has no `startup_ledger` if it needed no permit, or if it has voted since it started.
     let mut expected_keys =
         group.keys_where(|member| member.is_active() && member.is_running() && member.startup_ledger().is_none());
     let user_managed = group.user_managed.iter().filter(|member| member.is_active());

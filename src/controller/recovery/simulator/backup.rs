@@ -2,6 +2,8 @@
 //!
 //! For simplicity, every ledger is a checkpoint. The backup may also receive uploads from a *lost cluster*: the original
 //! network, which the user believes to be gone but which keeps running for a while.
+//!
+//! The `oracle` knows every ledger that was closed. `leads_to(a, b)` is true if `a` is `b` or one of its ancestors.
 
 use super::oracle::{Fork, GENESIS, LedgerId};
 use super::world::{TICK, World};
@@ -36,8 +38,10 @@ impl World {
     pub(super) fn back_up(&mut self, tip: LedgerId) {
         let newest = self.backup.newest;
         if !self.oracle.leads_to(newest, tip) {
-            // Pods never overwrite the backup, but a network that diverges from it loses those ledgers all the same.
-            self.oracle.is_overwritten |= !self.oracle.leads_to(tip, newest);
+            // `tip` is either older than the backup or on another history. Pods never overwrite a backup, but another
+            // history abandons the backup's ledgers, which counts as the same violation.
+            let has_diverged = !self.oracle.leads_to(tip, newest);
+            self.oracle.is_overwritten |= has_diverged;
         } else if !self.faults.is_store_down && tip != newest {
             self.backup.newest = tip;
             self.backup.uploaded_at = self.now;
@@ -51,13 +55,15 @@ impl World {
         }
 
         self.backup.remaining_uploads -= 1;
-        let closed = self.oracle.close(self.oracle.head, Fork::Violation);
+        let cause_if_fork = Fork::Violation;
+        let closed = self.oracle.close(self.oracle.head, cause_if_fork);
         self.back_up(closed);
     }
 
     /// Returns what a validator without a backup reports instead: its external archive, if that is ahead of its volume.
     ///
-    /// The archive always counts as idle, because [`Self::read_backup`] already exercises the wait for that.
+    /// `rests_in`, the number of seconds until the archive counts as idle, is always 0 here. [`Self::read_backup`]
+    /// already exercises the operator's wait for an idle backup.
     pub(super) fn read_archive(&self, index: usize) -> Option<BackupContents> {
         let tip = self.instances[index].tip();
         let newest = self.instances[index].archive?;
@@ -84,6 +90,7 @@ impl World {
         } else if newest == GENESIS {
             BackupContents::Empty
         } else if tip != GENESIS && self.oracle.number(tip) + 1 < self.backup.first {
+            // There is a gap between the volume's last ledger and the backup's first.
             BackupContents::OutOfReach
         } else if !self.oracle.leads_to(tip, newest) && !self.oracle.leads_to(newest, tip) {
             BackupContents::Foreign

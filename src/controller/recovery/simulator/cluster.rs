@@ -1,8 +1,11 @@
 //! Simulates everything between a StellarNode and its running stellar-core: the StellarNode controller, the StatefulSet
 //! controller, the init containers and the readiness probe.
 //!
-//! The init containers use the production [`Marker`] to decide whether a pod needs a start permit. Throughout, `index`
-//! selects a validator in [`World::instances`].
+//! The init containers use the production [`Marker`], a file on the volume. A pod needs a start permit unless the marker
+//! has the same volume name as the pod's template.
+//!
+//! Throughout, `index` selects a validator in [`World::instances`]. A `tip` is the last ledger on a volume, and the
+//! `oracle` knows every ledger's number and hash. A *frozen* pod has lost its machine, so its status no longer changes.
 
 use super::keys::{Key, Keys};
 use super::operator::network;
@@ -63,7 +66,7 @@ impl World {
             desired.volume = volume_name(&serial.to_string());
         }
 
-        // The template of a running validator changes only in a restart slot, and so not here.
+        // Update the template only if stellar-core is not running. Otherwise, the update needs a restart slot.
         let has_no_quorum_set = node.template.as_ref().is_none_or(|stored| stored.set.is_none());
         if is_starting || is_stopped || has_no_quorum_set {
             node.template = Some(desired.clone());
@@ -135,6 +138,7 @@ impl World {
         instance.node.as_mut().unwrap().pod = pod;
     }
 
+    /// Creates the validator's PVC. It is empty, unless it belongs to a hostile tenant.
     fn provision(&mut self, index: usize) {
         let is_tenant = self.instances[index].kind == Kind::Tenant;
         let tip = if is_tenant {
@@ -160,7 +164,7 @@ impl World {
         let pod = instance.node.as_mut().unwrap().pod.as_mut().unwrap();
         let data = &mut instance.pvc.as_mut().unwrap().data;
 
-        // Without a quorum set, the pod only reports its key.
+        // `rendered` is the key with which the pod wrote its config. Without a quorum set, the pod only reports that key.
         let (key, _) = *pod.rendered.get_or_insert((instance.key, now));
         let Some(mut set) = pod.template.set else { return };
 
@@ -180,6 +184,7 @@ impl World {
             (Some(marker), _) => marker,
             (None, Some(permit)) => {
                 started.ledger = permit.ledger;
+                // A permit that names the network's ledger (`reached`) makes a lagging pod fetch a checkpoint.
                 let fetches_checkpoint = permit.reached.is_some() && !self.faults.has_gaps;
                 if fetches_checkpoint {
                     instance.is_lagging = false;
@@ -190,6 +195,7 @@ impl World {
                     Role::Resume => data.vote = None,
                     Role::Restore(_) if self.faults.is_store_down => return,
                     Role::Restore(ledger) => {
+                        // In the simulator, a ledger's hash is its ID.
                         data.tip = ledger.hash as LedgerId;
                         data.vote = None;
                     }
@@ -226,10 +232,10 @@ impl World {
     fn report_volume(&mut self, index: usize, key: Key) {
         let instance = &self.instances[index];
         let data = &instance.pvc.as_ref().unwrap().data;
-        let has_unread = self.faults.is_store_down;
+        let is_unreadable = self.faults.is_store_down;
 
         // On a new volume, the `new-db` container does not finish until it has read the external archive.
-        if has_unread && instance.archive.is_some() && data.marker.is_none() {
+        if is_unreadable && instance.archive.is_some() && data.marker.is_none() {
             return;
         }
 
@@ -244,12 +250,12 @@ impl World {
             self.read_archive(index)
         };
         report.archives = instance.archive.map(|newest| Archives {
-            checkpoint: if has_unread || newest == GENESIS {
+            checkpoint: if is_unreadable || newest == GENESIS {
                 0
             } else {
                 self.oracle.number(newest)
             },
-            has_unread,
+            has_unread: is_unreadable,
         });
 
         let pod = self.instances[index].pod_mut().unwrap();

@@ -1,8 +1,11 @@
 //! A pessimistic model of stellar-core's consensus: wherever its observed behaviour leaves a choice, the model forks.
 //!
 //! In each tick, validators that can reach each other and have the same last ledger (their *tip*) close the next ledger
-//! if they form a quorum. The others then try to catch up. Every new ledger is registered with the oracle, which detects
-//! forks. This module also decides whether a fork is the operator's fault.
+//! if they form a quorum. The others then try to catch up. Every new ledger is registered with the *oracle*, which knows
+//! the network's true (*canonical*) history and its newest ledger, the *head*. Extending any other ledger is a fork.
+//!
+//! This module also decides whether a fork is the operator's fault ([`Fork::Violation`]). It is excused if it results
+//! from the user's quorum sets, or from a restore that the operator cannot detect ([`Unseen`]).
 
 use super::keys::{Bits, Key, Keys};
 use super::oracle::{Fork, LedgerId, Unseen};
@@ -173,7 +176,7 @@ impl World {
             return self.oracle.add(parent, 1);
         }
 
-        // Extending the head is never a fork, so there is no need to look for an excuse.
+        // Extending the head is never a fork, so the cause is unused in that case and need not be worked out.
         let cause_if_fork = if parent == self.oracle.head {
             Fork::Violation
         } else {
@@ -184,7 +187,8 @@ impl World {
 
     /// Decides whether the operator could have prevented `quorum` from closing a ledger number again.
     fn classify_fork(&self, quorum: &[Voter]) -> Fork {
-        // A saved vote could explain one missing ledger. A higher ledger in any status reveals a rollback.
+        // The operator can detect a rollback if any status records a ledger that is at least two ahead of this quorum.
+        // A difference of one is normal, because saved votes can reproduce that ledger.
         let rollback_is_visible = self
             .instances
             .iter()
@@ -229,7 +233,10 @@ impl World {
         disjoint_quorums(&voters).is_some()
     }
 
-    /// Moves `voter` to the newest ledger that is held by enough validators to block its quorum set.
+    /// Moves `voter` to the newest ledger whose holders *block* its quorum set: the set cannot be satisfied without them.
+    ///
+    /// If the peers' saved messages have gaps, only a ledger that has just closed or that the voter has itself decided on
+    /// can be obtained.
     fn catch_up(&mut self, voter: &Voter, voters: &[Voter], just_closed: &[LedgerId]) {
         let oracle = &self.oracle;
         let ahead: Vec<&Voter> = voters
@@ -259,7 +266,7 @@ impl World {
         }
     }
 
-    /// Writes a ledger to the validator's volume, backup and archive. Only a ledger that has `just_closed` makes it Ready.
+    /// Writes a ledger to the validator's volume, backup and archive. The pod becomes Ready only if `just_closed` is set.
     fn apply(&mut self, index: usize, tip: LedgerId, just_closed: bool) {
         let has_caught_up = just_closed && tip == self.oracle.head;
         let data = self.data_mut(index);

@@ -2,6 +2,9 @@
 //!
 //! Most take effect at once. Procedures with several steps, such as a rollback, queue [`Task`]s that the simulated user
 //! carries out over the following ticks. Throughout, `index` selects a validator in [`World::instances`].
+//!
+//! A *tip* is the last ledger on a volume, and the *oracle* is the simulator's record of all ledgers, which detects forks.
+//! A restore that the operator cannot detect marks the volume as [`Unseen`], which excuses any fork that it causes.
 
 use std::fmt;
 
@@ -61,7 +64,7 @@ pub(super) enum Disturbance {
     RollBackAndRecover(Who),
     /// Creates new PVCs from the snapshots, while the StatefulSets keep their pod templates.
     SwapClaims(Who),
-    /// The spare validators are applied with the set of the grown network. The others keep theirs.
+    /// Adds validators whose quorum set names the whole grown network. The existing validators keep their old sets.
     Grow,
     GrowAndEditSets,
     AddTenant,
@@ -342,7 +345,8 @@ impl World {
     /// Rotates the seed of a validator with a generated set. Written sets are skipped, as they would need editing too.
     fn new_seed(&mut self, index: usize) {
         let instance = &mut self.instances[index];
-        if instance.written_set.is_none() && instance.key.0 + NEW_KEY_OFFSET < 64 {
+        let has_unused_key = instance.key.0 + NEW_KEY_OFFSET < u64::BITS as usize;
+        if instance.written_set.is_none() && has_unused_key {
             instance.key = Key(instance.key.0 + NEW_KEY_OFFSET);
             self.restart(index);
         }
@@ -388,6 +392,7 @@ impl World {
         let instance = &mut self.instances[index];
         let tip = instance.snapshot.as_ref().map_or(GENESIS, |snapshot| snapshot.data.tip);
 
+        // The operator can detect the rollback if the user declares it, or if the status records a later ledger.
         let is_visible = instance.node.as_ref().is_some_and(|node| {
             let recorded = node.recovery.as_ref().and_then(|status| status.last_reported.as_ref());
             is_declared || recorded.is_some_and(|ledger| ledger.number > self.oracle.number(tip))

@@ -3,6 +3,9 @@
 //! UIDs, times and ledger numbers grow without limit, so hashing them directly would make every state unique. The
 //! fingerprint includes only how such values compare with each other: for example, whether a request names the current
 //! pod, or which volume is further ahead. A healthy network therefore keeps its fingerprint while it closes ledgers.
+//!
+//! The fields are documented in the `world` module. Their meaning does not matter here, only that each one that can
+//! affect the future is hashed. If one is left out, the search treats different states as equal and skips some.
 
 use super::keys::{Key, Keys};
 use super::oracle::{GENESIS, LedgerId};
@@ -23,7 +26,7 @@ const LONG_WAIT: i64 = 60;
 struct Fingerprint<'a> {
     world: &'a World,
     hash: u64,
-    /// The sorted ledger numbers of genesis, the canonical head and all volumes.
+    /// The sorted numbers of the genesis ledger, the network's newest ledger and the last ledger on each volume.
     numbers: Vec<u32>,
     /// When the newest generated quorum set was created.
     newest_set: Option<jiff::Timestamp>,
@@ -64,6 +67,7 @@ impl Fingerprint<'_> {
         self.hash = mixed ^ mixed >> 27;
     }
 
+    /// Packs the flags into one word and mixes it in. The leading 1 distinguishes lists of different lengths.
     fn add_flags(&mut self, mut flags: &[bool]) {
         let mut word = 1;
         while let [first, rest @ ..] = flags {
@@ -221,6 +225,7 @@ impl Fingerprint<'_> {
         let request = node.request.as_deref().map(ComparisonRequest::parse);
         let requested_pod_uid = request.as_ref().map(|request| &request.pod_uid);
         let restarted_pod_uid = node.last_restart.as_ref().and_then(|restart| restart.pod_uid.as_ref());
+        let has_pending_approval = node.approved.is_some() && !self.world.is_closing_ledgers(node);
 
         self.add_key(node.public_key);
         self.add_ledger(node.last_polled.map(|(id, _)| id));
@@ -236,7 +241,7 @@ impl Fingerprint<'_> {
             node.is_joined,
             node.has_shown_a_ledger,
             node.quorum_held.is_some(),
-            node.approved.is_some() && !self.world.is_closing_ledgers(node),
+            has_pending_approval,
             node.request.is_some(),
             pod.is_some_and(|pod| requested_pod_uid == Some(&pod.uid)),
             request.as_ref().is_some_and(|request| request.stops_voters),

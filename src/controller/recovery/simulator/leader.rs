@@ -1,8 +1,11 @@
 //! Simulates how the leader polls each pod's sidecar for its last ledger, and tracks whether that ledger advances.
 //!
-//! The rules mirror `discovery::ledger_progress`. In particular, a validator is proven to vote without the pods that are
-//! waiting for start permits if its ledger advances after they began to wait. The results are kept only in memory, and
-//! are lost when the operator stops.
+//! The rules mirror `discovery::ledger_progress`. While some pods wait for start permits, the operator needs to know
+//! whether the running validators have a quorum without them. It notes each running pod's ledger when the wait begins
+//! (the *baseline*). If the ledger then advances, that pod is voting without the waiting pods.
+//!
+//! The results are kept only in memory, and are lost when the operator stops. Below, a `tip` is the last ledger on a
+//! volume, and the `oracle` knows the number, hash and ancestors of every ledger.
 
 use super::world::{Instance, Operator, Pod, World};
 use crate::controller::model::starts::{LedgerProgress, LiveLedgers};
@@ -67,6 +70,7 @@ impl Pod {
 }
 
 impl World {
+    /// Returns `true` if the leader can reach the pod's sidecar. A frozen pod is one whose machine is gone.
     fn responds(&self, instance: &Instance) -> bool {
         !self.faults.is_port_blocked
             && instance
@@ -171,10 +175,14 @@ impl World {
         live
     }
 
-    /// Builds a sidecar's response. To reveal forks, it includes the pod's version of each ledger that another pod is at.
+    /// Builds a sidecar's response.
+    ///
+    /// Forks are detected by comparing hashes at the same ledger number. If this pod is at ledger 20 and another pod is
+    /// at 17, the response therefore includes this pod's ledger 17, provided that the pod was running at the time.
     fn report(&self, instance: &Instance, pod: &Pod) -> Report {
         let ledger = self.oracle.ledger(instance.tip());
-        let seen_numbers = pod.core.unwrap().first..ledger.number;
+        let number_at_startup = pod.core.unwrap().first;
+        let seen_numbers = number_at_startup..ledger.number;
         let earlier = self
             .instances
             .iter()
@@ -188,7 +196,7 @@ impl World {
             ledger,
             protocol: 0,
             earlier,
-            // A lagging stellar-core believes that the network is only slightly ahead of it.
+            // `heard` is the ledger that stellar-core believes the network to be at. A lagging one underestimates it.
             heard: if instance.is_lagging {
                 Some(ledger.number + 30)
             } else {

@@ -75,6 +75,7 @@ impl World {
             .pod
             .as_ref()
             .map(|pod| self.pod(node, pod, set, sample.pod.take().unwrap()));
+        // `made_quorum` describes a generated quorum set, and `present` is the set that is currently in the status.
         let made_quorum = match instance.written_set {
             Some(_) => None,
             None => Some(MadeQuorum {
@@ -104,7 +105,8 @@ impl World {
         }
     }
 
-    /// Returns the `peerGroup` that joins the two namespaces, unless the remote one is empty or holds only a copy.
+    /// Returns the `peerGroup` that joins the two namespaces, unless the remote namespace has no validators other than
+    /// restored copies of the local ones.
     fn peer_group(&self, namespace: &str) -> Option<PeerGroup> {
         let is_joined = self
             .instances
@@ -125,6 +127,7 @@ impl World {
         })
     }
 
+    /// Converts a simulated pod into the planner's model, taking the remaining fields from `sample`.
     fn pod(&self, node: &Node, pod: &Pod, desired_set: Option<Keys>, sample: snapshot::Pod) -> snapshot::Pod {
         let set = pod.core.map(|core| core.set).or(pod.template.set);
         let is_crashing = node.bad_version == Some(pod.template.version);
@@ -138,6 +141,7 @@ impl World {
 
         snapshot::Pod {
             uid: pod.uid.clone(),
+            // Simulated pods terminate at once, unless their machine is gone (they are frozen).
             deleting: pod.is_frozen && (node.replicas == 0 || node.template.as_ref() != Some(&pod.template)),
             running: pod.core.is_some(),
             revision: Some(revision(&pod.template)),
@@ -150,6 +154,7 @@ impl World {
             blocked: blocked_reason.map(|reason| Blocked {
                 reason,
                 message: String::new(),
+                // Whether the problem is transient.
                 passes: !is_crashing,
             }),
             ..sample
@@ -229,6 +234,7 @@ impl World {
         }
 
         let plan = self.plan();
+        // Convert the planner's wake-up time from the operator's skewed clock to simulated seconds.
         self.requeue_at = plan
             .wake
             .map(|time| time.as_second() - at(self.faults.skew).as_second());
@@ -342,6 +348,7 @@ impl World {
         }
     }
 
+    /// Stops an operator that a disturbance has set to crash after its next start permit or pod stop.
     fn die_if_due(&mut self) {
         if self.faults.operator == Operator::Dying {
             self.faults.operator = Operator::Down;
@@ -359,6 +366,7 @@ impl World {
             let has_ledger = self.instances[index_of(&id.name)].tip() != GENESIS;
             let Some(node) = self.writable(&id) else { continue };
 
+            // Remember whether the operator has had the chance to learn that this network is not new.
             let reveals_volume = node
                 .pod
                 .as_ref()

@@ -51,6 +51,7 @@ impl World {
     pub(super) fn run_rpc(&mut self) {
         let Some(rpc) = &mut self.rpc else { return };
 
+        // The oracle knows the network's true (canonical) history, whose newest ledger is `head`.
         if rpc.is_running {
             if self.oracle.is_canonical(rpc.tip) {
                 rpc.tip = self.oracle.head;

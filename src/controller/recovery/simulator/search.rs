@@ -4,7 +4,8 @@
 //! applies the *remedy* that the status suggests, and this repeats until all validators vote. Such a run is a [`Trace`].
 //! No state of a trace may contain a fork (rule R13), and every trace must end with a healthy network (rule R14).
 //!
-//! Each disturbance branches off a new trace. A trace ends early if it reaches a state that has already been explored.
+//! Each disturbance branches off a new trace. A trace ends early if it reaches a state that has already been explored,
+//! which is recognised by its *fingerprint*: a hash of the world that ignores times and UIDs.
 
 use std::collections::HashMap;
 use std::fmt::{self, Write as _};
@@ -237,8 +238,15 @@ pub(super) struct Outcome {
 /// A state in which every disturbance will be tried.
 struct Branch {
     trace: Rc<Trace>,
-    /// The number of midway disturbances in a sequence that continues from here.
+    /// How much of [`Bounds::midway`] the sequence has used, including the disturbance that will be tried here.
     midway: usize,
+}
+
+/// The result of running one trace.
+struct RunResult {
+    /// The fingerprints of the states that the trace has explored.
+    states: Vec<u64>,
+    violation: Option<Box<Violation>>,
 }
 
 struct Search {
@@ -301,11 +309,13 @@ impl Search {
         }
     }
 
-    /// Runs a trace and records its result.
+    /// Runs a trace and records its result. `midway` is the number of midway disturbances that led to it.
+    ///
+    /// A trace `at_max_depth` has had all of its disturbances, and so adds no branches.
     fn explore(&mut self, trace: Trace, midway: usize, at_max_depth: bool) {
-        let mut states = Vec::new();
-        if let Err(violation) = self.run(trace, midway, at_max_depth, &mut states) {
-            self.outcome.violation = Some(violation);
+        let RunResult { states, violation } = self.run(trace, midway, at_max_depth);
+        if violation.is_some() {
+            self.outcome.violation = violation;
         }
         if !states.is_empty() {
             self.outcome.traces += 1;
@@ -315,40 +325,43 @@ impl Search {
         self.explored.extend(states.into_iter().map(|state| (state, midway)));
     }
 
-    /// Runs a trace until it ends or reaches an explored state, and collects the new fingerprints in `states`.
-    fn run(
-        &mut self,
-        mut trace: Trace,
-        midway: usize,
-        at_max_depth: bool,
-        states: &mut Vec<u64>,
-    ) -> Result<(), Box<Violation>> {
-        let mut progress = None;
-        loop {
+    /// Runs a trace until it ends, breaks a rule or reaches an explored state.
+    fn run(&mut self, mut trace: Trace, midway: usize, at_max_depth: bool) -> RunResult {
+        let mut states = Vec::new();
+        let mut last_step = None;
+
+        let violation = loop {
             if !at_max_depth {
-                let is_midway = progress == Some(Progress::Changed);
+                let is_midway = last_step == Some(Progress::Changed);
                 self.add_branch(&trace, midway + usize::from(is_midway));
             }
 
-            if progress == Some(Progress::AtRest) {
+            if last_step == Some(Progress::AtRest) {
                 if trace.world.is_healthy() {
-                    return Ok(());
+                    break None;
                 }
-                trace.remedy()?;
+                if let Err(violation) = trace.remedy() {
+                    break Some(violation);
+                }
             }
 
-            // A known state is worth revisiting only if it now has more midway disturbances left to branch with.
+            // Stop at a known state, unless this trace has used fewer midway disturbances and so can branch further.
             let previous_midway = self.explored.get(&trace.fingerprint);
             if previous_midway.is_some_and(|previous| at_max_depth || *previous <= midway) {
-                return Ok(());
+                break None;
             }
             states.push(trace.fingerprint);
 
-            progress = Some(trace.step()?);
-            if progress == Some(Progress::Excused) {
-                self.outcome.excused += 1;
-                return Ok(());
+            match trace.step() {
+                Ok(Progress::Excused) => {
+                    self.outcome.excused += 1;
+                    break None;
+                }
+                Ok(progress) => last_step = Some(progress),
+                Err(violation) => break Some(violation),
             }
-        }
+        };
+
+        RunResult { states, violation }
     }
 }

@@ -5,6 +5,9 @@
 //!
 //! Where a remedy appears only in a message, the user recognises it by its command, or by a constant that is shared with
 //! the operator. Rewording a message therefore does not change what the search covers.
+//!
+//! Below, a `tip` is the last ledger on a volume, and the `oracle` knows the network's true (*canonical*) history.
+//! `status.peers.quorumHeld` is the message that explains why a generated quorum set cannot be created or changed.
 
 use std::fmt;
 
@@ -158,6 +161,7 @@ impl World {
                 continue;
             }
 
+            // The command leaves a working network alone.
             let has_ready_pod = nodes
                 .iter()
                 .filter_map(|node| node.pod.as_ref())
@@ -285,6 +289,7 @@ impl World {
 
     /// Returns the user's next action, or `None` if the status suggests nothing.
     pub(super) fn remedy(&self) -> Option<Remedy> {
+        // `lacks` lists the missing validators that the written quorum sets need.
         let prompt = self.prompt();
         if let Some((_, plan)) = prompt
             && plan.lacks.is_empty()
@@ -452,6 +457,7 @@ impl World {
             if is_active && instance.namespace == namespace {
                 instance.node.as_mut().unwrap().approved = Some(plan.hash.clone());
             }
+            // The plan has warned that absent validators were not compared, which excuses a fork if they return unwiped.
             if !is_active
                 && !plan.lossless
                 && let Some(pvc) = &mut instance.pvc

@@ -45,13 +45,15 @@ pub(super) struct Vote {
 pub(super) struct Data {
     /// The last ledger on the volume.
     pub(super) tip: LedgerId,
+    /// The file that records the volume as verified, so that a pod can start without a permit.
     pub(super) marker: Option<Marker>,
     pub(super) vote: Option<Vote>,
     /// Whether the volume has reached the network's newest ledger since it was created or restored.
     pub(super) has_caught_up: bool,
     /// Whether the volume was rolled back and has not caught up since.
     pub(super) is_rolled_back: bool,
-    /// An undetectable restore, which can excuse a fork until the volume has caught up.
+    /// Set after a restore that the operator cannot detect. Until the volume has caught up, a fork is not held against
+    /// the operator.
     pub(super) unseen: Option<Unseen>,
 }
 
@@ -59,6 +61,7 @@ pub(super) struct Data {
 pub(super) struct Pvc {
     pub(super) uid: String,
     pub(super) created: i64,
+    /// The annotation with which the operator records that the validator has voted with this PVC.
     pub(super) record: Option<LedgerRecord>,
     pub(super) data: Data,
 }
@@ -117,9 +120,10 @@ pub(super) struct Node {
     /// The `stellar.org/recover` annotation.
     pub(super) request: Option<String>,
 
+    // The StellarNode's status.
     pub(super) public_key: Option<Key>,
     pub(super) quorum: Option<QuorumStatus>,
-    /// `status.peers.quorumHeld`.
+    /// Why the generated quorum set cannot be created or changed yet (`status.peers.quorumHeld`).
     pub(super) quorum_held: Option<String>,
     pub(super) is_joined: bool,
     pub(super) condition: Option<LedgerCondition>,
@@ -130,6 +134,7 @@ pub(super) struct Node {
     /// Whether the operator has seen the node's pod on a volume that is not empty.
     pub(super) has_shown_a_ledger: bool,
 
+    // The StatefulSet and its pod.
     pub(super) template: Option<Template>,
     pub(super) replicas: i32,
     pub(super) member: Option<MemberRecord>,
@@ -139,8 +144,10 @@ pub(super) struct Node {
     pub(super) pod: Option<Pod>,
 }
 
+/// The part that an [`Instance`] plays in the simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
+    /// An ordinary validator of the network.
     Member,
     /// A validator that is created, and becomes a member, when the network grows.
     Spare,
@@ -171,6 +178,7 @@ pub(super) struct Instance {
     pub(super) is_cut_off: bool,
 }
 
+/// The kind of quorum set that the validators have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sets {
     Generated,
@@ -201,7 +209,8 @@ pub(super) struct Faults {
     pub(super) is_paused: bool,
     /// Whether the StatefulSet controller sees no new template.
     pub(super) is_controller_late: bool,
-    /// Whether the saved messages have gaps, so that a validator catches up only while ledgers close.
+    /// Whether the consensus messages that peers have saved are incomplete, so that a validator can catch up only while
+    /// the network is closing ledgers.
     pub(super) has_gaps: bool,
     /// If set to `n`, roughly one in `n` of the operator's writes fails.
     pub(super) fails_every: Option<usize>,
@@ -213,6 +222,7 @@ pub(super) struct World {
     pub(super) instances: Vec<Instance>,
     pub(super) is_ephemeral: bool,
     pub(super) faults: Faults,
+    /// The record of every closed ledger, which detects forks.
     pub(super) oracle: Oracle,
     pub(super) backup: Backup,
     pub(super) rpc: Option<Rpc>,
@@ -445,7 +455,9 @@ impl World {
         }
     }
 
-    /// Runs until the world's fingerprint differs from `fingerprint`. Returns the new one, or `None` if it is at rest.
+    /// Runs until the world's state no longer hashes to `fingerprint`, and returns the new hash.
+    ///
+    /// Returns `None` if the world comes to rest without changing.
     pub(super) fn run_until_change(&mut self, fingerprint: u64) -> Option<u64> {
         let rests_at = self.now + REST_TIMEOUT;
         loop {
