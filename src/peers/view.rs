@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::NodeId;
 use crate::util::digest;
 
-/// Prefix of the hashed text. Change it whenever a view covers something else.
+/// A version prefix for the hashed text. It must change whenever the inputs of a view change.
 const FORMAT: &str = "view 1";
 
 /// A hash of the names and peer ports of a group's other members.

@@ -9,6 +9,10 @@
 //!    then downloads the backup and adjusts the config as the permit requires, and writes the marker.
 //!
 //! Work that needs the stellar-core binary is left to the main container, as [`Task`]s in the [`Handover`] file.
+//!
+//! Pod templates from older releases differ in two ways. They may run this command twice in one container, without
+//! `--step`. They may also start stellar-core from shell scripts, in which case they pass `--offline-info`, and
+//! [`script_files`] stands in for the handover.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -38,7 +42,7 @@ use crate::util::error_chain::on_one_line;
 
 const PERMIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A file next to the config that tells the second run without `--step` that the first run has made the report.
+/// A file next to the config. Without `--step`, it tells the container's second run that the report has been made.
 const HAS_REPORTED: &str = "ledger-reported";
 /// A file that records which pod has begun to restore which ledger. It is on the volume, so that it survives a reboot.
 const RESTORE_BEGUN: &str = ".restore-begun";
@@ -175,8 +179,7 @@ impl AwaitLedger {
             return Ok(ExitCode::SUCCESS);
         }
 
-        // Older pod templates have one container for both steps. It fails after the report, and the kubelet restarts
-        // it.
+        // Without `--step`, the container fails after the report. The kubelet restarts it, and the second run waits.
         if self.step.is_none() && !has_reported {
             write(&self.beside_config(HAS_REPORTED), "")?;
             self.report_volume(&pod).await?;
@@ -203,9 +206,10 @@ impl AwaitLedger {
         })
     }
 
-    /// Returns the marker to keep if the validator may start without a permit.
+    /// Returns the updated marker if it shows that the volume is verified, or `None` if the pod needs a permit.
     fn verified_marker(&self, pod: &PodState) -> Option<Marker> {
-        // Whatever the marker says, a volume that is behind an external archive needs the operator's decision.
+        // A volume that is behind an external archive (one that the validator publishes to outside the volume) may be
+        // outdated, whatever the marker says.
         if let Some(ledger) = pod.handover.ledger
             && let Some(archives) = pod.handover.archives()
             && ledger.number < archives.checkpoint
@@ -233,10 +237,11 @@ impl AwaitLedger {
             ..Marker::report(pod.marker.as_ref(), ledger, &pod.public_key)
         };
         if let Some(url) = &self.backup {
-            let (contents, culprit) = restore::read(url, &self.archive_dir(), pod.config.passphrase(), ledger).await;
+            let (contents, faulty_setting_or_file) =
+                restore::read(url, &self.archive_dir(), pod.config.passphrase(), ledger).await;
             report.backup = Some(contents);
-            report.culprit = culprit.map(Box::new);
-        } else if let Some(archive) = &pod.handover.longest {
+            report.culprit = faulty_setting_or_file.map(Box::new);
+        } else if let Some(archive) = &pod.handover.longest_archive {
             // Without a backup, an external archive can be the source of a restore.
             report.backup = archive.contents;
         }
@@ -244,6 +249,7 @@ impl AwaitLedger {
         self.write_termination_message(&to_text(&report))
     }
 
+    /// Prepares the configs and tasks that the permit requires, and marks the volume as verified.
     async fn carry_out_permit(&self, permit: &StartPermit, pod: &mut PodState) -> Result<(), AwaitError> {
         let mut tasks = VecDeque::new();
         if let Role::Restore(checkpoint) = permit.role {
@@ -251,8 +257,8 @@ impl AwaitLedger {
         }
         let started = self.write_configs(permit, pod.config.clone(), &pod.public_key, &mut tasks)?;
 
-        // The main container clears `unfinished` after the tasks. The shell script of an older pod template never
-        // would.
+        // While `unfinished` is set, the marker does not allow a start without a permit. The main container clears the
+        // flag after the tasks. Shell scripts do not know the flag, so it is never set for them.
         let uses_scripts = self.offline_info.is_some();
         let mut marker = Marker::from_permit(pod.marker.clone(), &self.volume, permit);
         marker.unfinished = !tasks.is_empty() && !uses_scripts;
@@ -320,7 +326,7 @@ impl AwaitLedger {
             self.download_backup(url, checkpoint, pod.handover.ledger).await?;
             pod.config.restore_from_volume(checkpoint.number)
         } else {
-            let source = pod.handover.longest.as_ref().ok_or(AwaitError::NoBackup)?;
+            let source = pod.handover.longest_archive.as_ref().ok_or(AwaitError::NoBackup)?;
             let volume_ledger = pod.handover.ledger.ok_or(AwaitError::NoBackup)?;
             pod.config
                 .restore_from_external(&source.archive, volume_ledger.number, checkpoint.number)
@@ -374,6 +380,8 @@ impl AwaitLedger {
     }
 
     /// Applies the permit to the main config, and adds the tasks that it requires, each with its own config.
+    ///
+    /// Returns the report that tells the operator how the validator is starting.
     fn write_configs(
         &self,
         permit: &StartPermit,
@@ -400,6 +408,8 @@ impl AwaitLedger {
                     "{}: resuming from the newest ledger, and discarding the saved vote for the next ledger",
                     self.node
                 );
+                // stellar-core will run briefly with throwaway keys, so that a meaningless vote overwrites the saved
+                // one.
                 let forget_vote_config = config.for_forgetting_vote(&Seed::random()?, &Seed::random()?);
                 write(
                     &self.beside_config(pod_paths::FORGET_VOTE_CONFIG),

@@ -236,7 +236,7 @@ async fn a_restore_reaches_the_core_container_of_a_new_template_and_of_a_stored_
     assert_eq!(pod.read("restore-target").unwrap(), "127/0 000000000000000a\n");
 
     let found = script_files::read(&pod.command.offline_info.take().unwrap()).unwrap();
-    assert_eq!(found.longest.as_ref().unwrap().archive, "far away");
+    assert_eq!(found.longest_archive.as_ref().unwrap().archive, "far away");
     assert!(matches!(pod.command.run_step().await, Err(AwaitError::NoHandover)));
     fs::write(&pod.command.handover, to_text(&found)).unwrap();
     for _ in 0..2 {

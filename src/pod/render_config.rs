@@ -151,6 +151,7 @@ impl RenderError {
 fn database_connection_file(database: &str) -> Option<(&'static str, String)> {
     match database.split_once("://")? {
         ("sqlite3", path) => Some((pod_paths::SQLITE_PATH, format!("{path}\n"))),
+        // A PostgreSQL connection string is either a URI to convert, or already has `key=value` pairs after the scheme.
         (_, rest) => {
             let keywords = postgres::keywords(database).unwrap_or_else(|| rest.to_owned());
             Some((pod_paths::POSTGRES_SERVICE, postgres::service_file(&keywords)?))
@@ -236,6 +237,7 @@ impl RenderConfig {
             pod_ip: self.pod_ipv4(),
             peers_as: self.peers_as,
             database: database.as_deref().map_or(Database::OnVolume, Database::Given),
+            // The release of stellar-core determines which config keys are valid.
             keys: self.core_version.as_deref().map_or(Keys::Listed, Keys::of),
             archives: self.archives(),
         };

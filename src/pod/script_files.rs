@@ -58,7 +58,7 @@ pub(super) fn read(offline_info: &Path) -> io::Result<Handover> {
     }
 
     if let Some(volume_ledger) = handover.ledger {
-        handover.longest = read_excerpt(&offline_info.with_file_name(EXCERPT_DIR), volume_ledger);
+        handover.longest_archive = read_excerpt(&offline_info.with_file_name(EXCERPT_DIR), volume_ledger);
     }
     Ok(handover)
 }

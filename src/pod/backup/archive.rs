@@ -101,7 +101,7 @@ impl Checkpoint {
     pub(super) fn required_files(&self) -> Vec<GzipFile> {
         self.bucket_files()
             .into_iter()
-            .chain(self.headers.content.set_files())
+            .chain(self.headers.content.tx_and_result_files())
             .collect()
     }
 }
@@ -184,7 +184,7 @@ impl Archive {
     ) -> Result<Box<Checkpoint>, BackupError> {
         let number = headers.content.last.number;
         if let FileStatus::Valid(state) = self.state(number).await?
-            && headers.content.allow_state(&state.content)
+            && headers.content.may_match_state(&state.content)
         {
             return Ok(Box::new(Checkpoint {
                 state,
@@ -194,7 +194,7 @@ impl Archive {
         }
 
         match self.root_state_at(number).await? {
-            Some(state) if headers.content.prove_state(&state.content) => Ok(Box::new(Checkpoint {
+            Some(state) if headers.content.provably_match_state(&state.content) => Ok(Box::new(Checkpoint {
                 state,
                 headers,
                 uses_root_state: true,
@@ -235,9 +235,12 @@ impl Archive {
         .await
     }
 
-    /// Returns whether `ledger` belongs to the archive's history, or `None` if no complete checkpoint has its hash.
+    /// Returns whether the archive's ledger with the number of `ledger` also has the same hash.
+    ///
+    /// Returns `None` if no complete checkpoint records a hash for that number.
     pub(super) async fn contains_ledger(&self, ledger: Ledger) -> Result<Option<bool>, BackupError> {
-        // The hash is in the ledger's own header and in the next header. The network's checkpoint length is unknown.
+        // A ledger's hash is in its own header and in the next ledger's, which may be in the next checkpoint.
+        // Checkpoints have 64 ledgers, or 8 on a network with accelerated time, so both lengths are tried.
         let mut candidates = BTreeSet::new();
         for length in CHECKPOINT_LENGTHS {
             candidates.insert(checkpoint_containing(ledger.number, length));
@@ -248,7 +251,8 @@ impl Archive {
             let Some(headers) = self.headers(number).await?.valid() else {
                 continue;
             };
-            // Headers without a state may be left over from another history.
+            // Headers without a state prove nothing. They may be from an interrupted upload by the other side of a
+            // fork.
             if let Some(hash_matches) = headers.content.contains_ledger(ledger)
                 && self.has_state(number).await?
             {

@@ -8,6 +8,8 @@
 //!
 //! A walk compares directory listings, and reads only the checkpoints that one side lacks. A checkpoint that it cannot
 //! upload is left as a *hole*, which another validator may be able to fill.
+//!
+//! A checkpoint counts as present once it has its *state* file, which is written after all its other files.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -41,8 +43,8 @@ pub(super) struct Backfill<'a> {
     kept_ledgers: Option<u32>,
     progress: &'a watch::Sender<Progress>,
     unfinished_walk: Option<Walk>,
-    /// The checkpoint that was passed to the previous call of [`Self::run_until`].
-    previous_tip: u32,
+    /// The `tip` that was passed to the last call of [`Self::run_until`].
+    last_seen_tip: u32,
     next_walk_at: Instant,
     retry_delay: Duration,
 }
@@ -50,10 +52,10 @@ pub(super) struct Backfill<'a> {
 /// One pass over all checkpoints, from newest to oldest.
 #[derive(Default)]
 struct Walk {
-    /// The checkpoint to visit next.
-    next: u32,
+    /// The checkpoint that the walk has reached, but not yet dealt with. Each step moves it to the next older one.
+    current: u32,
     checkpoint_length: u32,
-    /// The ledger that checkpoint `next` must end with, if the previous step read the headers that follow it.
+    /// The ledger that `current` must end with, if the last step learned it from the newer checkpoint's headers.
     expected_ledger: Option<Ledger>,
     /// The oldest checkpoint on either side, where the walk ends.
     oldest: u32,
@@ -69,6 +71,32 @@ struct Walk {
     failed_downloads: u32,
 }
 
+/// The result of trying to upload one checkpoint.
+struct UploadOutcome {
+    /// Whether the backup now has the whole checkpoint.
+    is_complete: bool,
+    /// The last ledger of the next older checkpoint. It is known whenever the headers are in the backup, so the walk
+    /// can continue past a checkpoint whose other files are damaged.
+    older_ledger: Option<Ledger>,
+}
+
+impl UploadOutcome {
+    const NOTHING_UPLOADED: Self = Self {
+        is_complete: false,
+        older_ledger: None,
+    };
+}
+
+/// The result of trying to upload a checkpoint's ledger headers.
+enum HeadersUpload {
+    /// Nothing was written, because the hash chain does not link the checkpoint to the backup.
+    Unlinked,
+    /// Another validator has uploaded the whole checkpoint since the backup was listed.
+    AlreadyComplete(Headers),
+    /// The headers are in the backup, and the other files have yet to follow.
+    Added(Headers),
+}
+
 impl<'a> Backfill<'a> {
     pub(super) fn new(backup: &'a Backup, kept_ledgers: Option<u32>, progress: &'a watch::Sender<Progress>) -> Self {
         Self {
@@ -76,7 +104,7 @@ impl<'a> Backfill<'a> {
             kept_ledgers,
             progress,
             unfinished_walk: None,
-            previous_tip: 0,
+            last_seen_tip: 0,
             next_walk_at: Instant::now(),
             retry_delay: INITIAL_RETRY_DELAY,
         }
@@ -86,13 +114,14 @@ impl<'a> Backfill<'a> {
     ///
     /// `tip` is the newest checkpoint that both the volume and the backup have.
     pub(super) async fn run_until(&mut self, tip: &Headers, deadline: Instant) -> Result<(), BackupError> {
-        // The uploader checks only the newest two checkpoints, so a larger advance may have passed over a hole.
-        let may_have_new_hole = tip.last.number.saturating_sub(self.previous_tip) > 2 * tip.length;
-        if may_have_new_hole || self.progress.borrow().first.is_none() {
+        // The upload of new checkpoints checks only the newest two, so a larger advance may have passed over a hole.
+        let may_have_new_hole = tip.last.number.saturating_sub(self.last_seen_tip) > 2 * tip.length;
+        let has_walk_result = self.progress.borrow().first.is_some();
+        if may_have_new_hole || !has_walk_result {
             self.next_walk_at = Instant::now();
             self.retry_delay = INITIAL_RETRY_DELAY;
         }
-        self.previous_tip = tip.last.number;
+        self.last_seen_tip = tip.last.number;
 
         let mut walk = match self.unfinished_walk.take() {
             Some(walk) => walk,
@@ -125,7 +154,7 @@ impl<'a> Backfill<'a> {
         let Backup { volume, remote } = self.backup;
         let newest = tip.last.number;
 
-        // Pruning may have deleted buckets since they were checked.
+        // Pruning may have deleted files that the archive still remembers as valid.
         volume.clear_check_cache().await;
 
         let oldest_on_volume = volume.oldest_state().await?.unwrap_or(newest);
@@ -138,7 +167,7 @@ impl<'a> Backfill<'a> {
 
         self.next_walk_at = Instant::now() + WALK_INTERVAL;
         Ok(Walk {
-            next: newest,
+            current: newest,
             checkpoint_length: tip.length,
             oldest: oldest_on_volume.min(oldest_in_backup),
             refill_from,
@@ -149,16 +178,17 @@ impl<'a> Backfill<'a> {
 
 impl Walk {
     fn is_finished(&self) -> bool {
-        self.next < self.oldest
+        self.current < self.oldest
     }
 
     /// Returns the oldest ledger from which the backup is so far known to have no hole.
     fn first_contiguous_ledger(&self) -> u32 {
-        self.newest_hole.unwrap_or(self.next).saturating_add(1)
+        self.newest_hole.unwrap_or(self.current).saturating_add(1)
     }
 
-    /// Updates `progress`. The previous walk's result stays until this walk has a final result or has gone further
-    /// back.
+    /// Reports from which ledger the backup has no hole (`progress.first`), and how many uploads have failed.
+    ///
+    /// The last walk's ledger stays in the report until this walk has a final result or has gone further back.
     fn report(&self, progress: &mut Progress) {
         let first = self.first_contiguous_ledger();
         let is_final = self.is_finished() || self.newest_hole.is_some();
@@ -173,7 +203,7 @@ impl Walk {
 
     /// Visits one checkpoint. After an error, the next call visits the same checkpoint again.
     async fn step(&mut self, backup: &Backup) -> Result<(), BackupError> {
-        let number = self.next;
+        let number = self.current;
         let block = block_containing(number);
         if self.listed_block != Some(block) {
             self.in_backup = backup.remote.list_block(STATES_DIR, block).await?;
@@ -182,75 +212,101 @@ impl Walk {
         }
 
         let is_on_volume = self.on_volume.contains(&number);
-        let mut previous_ledger = None;
         if self.in_backup.contains(&number) {
             let needs_download = !is_on_volume && self.refill_from.is_some_and(|first| first <= number);
             if needs_download && !self.download(backup).await? {
                 self.failed_downloads += 1;
             }
+            self.expected_ledger = None;
         } else {
-            // Even without a complete checkpoint, the volume may have the headers that carry the hash chain further
-            // back.
-            let mut is_uploaded = false;
-            if is_on_volume || self.expected_ledger.is_some() {
-                match self.upload(backup, &mut previous_ledger).await {
-                    Ok(is_linked) => is_uploaded = is_linked,
-                    Err(error) => skip_checkpoint(&backup.remote, number, &error).await?,
-                }
-            }
-            if !is_uploaded {
+            let outcome = self.upload(backup, is_on_volume).await?;
+            if !outcome.is_complete {
                 self.newest_hole.get_or_insert(number);
                 self.failed_uploads += u32::from(is_on_volume);
             }
+            self.expected_ledger = outcome.older_ledger;
         }
 
-        self.next = number.saturating_sub(self.checkpoint_length);
-        self.expected_ledger = previous_ledger;
+        self.current = number.saturating_sub(self.checkpoint_length);
         Ok(())
     }
 
-    /// Uploads the current checkpoint. Returns `false`, without writing, if no headers link it to the backup.
-    ///
-    /// Sets `previous_ledger` as soon as the headers are in the backup, so that the walk can continue past a checkpoint
-    /// whose other files are damaged.
-    async fn upload(&self, backup: &Backup, previous_ledger: &mut Option<Ledger>) -> Result<bool, BackupError> {
+    /// Uploads as much of the current checkpoint as possible. Fails only if the whole store is down.
+    async fn upload(&self, backup: &Backup, is_on_volume: bool) -> Result<UploadOutcome, BackupError> {
+        // If the volume lacks the checkpoint, it may still have the headers. They are useful only for continuing a hash
+        // chain from the last step.
+        if !is_on_volume && self.expected_ledger.is_none() {
+            return Ok(UploadOutcome::NOTHING_UPLOADED);
+        }
+
+        let headers = match self.upload_headers(backup).await {
+            Ok(HeadersUpload::Added(headers)) => headers,
+            Ok(HeadersUpload::AlreadyComplete(headers)) => {
+                return Ok(UploadOutcome {
+                    is_complete: true,
+                    older_ledger: Some(headers.previous_ledger()),
+                });
+            }
+            Ok(HeadersUpload::Unlinked) => return Ok(UploadOutcome::NOTHING_UPLOADED),
+            Err(error) => {
+                skip_checkpoint(&backup.remote, self.current, &error).await?;
+                return Ok(UploadOutcome::NOTHING_UPLOADED);
+            }
+        };
+
+        let result = self.upload_other_files(backup, &headers).await;
+        if let Err(error) = &result {
+            skip_checkpoint(&backup.remote, self.current, error).await?;
+        }
+        Ok(UploadOutcome {
+            is_complete: result.is_ok(),
+            older_ledger: Some(headers.previous_ledger()),
+        })
+    }
+
+    /// Uploads the headers of the current checkpoint, if they belong to the backup's history.
+    async fn upload_headers(&self, backup: &Backup) -> Result<HeadersUpload, BackupError> {
         let Backup { volume, remote } = backup;
-        let number = self.next;
+        let number = self.current;
+        // Only the headers of the next newer checkpoint can provide the link.
         if self.expected_ledger.is_none() && !self.may_have_successor_in_backup() {
-            return Ok(false);
+            return Ok(HeadersUpload::Unlinked);
         }
 
         let headers = volume.headers(number).await?.required(headers_path(number))?;
         let last = headers.content.last;
         let is_linked = self.expected_ledger == Some(last) || remote.contains_ledger(last).await? == Some(true);
         if !is_linked {
-            return Ok(false);
+            return Ok(HeadersUpload::Unlinked);
         }
-
-        // Another validator may have uploaded the checkpoint since the block was listed.
         if remote.has_state(number).await? {
-            *previous_ledger = Some(headers.content.previous_ledger());
-            return Ok(true);
+            return Ok(HeadersUpload::AlreadyComplete(headers.content));
         }
 
         remote.add_headers(volume, &headers).await?;
-        *previous_ledger = Some(headers.content.previous_ledger());
-
-        let result = remote.copy_checkpoint(volume, number).await;
-        if matches!(result, Err(BackupError::Damaged(_))) {
-            // With the transactions, a restore can still replay across the hole.
-            remote.add_sets(volume, &headers.content).await?;
-        }
-        result.map(|()| true)
+        Ok(HeadersUpload::Added(headers.content))
     }
 
-    /// Returns `false` if the listing shows that the backup lacks the checkpoint that follows the current checkpoint.
+    /// Completes the current checkpoint, whose `headers` are already in the backup.
+    async fn upload_other_files(&self, backup: &Backup, headers: &Headers) -> Result<(), BackupError> {
+        let Backup { volume, remote } = backup;
+        let result = remote.copy_checkpoint(volume, self.current).await;
+        if matches!(result, Err(BackupError::Damaged(_))) {
+            // With the transactions, a restore can still replay across the hole.
+            remote.add_transactions_and_results(volume, headers).await?;
+        }
+        result
+    }
+
+    /// Returns `false` if the listing shows that the backup lacks the next newer checkpoint.
     fn may_have_successor_in_backup(&self) -> bool {
-        let successor = self.next.saturating_add(self.checkpoint_length);
+        let successor = self.current.saturating_add(self.checkpoint_length);
         self.in_backup.contains(&successor) || self.listed_block != Some(block_containing(successor))
     }
 
     /// Downloads the current checkpoint to the volume. Returns `false` if the checkpoint had to be skipped.
+    ///
+    /// If the volume is nearly full, this also ends the refill for the rest of this walk.
     async fn download(&mut self, backup: &Backup) -> Result<bool, BackupError> {
         let Backup { volume, remote } = backup;
         if !has_free_space(volume) {
@@ -259,13 +315,13 @@ impl Walk {
             return Ok(false);
         }
 
-        let Err(error) = volume.copy_checkpoint(remote, self.next).await else {
+        let Err(error) = volume.copy_checkpoint(remote, self.current).await else {
             return Ok(true);
         };
         if matches!(error, BackupError::Damaged(_)) {
-            self.newest_hole.get_or_insert(self.next);
+            self.newest_hole.get_or_insert(self.current);
         }
-        skip_checkpoint(remote, self.next, &error).await?;
+        skip_checkpoint(remote, self.current, &error).await?;
         Ok(false)
     }
 }

@@ -31,7 +31,7 @@ enum End {
 impl Archive {
     /// Returns the newest checkpoint that was ever complete, even if some of its files have since been lost.
     pub(super) async fn newest_checkpoint(&self) -> Result<Option<u32>, BackupError> {
-        // The root state alone is not enough, because a slow writer can set it back.
+        // The root state alone is not enough, because a slow writer can overwrite it with an older state.
         let newest_state = self.newest_state(u32::MAX).await?;
         let had_complete_checkpoint = match self.root_state().await? {
             FileStatus::Valid(root) => {
@@ -42,8 +42,9 @@ impl Archive {
             FileStatus::Missing => newest_state.is_some(),
         };
 
-        // Without the root state, the newest headers may belong to a checkpoint that has lost its state. They can be
-        // ignored only if they stand alone, as they do after an interrupted first upload.
+        // The root state is unusable, so the newest headers may belong to a checkpoint that has lost its state file
+        // too. They are ignored only if they look like an interrupted first upload: no checkpoint was ever complete,
+        // and no earlier headers lead up to them.
         let Some(newest_headers) = self.search(HEADERS_DIR, u32::MAX, End::Newest).await? else {
             return Ok(newest_state);
         };

@@ -12,7 +12,7 @@ use crate::ledger::backup::BackupContents;
 
 /// Checks whether the archive continues the history on the volume, and returns the result to report to the operator.
 ///
-/// `newest_checkpoint` comes from the archive's root state. stellar-core writes that file last
+/// `newest_checkpoint` comes from the archive's `.well-known/stellar-history.json`. stellar-core writes that file last
 /// (`PutSnapshotFilesWork`), so the checkpoint is complete. `fetch_headers` downloads the compressed ledger headers of
 /// a checkpoint.
 ///
@@ -30,7 +30,8 @@ pub(crate) fn compare_with_volume(
         return Some(BackupContents::Foreign);
     }
 
-    // The user's commands do not reveal when a file was written, so the ledger's close time is used instead.
+    // The operator needs the checkpoint's age to tell whether validators still publish to the archive. The user's
+    // commands do not reveal when a file was written, so the ledger's close time is used instead.
     Some(describe_newest_checkpoint(&newest, newest.closed_at?, now))
 }
 
@@ -40,6 +41,7 @@ fn continues_ledger(
     newest_checkpoint: u32,
     fetch_headers: impl Fn(u32) -> Option<Vec<u8>>,
 ) -> Option<bool> {
+    // Checkpoints have 64 ledgers, or 8 on a network with accelerated time, so both lengths are tried.
     CHECKPOINT_LENGTHS
         .into_iter()
         .map(|length| checkpoint_containing(ledger.number.saturating_add(1), length))

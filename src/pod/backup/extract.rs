@@ -1,9 +1,9 @@
 //! Implements `backup copy`, which copies everything needed to restore one checkpoint to a new prefix in the store.
 //!
 //! An interrupted copy must not pass for an empty or a shorter backup, or a network could start on it from genesis or
-//! from an earlier ledger. So, unlike an upload, the copy writes the checkpoint's state file first and its ledger
-//! headers last. In between, every release of the operator sees a damaged newest checkpoint and refuses to use the
-//! prefix.
+//! from an earlier ledger. A checkpoint counts as present once it has its *state* file, which a normal upload therefore
+//! writes last. The copy instead writes the state file first and the ledger headers last. In between, every release of
+//! the operator sees a damaged newest checkpoint and refuses to use the prefix.
 
 use std::time::Duration;
 
@@ -30,11 +30,15 @@ impl Archive {
     /// Copies the newest checkpoint of `source` up to ledger `limit` into this archive, or resumes an interrupted copy.
     pub(crate) async fn extract(&self, source: &Self, limit: Option<u32>) -> Result<Extract, BackupError> {
         let existing = self.newest_checkpoint().await?;
-        let number = match (existing, limit) {
+        let number = if let Some(limit) = limit {
+            source.newest_checkpoint_up_to(limit).await?
+        } else if let Some(existing) = existing
+            && matches!(self.headers(existing).await?, FileStatus::Missing)
+        {
             // An interrupted copy keeps its checkpoint, even if the source has grown since.
-            (Some(existing), None) if matches!(self.headers(existing).await?, FileStatus::Missing) => existing,
-            (_, None) => source.newest_checkpoint().await?.ok_or(BackupError::Empty)?,
-            (_, Some(limit)) => source.newest_checkpoint_up_to(limit).await?,
+            existing
+        } else {
+            source.newest_checkpoint().await?.ok_or(BackupError::Empty)?
         };
         if existing.is_some_and(|existing| existing != number) {
             return Err(BackupError::Occupied);
@@ -45,13 +49,13 @@ impl Archive {
         self.reserve(&checkpoint, existing.is_some()).await?;
 
         self.ensure_files(source, checkpoint.required_files()).await?;
-        // The SCP messages are optional.
+        // A restore does not need the consensus (SCP) messages, so their file may be missing or damaged.
         none_if_damaged(self.ensure_file(source, &scp_file(number)).await)?;
 
         // A very young network is restored by replaying it from genesis, which needs the earlier checkpoints too.
         let headers = &checkpoint.headers.content;
-        Box::pin(self.add_replayed(source, headers, None)).await?;
-        let previous_checkpoint_error = match Box::pin(self.add_previous(source, headers)).await {
+        Box::pin(self.add_files_to_replay(source, headers, None)).await?;
+        let previous_checkpoint_error = match Box::pin(self.add_previous_checkpoint(source, headers)).await {
             Ok(()) => None,
             Err(error @ BackupError::Damaged(_)) => Some(error),
             Err(error) => return Err(error),

@@ -136,17 +136,17 @@ impl Headers {
     }
 
     /// Returns `true` if every header has a known layout.
-    pub(super) fn are_decoded(&self) -> bool {
+    pub(super) fn have_known_layout(&self) -> bool {
         self.decoded.iter().all(Option::is_some)
     }
 
-    /// Returns the checkpoint's transactions file and results file.
-    pub(super) fn set_files(&self) -> [GzipFile; 2] {
-        [SetKind::Transactions, SetKind::Results].map(|kind| self.set_file(kind))
+    /// Returns the checkpoint's two files that hold the ledgers' transaction sets and result sets.
+    pub(super) fn tx_and_result_files(&self) -> [GzipFile; 2] {
+        [SetKind::Transactions, SetKind::Results].map(|kind| self.file_of_kind(kind))
     }
 
     /// Returns the path of the transactions or results file, with a check of its content against these headers.
-    pub(super) fn set_file(&self, kind: SetKind) -> GzipFile {
+    pub(super) fn file_of_kind(&self, kind: SetKind) -> GzipFile {
         // A ledger without transactions has the result hash of an empty list, or all zeros if it is the genesis ledger.
         let empty_result_hashes = [Hash::default(), sha256(&[0; 4])];
 
@@ -168,27 +168,30 @@ impl Headers {
         }
     }
 
+    /// Returns the combined hash of the buckets (the files of ledger entries) at the last ledger.
     fn bucket_list(&self) -> Option<Hash> {
         self.decoded.last()?.map(|header| header.bucket_list)
     }
 
-    /// Returns `true` if the state file lists the buckets of the last ledger, or if an unknown layout prevents the
-    /// check.
-    pub(super) fn allow_state(&self, state: &State) -> bool {
+    /// Returns `true` if the checkpoint's state file lists the same buckets as the last header.
+    ///
+    /// Also returns `true` if an unknown layout prevents the comparison.
+    pub(super) fn may_match_state(&self, state: &State) -> bool {
         match (self.bucket_list(), state.bucket_list) {
             (Some(in_header), Some(in_state)) => in_header == in_state,
             _ => true,
         }
     }
 
-    /// Like [`Self::allow_state`], but returns `false` if the header or the state has an unknown layout.
-    pub(super) fn prove_state(&self, state: &State) -> bool {
+    /// Like [`Self::may_match_state`], but returns `false` if the header or the state has an unknown layout.
+    pub(super) fn provably_match_state(&self, state: &State) -> bool {
         state.bucket_list.is_some() && self.bucket_list() == state.bucket_list
     }
 
     /// Returns the oldest checkpoint that is needed to restore this checkpoint to an empty volume.
     pub(super) fn first_needed_checkpoint(&self) -> u32 {
         if self.last.number < REPLAY_FROM_GENESIS_BELOW {
+            // The network's first checkpoint.
             self.length - 1
         } else {
             self.last.number
@@ -197,6 +200,7 @@ impl Headers {
 
     /// Returns the longest time that a running network takes to publish the next checkpoint.
     pub(super) fn max_publish_interval(&self) -> Duration {
+        // The constant applies to checkpoints of 64 ledgers.
         MAX_CHECKPOINT_INTERVAL * self.length / 64
     }
 

@@ -7,7 +7,8 @@
 //! - Whoever writes [`ORIGIN_FILE`] first may start an empty backup.
 //! - Whoever writes a checkpoint's ledger headers first may add that checkpoint.
 //!
-//! A claim that is not followed by a complete checkpoint expires, so that a crashed writer cannot block the backup.
+//! A checkpoint is complete once it has its *state* file, which lists its buckets (the files of ledger entries). A
+//! claim that is not followed by a complete checkpoint expires, so that a crashed writer cannot block the backup.
 
 use std::time::{Duration, SystemTime};
 
@@ -64,6 +65,7 @@ impl Archive {
         let (timeout, mode) = match self.origin().await? {
             FileStatus::Missing => (Duration::ZERO, PutMode::Create),
             FileStatus::Damaged => (CLAIM_TIMEOUT, PutMode::Overwrite),
+            // Writers with the same history share the claim, until one of them has completed a checkpoint.
             FileStatus::Valid(origin) if origin.content.ledger == ledger => {
                 return Ok(self.newest_checkpoint().await?.is_none());
             }
@@ -147,9 +149,11 @@ impl Backup {
             (&self.remote, &self.volume)
         };
 
+        // If the histories agree, the longer archive contains the last ledger of the shorter archive.
         let headers = match shorter.headers(volume_end.min(backup_end)).await?.valid() {
             Some(file) => file.content,
             None if volume_is_behind => return Err(BackupError::Gap),
+            // The backup has lost the headers of its newest checkpoint.
             None => {
                 let replacement = none_if_damaged(Box::pin(self.find_replacement_headers(backup_end)).await)?;
                 return replacement
@@ -177,20 +181,21 @@ impl Backup {
         Ok(on_volume.content.belongs_to_other_network(backup_passphrase))
     }
 
-    /// Returns the volume's headers of checkpoint `backup_end`, if they can safely replace those that the backup has
-    /// lost.
+    /// Returns the volume's headers of checkpoint `backup_end`, if they can safely replace the backup's lost headers.
     ///
-    /// The volume's hash chain must lead back to a ledger that the backup still knows. Every state file that the backup
-    /// has along the way must list the same buckets as the volume's.
+    /// Without those headers, the hashes at `backup_end` cannot be compared. So this walks back along the volume's hash
+    /// chain until it reaches a ledger whose hash the backup still has. The histories could have forked after that
+    /// ledger, so every state file that the backup has along the way must also list the same buckets as the volume's.
     async fn find_replacement_headers(&self, backup_end: u32) -> Result<Option<Headers>, BackupError> {
         let mut on_volume = self.volume.checkpoint(backup_end).await?;
         let replacement = on_volume.headers.content.clone();
 
+        // The root state is a second copy of the newest state file.
         let newest_state = match self.remote.state(backup_end).await?.valid() {
             Some(state) => Some(state),
             None => self.remote.root_state_at(backup_end).await?,
         };
-        let has_newest_state = newest_state.is_some();
+        let end_state_was_compared = newest_state.is_some();
         if newest_state.is_some_and(|state| state.content.buckets != on_volume.state.content.buckets) {
             return Ok(None);
         }
@@ -211,10 +216,10 @@ impl Backup {
                 None => {}
             }
 
-            // Go back one checkpoint. Unless the newest state has matched, the backup must have a state to compare
-            // there.
+            // Go back one checkpoint. If the backup had no state to compare at `backup_end`, the evidence is weaker,
+            // and the walk may not pass a second checkpoint without a state.
             on_volume = self.volume.checkpoint(previous.number).await?;
-            let has_evidence = has_newest_state || self.remote.has_state(previous.number).await?;
+            let has_evidence = end_state_was_compared || self.remote.has_state(previous.number).await?;
             if on_volume.last_ledger() != previous || !has_evidence {
                 return Ok(None);
             }

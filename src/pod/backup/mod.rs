@@ -4,7 +4,7 @@
 //! complete once its state file has been written. Nothing is ever deleted, and a valid file of a complete checkpoint is
 //! never replaced (rule R16).
 //!
-//! | module | used by | purpose |
+//! | module | subcommand | purpose |
 //! |---|---|---|
 //! | `upload` | `history` | uploads new checkpoints from the volume |
 //! | `backfill` | `history` | uploads older checkpoints, and downloads them after a restore |
@@ -48,7 +48,8 @@ use settings::{SettingError, Settings};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BackupError {
-    // This is not marked as a source, because each error in its chain repeats the text of the next.
+    // The inner error is not a `#[source]`. Its text already quotes its causes, so printing the chain would repeat
+    // them.
     #[error("{}", with_innermost_cause(.0))]
     Store(Box<object_store::Error>),
     #[error(
@@ -114,7 +115,7 @@ fn clear_error(progress: &mut Progress) {
 }
 
 impl BackupError {
-    /// Records this error in the progress report that the operator polls.
+    /// Records the kind of this error (`obstacle`) and its cause (`culprit`) in the report that the operator polls.
     fn record_in(&self, progress: &mut Progress) {
         progress.culprit = self.culprit();
         progress.obstacle = Some(match self {

@@ -138,10 +138,11 @@ impl Backup {
 
     /// Fails if a restore of `target` would lack headers or transactions, so that the operator does not plan it.
     async fn precheck(&self, target: &Headers, volume_ledger: Option<Ledger>) -> Result<(), BackupError> {
-        for (path, status) in self.remote.check_files(target.set_files().into()).await? {
+        for (path, status) in self.remote.check_files(target.tx_and_result_files().into()).await? {
             status.required(path)?;
         }
 
+        // A file that only this volume's replay needs gets a distinct error: an empty volume may still be restorable.
         match self.remote.precheck_replay(target, volume_ledger).await {
             Err(BackupError::Damaged(path)) if volume_ledger.is_some() => Err(BackupError::Unreplayable(path)),
             other => other,
@@ -213,6 +214,7 @@ impl Backup {
 
                 println!("{:.1} MB fetched", self.remote.bytes_read() as f64 / 1e6);
                 self.report_bytes_fetched(progress);
+                // The attempt may run for a long time, so stop reporting the damage as soon as the file has arrived.
                 if let Some(file) = &damaged_file
                     && self.volume.size(&file.path).await? != file.size_on_volume
                 {
@@ -240,8 +242,9 @@ impl Backup {
 
     /// Makes one attempt at the download. Files left by an earlier attempt are checked and reused.
     ///
-    /// A checkpoint's state file is written only after everything needed to restore it. Otherwise, a failed attempt
-    /// could leave a complete checkpoint behind, which the sidecar would upload after the restore of an earlier ledger.
+    /// A checkpoint's state file marks it as complete, and is written only after everything needed to restore it. This
+    /// matters if the attempt fails and the user restores an earlier ledger instead: the `history` sidecar would upload
+    /// any complete checkpoint that was left on the volume, although it belongs to the abandoned history.
     pub(super) async fn fetch(&self, planned: Ledger, volume_ledger: Option<Ledger>) -> Result<(), BackupError> {
         let Self { volume, remote } = self;
         let checkpoint = remote.checkpoint(planned.number).await?;
@@ -251,9 +254,9 @@ impl Backup {
 
         let headers = &checkpoint.headers.content;
         let volume_ledger = volume_ledger.filter(|ledger| !ledger.is_genesis());
-        Box::pin(volume.add_replayed(remote, headers, volume_ledger)).await?;
+        Box::pin(volume.add_files_to_replay(remote, headers, volume_ledger)).await?;
         volume.add_checkpoint(remote, &checkpoint).await?;
-        if let Err(error) = Box::pin(volume.add_previous(remote, headers)).await {
+        if let Err(error) = Box::pin(volume.add_previous_checkpoint(remote, headers)).await {
             println!(
                 "failed to download the previous checkpoint, so Stellar RPC may not start until the next checkpoint: \
                  {error}"
@@ -293,12 +296,15 @@ async fn check_hash_chain(
 }
 
 impl Archive {
-    /// Checks the files that [`Self::add_replayed`] would copy from this archive, without downloading any bucket.
+    /// Checks the files that [`Self::add_files_to_replay`] would copy from this archive, without downloading any
+    /// bucket.
     async fn precheck_replay(&self, target: &Headers, volume_ledger: Option<Ledger>) -> Result<(), BackupError> {
         // Listings come first, because they are the fastest way to find a missing file.
         for category in [SetKind::Transactions.category(), HEADERS_DIR] {
             let mut listed = BTreeSet::new();
             for number in checkpoints_to_replay(target, volume_ledger) {
+                // One listing covers a block of consecutive checkpoints, so a miss may only mean that a new block
+                // begins.
                 if !listed.contains(&number) {
                     listed = self.list_block(category, block_containing(number)).await?;
                 }
@@ -316,7 +322,7 @@ impl Archive {
 
     async fn precheck_replayed_checkpoint(&self, number: u32, volume_is_empty: bool) -> Result<Headers, BackupError> {
         let headers = self.headers(number).await?.required(headers_path(number))?.content;
-        let transactions = headers.set_file(SetKind::Transactions);
+        let transactions = headers.file_of_kind(SetKind::Transactions);
         self.check_file(&transactions).await?.required(transactions.path)?;
 
         if volume_is_empty {
@@ -327,7 +333,7 @@ impl Archive {
     }
 
     /// Copies from `source` the files that stellar-core replays before it reaches checkpoint `target`.
-    pub(super) async fn add_replayed(
+    pub(super) async fn add_files_to_replay(
         &self,
         source: &Self,
         target: &Headers,
@@ -354,14 +360,14 @@ impl Archive {
             self.copy_checkpoint(source, number).await?;
         } else {
             self.add_headers(source, &headers).await?;
-            let transactions = headers.content.set_file(SetKind::Transactions);
+            let transactions = headers.content.file_of_kind(SetKind::Transactions);
             self.ensure_file(source, &transactions).await?;
         }
         Ok(headers.content)
     }
 
     /// Copies the checkpoint before `target`. Stellar RPC needs it, because its captive core starts two ledgers back.
-    pub(super) async fn add_previous(&self, source: &Self, target: &Headers) -> Result<(), BackupError> {
+    pub(super) async fn add_previous_checkpoint(&self, source: &Self, target: &Headers) -> Result<(), BackupError> {
         let previous_ledger = target.previous_ledger();
         if previous_ledger.number == 0 {
             return Ok(());

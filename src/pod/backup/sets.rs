@@ -115,7 +115,9 @@ impl SetCheck {
         }
         self.last_ledger = record.ledger;
 
-        if let Some(expected) = self.expected.get_mut(&record.ledger)? {
+        let expected = self.expected.get_mut(&record.ledger)?;
+        // There is nothing to compare with if the ledger's header has an unknown layout.
+        if let Some(expected) = expected {
             expected.needs_record = false;
             match record.hasher.map(Context::finish) {
                 Some(hash) if hash.as_ref() != expected.hash => return None,
@@ -154,25 +156,31 @@ impl Record {
         let ledger = u32_at(head, 0)?;
 
         let mut hasher = Context::new(&SHA256);
-        let (hasher, body_offset, trailer_bytes) = match kind {
-            SetKind::Results => (Some(hasher), WORD_BYTES, WORD_BYTES),
-            SetKind::Transactions => match (u32_at(head, COUNT_OFFSET)?, u32_at(head, AFTER_COUNT_OFFSET)?) {
-                // A generalized set.
-                (0, 1) => (Some(hasher), HEAD_BYTES, 0),
-                // An extension from a future protocol.
-                (0, 2..) => (None, HEAD_BYTES, 0),
-                // A set from before protocol 20.
-                _ => {
+        let mut has_known_layout = true;
+        let mut trailer_bytes = WORD_BYTES;
+        let body_offset = match kind {
+            SetKind::Results => WORD_BYTES,
+            SetKind::Transactions => {
+                let count = u32_at(head, COUNT_OFFSET)?;
+                let word_after_count = u32_at(head, AFTER_COUNT_OFFSET)?;
+                let set_is_in_extension = count == 0 && word_after_count != 0;
+                if set_is_in_extension {
+                    // Extension 1 is a generalized set. Any later version comes from a future protocol.
+                    has_known_layout = word_after_count == 1;
+                    trailer_bytes = 0;
+                    HEAD_BYTES
+                } else {
+                    // A set from before protocol 20.
                     let previous_ledger_hash = &head[WORD_BYTES..COUNT_OFFSET];
                     hasher.update(previous_ledger_hash);
-                    (Some(hasher), AFTER_COUNT_OFFSET, WORD_BYTES)
+                    AFTER_COUNT_OFFSET
                 }
-            },
+            }
         };
 
         let mut record = Self {
             ledger,
-            hasher,
+            hasher: if has_known_layout { Some(hasher) } else { None },
             remaining_bytes: length - body_offset,
             trailer_bytes,
         };

@@ -76,7 +76,9 @@ impl Settings {
         Self::new(variables)
     }
 
-    /// Uses the certificate authorities of `other` if none are set here. An env file cannot contain a multi-line PEM.
+    /// Uses the certificate authorities of `other` if none are set here.
+    ///
+    /// Settings from an env file need this, because such a file cannot contain a multi-line PEM value.
     pub(crate) fn with_fallback_certificates(mut self, mut other: Self) -> Self {
         if let Some((key, pem)) = other.0.remove_entry(CERTIFICATES_ENV) {
             self.0.entry(key).or_insert(pem);
@@ -147,6 +149,7 @@ impl Settings {
 
     /// Adds the variables one by one until the builder fails. Returns `None` if no variable is to blame.
     fn find_rejected_variable(&self, base: AmazonS3Builder) -> Option<&str> {
+        // The builder rejects half of an access key, so placeholders stand in until both variables have been added.
         let mut builder = base.with_access_key_id("id").with_secret_access_key("secret");
         builder.clone().build().ok()?;
 

@@ -5,6 +5,7 @@
 //!
 //! A checkpoint is written in a fixed order: buckets, ledger headers, the remaining files, and finally the state file,
 //! which marks it as complete. The caller must first show that the checkpoint belongs to the destination's history.
+//! The destination may still have files of *another history*, if a writer on the other side of a fork was interrupted.
 
 use std::time::SystemTime;
 
@@ -58,8 +59,13 @@ impl Archive {
             return Err(BackupError::Foreign);
         }
 
-        // Headers vouch for the files beside them, so the other history's files are replaced first.
-        for file in headers.content.set_files().into_iter().chain([scp_file(number)]) {
+        // Readers assume that a checkpoint's files belong to the same history as its headers, so the headers go last.
+        for file in headers
+            .content
+            .tx_and_result_files()
+            .into_iter()
+            .chain([scp_file(number)])
+        {
             none_if_damaged(self.transfer(source, &file, PutMode::Overwrite).await)?;
         }
         self.write(&headers_path(number), headers.bytes.clone(), PutMode::Overwrite)
@@ -90,8 +96,12 @@ impl Archive {
     /// Adds the transactions and results of a checkpoint that cannot be completed, as far as they are undamaged.
     ///
     /// A volume that is at an earlier ledger can then still replay across this checkpoint.
-    pub(super) async fn add_sets(&self, source: &Self, headers: &Headers) -> Result<(), BackupError> {
-        for file in &headers.set_files() {
+    pub(super) async fn add_transactions_and_results(
+        &self,
+        source: &Self,
+        headers: &Headers,
+    ) -> Result<(), BackupError> {
+        for file in &headers.tx_and_result_files() {
             none_if_damaged(self.ensure_file(source, file).await)?;
         }
         Ok(())
@@ -100,24 +110,25 @@ impl Archive {
     /// Adds the remaining files of a checkpoint whose buckets and headers are already in this archive.
     pub(super) async fn complete_checkpoint(&self, source: &Self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
         let number = checkpoint.number();
-        let set_files = checkpoint.headers.content.set_files();
+        let tx_and_result_files = checkpoint.headers.content.tx_and_result_files();
 
-        // The SCP messages are optional.
+        // A restore does not need the consensus (SCP) messages, so their file may be missing or damaged.
         none_if_damaged(self.ensure_file(source, &scp_file(number)).await)?;
 
         let state_mode = match self.state(number).await? {
             // The checkpoint is already complete, and at most needs a repair.
-            FileStatus::Valid(state) if checkpoint.headers.content.allow_state(&state.content) => {
-                return self.ensure_files(source, set_files).await;
+            FileStatus::Valid(state) if checkpoint.headers.content.may_match_state(&state.content) => {
+                return self.ensure_files(source, tx_and_result_files).await;
             }
             status => put_mode_for(&status),
         };
 
-        for file in &set_files {
+        for file in &tx_and_result_files {
             let status = self.check_file(file).await?;
             let can_keep = match &status {
                 FileStatus::Valid(content) if content.is_verified => true,
-                // The headers cannot verify this file, and it may be left over from another history.
+                // An unknown layout prevents the check against the headers. The file may be left over from another
+                // history, so it has to equal the source's.
                 FileStatus::Valid(content) => {
                     let original = source.check_file(file).await?.valid();
                     original.is_some_and(|original| original.hash == content.hash)
@@ -138,11 +149,12 @@ impl Archive {
             .await
     }
 
-    /// Points the root state, where readers look for the newest checkpoint, at `checkpoint` unless it names a later
-    /// one.
+    /// Makes the root state, the file in which readers look up the newest checkpoint, name `checkpoint`.
+    ///
+    /// A root state that names a later checkpoint is left alone.
     pub(super) async fn advance_root_state(&self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
         if let FileStatus::Valid(Parsed { content: root, .. }) = self.root_state().await? {
-            let is_current = root.ledger == checkpoint.number() && checkpoint.headers.content.allow_state(&root);
+            let is_current = root.ledger == checkpoint.number() && checkpoint.headers.content.may_match_state(&root);
             if is_current || root.ledger > checkpoint.number() {
                 return Ok(());
             }

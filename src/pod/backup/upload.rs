@@ -1,7 +1,9 @@
 //! Uploads new checkpoints from a validator's volume to the backup in the object store.
 //!
 //! Every validator's `history` sidecar runs an [`Uploader`] against the same backup. In each round, [`TipUploader`]
-//! brings the backup up to the volume's newest checkpoint, and [`Backfill`] then gets a time slice for older history.
+//! brings the backup's newest checkpoint (its *tip*) up to the volume's, and [`Backfill`] then gets a time slice for
+//! older history. Before it adds a checkpoint, a writer *claims* it by writing its ledger headers conditionally, so
+//! that only one side of a fork can succeed. The checkpoint's *state* file is written last, and marks it as complete.
 //!
 //! A checkpoint is *safe* once every file needed to restore it has been checked in the backup, whoever uploaded it.
 //! Damaged files are repaired from the volume along the way. The newest safe ledger is reported in [`Progress`].
@@ -169,6 +171,7 @@ impl TipUploader<'_> {
     async fn upload(&self, volume_end: u32) -> Result<Option<Headers>, BackupError> {
         let mut backup_end = self.backup.remote.newest_checkpoint().await?;
         if backup_end.is_none() {
+            // The backup is empty, so any range of ledgers that was reported earlier is no longer safe.
             self.progress.send_modify(|progress| {
                 progress.ledger = 0;
                 progress.first = None;
@@ -182,8 +185,8 @@ impl TipUploader<'_> {
         self.progress
             .send_modify(|progress| progress.is_stale = tip.is_far_behind(volume_end));
 
-        // Repair the current tip first, because new checkpoints share its buckets. A failure must not hold them up,
-        // so the error is deferred, and it no longer matters once there is a newer tip.
+        // Repair the current tip first, because new checkpoints share its bucket files. A failed repair must not delay
+        // their upload, so its error is returned at the end, and only if the tip has not moved.
         let mut repair_result = Box::pin(self.make_safe(&tip, volume_end)).await;
         if tip.last.number < volume_end {
             let append_result = Box::pin(self.append_all(&mut tip, volume_end)).await;
@@ -203,8 +206,9 @@ impl TipUploader<'_> {
 
     /// Uploads the checkpoints after `tip` in order, moving `tip` along. Stops early if another writer comes first.
     ///
-    /// It never skips ahead. A volume at an earlier ledger needs every later ledger to be restored, and the sidecar of
-    /// an earlier release prunes everything below the end of the backup.
+    /// No checkpoint is skipped, even if the backup is far behind. A restore to a volume at an earlier ledger replays
+    /// every later ledger. Also, sidecars of earlier releases assume that everything below the tip is backed up, and
+    /// prune it from their volumes.
     async fn append_all(&self, tip: &mut Headers, volume_end: u32) -> Result<(), BackupError> {
         let Backup { volume, remote } = self.backup;
         let mut previous = tip.last;
@@ -222,6 +226,7 @@ impl TipUploader<'_> {
 
             let result = Box::pin(self.backup.append(number, &holes, damaged_file.as_deref())).await;
             match result {
+                // Another history has claimed the checkpoint.
                 Ok(false) => return Ok(()),
                 Ok(true) => {
                     debug!(ledger = number, "checkpoint uploaded to the backup");
@@ -234,6 +239,7 @@ impl TipUploader<'_> {
                     damaged_file = None;
                 }
                 Err(BackupError::Damaged(path)) => {
+                    // Before starting a run of holes, give the other validators time to upload their copy.
                     if holes.is_empty() && remote.wait_for_checkpoint(number, HOLE_DELAY).await? {
                         return Ok(());
                     }
@@ -288,7 +294,8 @@ impl Backup {
         self.remote.clear_check_cache().await;
         self.remote.ensure_files(&self.volume, first.bucket_files()).await?;
 
-        // Claiming the headers may take so long that the claim on the origin expires, so the origin is checked again.
+        // The origin file records which history may start the backup. The claim on it can expire while this writer
+        // waits to claim the headers, so the origin is checked again.
         let has_won = self.remote.claim_origin(first.last_ledger()).await?
             && self.remote.claim_headers(&self.volume, &first.headers).await?
             && self.remote.has_origin(first.last_ledger()).await?;
@@ -319,7 +326,9 @@ impl Backup {
                 return Ok(false);
             }
             if holes.contains(&claimed) {
-                self.remote.add_sets(&self.volume, &headers.content).await?;
+                self.remote
+                    .add_transactions_and_results(&self.volume, &headers.content)
+                    .await?;
             }
         }
 
@@ -330,7 +339,7 @@ impl Backup {
     /// Repairs all checkpoints that a validator needs to restore `tip`. Returns the ledger before the oldest of them.
     async fn repair_required_checkpoints(&self, tip: &Headers) -> Result<Ledger, BackupError> {
         let checkpoint = self.checkpoint_ending_at(tip.last).await?;
-        // This drops deleted or resized buckets from the check cache, so that the repair notices them.
+        // Only the side effect matters: deleted or resized buckets are no longer cached as valid, and so get repaired.
         none_if_damaged(self.remote.check_files_exist(&checkpoint).await)?;
         self.remote.add_checkpoint(&self.volume, &checkpoint).await?;
 
@@ -343,7 +352,9 @@ impl Backup {
         Ok(previous)
     }
 
-    /// Repairs the checkpoint that ends at `ledger`, if either side has it. A validator that has just joined may not.
+    /// Repairs the checkpoint that ends at `ledger`, unless both the backup and the volume lack it.
+    ///
+    /// That is not an error, because a validator that has just joined has no older checkpoints.
     async fn repair_if_present(&self, ledger: Ledger) -> Result<(), BackupError> {
         let number = ledger.number;
         if number > 0 && (self.volume.has_state(number).await? || self.remote.has_state(number).await?) {
@@ -387,6 +398,7 @@ impl Backup {
         Ok(none_if_damaged(result)? == Some(true))
     }
 
+    /// Repairs the backup of a checkpoint. Returns `true` if the backup then has the same checkpoint as the volume.
     async fn repair_and_compare(&self, number: u32) -> Result<bool, BackupError> {
         let Some(headers) = self.volume.headers(number).await?.valid() else {
             return self.are_leftovers_backed_up(number).await;
@@ -396,7 +408,7 @@ impl Backup {
         }
 
         self.repair(headers.content.last).await?;
-        self.are_files_backed_up(&headers.content.set_files()).await
+        self.are_files_backed_up(&headers.content.tx_and_result_files()).await
     }
 
     /// Checks a checkpoint that has a state but no headers on the volume, as after an interrupted pruning.
@@ -407,20 +419,24 @@ impl Backup {
         let volume_state = self.volume.state(number).await?.valid();
         let has_same_buckets =
             volume_state.is_some_and(|state| state.content.buckets == in_backup.state.content.buckets);
-        if !has_same_buckets || in_backup.uses_root_state {
+        let backup_lacks_state_file = in_backup.uses_root_state;
+        if !has_same_buckets || backup_lacks_state_file {
             return Ok(false);
         }
         if !self.are_files_backed_up(&in_backup.required_files()).await? {
             return Ok(false);
         }
 
-        // The backup's headers say nothing about the volume's files. Dropping their check forces a direct comparison.
-        let set_files = in_backup.headers.content.set_files();
-        self.are_files_backed_up(&set_files.map(|file| GzipFile::new(file.path)))
+        // The backup's files match the backup's headers, but the volume's files could still differ. `GzipFile::new`
+        // omits the expected hashes, which makes `are_files_backed_up` compare the two copies directly.
+        let tx_and_result_files = in_backup.headers.content.tx_and_result_files();
+        self.are_files_backed_up(&tx_and_result_files.map(|file| GzipFile::new(file.path)))
             .await
     }
 
-    /// Returns `true` if each file in the backup is valid, and is either verified or does not differ from the volume's.
+    /// Returns `true` if the backup has an undamaged copy of each file.
+    ///
+    /// A file that cannot be verified against an expected hash must also equal the volume's copy, if that is readable.
     async fn are_files_backed_up(&self, files: &[GzipFile]) -> Result<bool, BackupError> {
         for file in files {
             let Some(in_backup) = self.remote.check_file(file).await?.valid() else {

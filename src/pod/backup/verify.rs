@@ -1,7 +1,8 @@
 //! Implements `backup verify`, which finds the newest ledger that can be restored from a backup. It never writes.
 //!
 //! The check walks backwards from the newest checkpoint, and applies the same checks as a restore. The ledger headers
-//! must form a hash chain, and the state file, buckets, transactions and results must match them.
+//! must form a hash chain, and the checkpoint's other files must match them: the transactions, the results, the buckets
+//! of ledger entries, and the *state* file that lists the buckets. The *root state* is a copy of the newest state file.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
@@ -67,15 +68,17 @@ impl Archive {
             end,
             ..Verdict::default()
         };
-        // The root state is written after the first checkpoint, so it must exist once there are two.
-        if Box::pin(self.has_damaged_root_state(oldest < end)).await? {
+        // The root state is written after the first checkpoint, so it must exist once there are two checkpoints.
+        let has_several_checkpoints = oldest < end;
+        if Box::pin(self.has_damaged_root_state(has_several_checkpoints)).await? {
             verdict.damaged_files.insert(ROOT_STATE.to_owned());
         }
 
         let mut number = end;
         let mut expected_ledger = None;
         let mut checkpoint_length = None;
-        // An intact checkpoint that is restorable if the earlier checkpoints that it needs are intact too.
+        // The newest intact checkpoint that may be restorable. Normally that is settled at once, but a very young
+        // network is replayed from genesis, so the walk must first find all earlier checkpoints intact too.
         let mut candidate: Option<Headers> = None;
 
         while number > 0 && (number >= oldest || candidate.is_some()) {
@@ -96,6 +99,7 @@ impl Archive {
             } else if candidate.is_none() {
                 candidate = status.headers;
             }
+            // The candidate is restorable once the walk has reached the oldest checkpoint that it needs.
             if let Some(headers) = candidate.take_if(|headers| headers.first_needed_checkpoint() >= number) {
                 verdict.restorable = Some(Restorable {
                     ledger: headers.last,
@@ -105,6 +109,7 @@ impl Archive {
 
             number = match checkpoint_length {
                 Some(length) => number.saturating_sub(length),
+                // No headers have been readable so far, so a listing has to find the next older checkpoint.
                 None => self.newest_state(number - 1).await?.unwrap_or(0),
             };
         }
@@ -114,8 +119,9 @@ impl Archive {
 
     /// Returns the oldest checkpoint that should have a state file, so that lost states cannot hide old checkpoints.
     ///
-    /// A backup grows backwards from its first checkpoint (its origin), one checkpoint at a time. Only the very oldest
-    /// headers can therefore belong to an interrupted upload.
+    /// The backup's origin file names the checkpoint that was uploaded first. Older checkpoints are added from there,
+    /// one at a time and headers first. The oldest headers may therefore belong to an interrupted upload, but every
+    /// later checkpoint should be complete.
     async fn oldest_expected_state(&self, oldest_listed: u32) -> Result<u32, BackupError> {
         let mut oldest = oldest_listed;
         if let Some(origin) = self.origin().await?.valid() {
@@ -138,7 +144,7 @@ impl Archive {
             FileStatus::Damaged => Ok(true),
             FileStatus::Valid(root) => {
                 let headers = self.headers(root.content.ledger).await?.valid();
-                Ok(headers.is_some_and(|headers| !headers.content.allow_state(&root.content)))
+                Ok(headers.is_some_and(|headers| !headers.content.may_match_state(&root.content)))
             }
         }
     }
@@ -162,19 +168,19 @@ impl Archive {
             }
         };
 
-        let set_files = headers.content.set_files();
+        let tx_and_result_files = headers.content.tx_and_result_files();
         let Some(checkpoint) = none_if_damaged(self.checkpoint_from_headers(headers).await)? else {
             verdict.damaged_files.insert(state_path(number));
             // The transactions still matter, because a volume at an earlier ledger can replay them without the state.
-            self.verify_files(set_files.into(), verdict).await?;
+            self.verify_files(tx_and_result_files.into(), verdict).await?;
             return Ok(CheckpointStatus::UNREADABLE);
         };
+        // The root state can stand in for a lost state file during a restore, but the loss is still reported.
         if checkpoint.uses_root_state {
             verdict.damaged_files.insert(state_path(number));
         }
 
-        // Months of checkpoints can share one damaged bucket. A quick check passes over them without reading more
-        // files.
+        // Months of checkpoints can share one damaged bucket. Their other files are read only with `check_all`.
         let (known_damaged, unchecked): (Vec<_>, Vec<_>) = checkpoint
             .required_files()
             .into_iter()
@@ -189,10 +195,10 @@ impl Archive {
 
         let headers = checkpoint.headers.content;
         let state = checkpoint.state.content;
-        if !headers.are_decoded() {
+        if !headers.have_known_layout() {
             verdict.unverified_files.insert(headers_path(number));
         }
-        if !headers.prove_state(&state) {
+        if !headers.provably_match_state(&state) {
             verdict.unverified_files.insert(state_path(number));
         }
         if verdict.passphrase.is_none() {

@@ -1,8 +1,8 @@
 //! Adds the progress of the backup to the diagnostics that the operator polls.
 //!
-//! The `history` sidecar does the uploads and reports the newest ledger that is backed up. This module polls it, and
-//! adds two things that it cannot report itself: that it has stopped making progress, and how far stellar-core has got
-//! with replaying a restored backup.
+//! The `history` sidecar does the uploads and reports the newest ledger that is backed up. This module polls that
+//! sidecar, and adds two facts to its report: whether the uploads have stalled, and how far stellar-core has got with
+//! replaying a restored backup.
 
 use std::time::Duration;
 
@@ -61,12 +61,12 @@ pub(super) async fn monitor<F: Future<Output = Option<Progress>>>(
     }
 }
 
-/// Returns stellar-core's current ledger if it is replaying a restored backup. `stellar-core catchup` serves `/info`
-/// too.
+/// Returns stellar-core's current ledger if it is replaying a restored backup.
 ///
-/// `backed_up_ledger` is a checkpoint on the volume, and only a restore puts one there that stellar-core has not
-/// reached.
+/// `backed_up_ledger` is the newest checkpoint that is both on the volume and in the backup. Normally stellar-core has
+/// written that checkpoint itself. If stellar-core is at an earlier ledger, a restore must have downloaded it.
 fn replayed_ledger(latest: &LatestPoll, backed_up_ledger: u32) -> Option<u32> {
+    // The replay is done by `stellar-core catchup`, which serves `/info` just as a running node does.
     let core_ledger = Ledger::from_info(latest.info.as_deref()?)?.number;
 
     // A voting validator can merely appear to be behind, if it was last polled just before it published the checkpoint.

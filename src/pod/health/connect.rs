@@ -59,11 +59,12 @@ pub(super) struct Connector {
     state: Connections,
 }
 
-/// The circumstances of the last check, if it found that no further connection was needed.
+/// A check that found enough connections. `/peers` is polled less often while the peer list and count stay the same.
 #[derive(Debug)]
 struct Idle {
     checked_at: Duration,
     peer_list: Arc<PeerList>,
+    /// The number of all stellar-core's authenticated peers, from `/info`.
     peer_count: u64,
 }
 
@@ -133,7 +134,7 @@ impl Connector {
         let plan = self.planner.plan(now, &peer_list, &open);
         self.state.listed = plan.listed;
         self.state.connected = plan.connected;
-        self.idle = if plan.is_done {
+        self.idle = if plan.has_enough_connections {
             Some(Idle {
                 checked_at: now,
                 peer_list: Arc::clone(&peer_list),
@@ -147,8 +148,9 @@ impl Connector {
             self.dial(now, peer, &open).await;
         }
 
-        // One accepted command shows that dialling works, so the remaining members will be dialled in later rounds.
-        if plan.is_done || self.state.dialled > 0 {
+        // A round dials only a few members. The list still counts as delivered once stellar-core has accepted any
+        // `connect` command, because later rounds will then dial the remaining members.
+        if plan.has_enough_connections || self.state.dialled > 0 {
             self.state.delivered = Some(peer_list.version);
         }
     }

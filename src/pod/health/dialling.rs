@@ -48,7 +48,7 @@ pub(super) struct DialPlan<'a> {
     /// How many of them are connected.
     pub(super) connected: usize,
     /// Whether no further connection is needed.
-    pub(super) is_done: bool,
+    pub(super) has_enough_connections: bool,
     /// The peers to dial now.
     pub(super) due: Vec<&'a PeerRecord>,
 }
@@ -80,7 +80,7 @@ impl DialPlanner {
 
         let listed = connected.len() + unconnected.len();
         let needed = TARGET_CONNECTIONS.saturating_sub(connected.len());
-        let is_done = unconnected.is_empty() || needed == 0;
+        let has_enough_connections = unconnected.is_empty() || needed == 0;
 
         // Members with fewer failed attempts come first. Each validator breaks ties differently, so that a large group
         // does not dial the same few members.
@@ -91,7 +91,7 @@ impl DialPlanner {
         DialPlan {
             listed,
             connected: connected.len(),
-            is_done,
+            has_enough_connections,
             due: unconnected,
         }
     }
@@ -252,7 +252,7 @@ mod tests {
         let (mut planner, list) = (DialPlanner::new(node(1)), list(1..5));
         let two = open(&[2]);
         let round = planner.plan(SECOND, &list, &two);
-        assert_eq!((round.connected, round.is_done), (1, false));
+        assert_eq!((round.connected, round.has_enough_connections), (1, false));
         assert_eq!(
             names(&round),
             BTreeSet::from(["validator-3".to_owned(), "validator-4".to_owned()])
@@ -271,7 +271,7 @@ mod tests {
             dials(&mut planner, now, &list, 3, 3);
         }
         // One that connected and left is dialled at once.
-        assert!(planner.plan(now, &list, &open(&[2, 3, 4])).is_done);
+        assert!(planner.plan(now, &list, &open(&[2, 3, 4])).has_enough_connections);
         assert!(names(&planner.plan(now, &list, &two)).contains("validator-3"));
     }
 
@@ -280,7 +280,11 @@ mod tests {
         let (mut planner, list) = (DialPlanner::new(node(1)), list(1..3));
         dials(&mut planner, SECOND, &list, 2, 9);
         for (at, is_connected) in [(2, true), (9, true), (8, false)] {
-            assert_eq!(planner.plan(SECOND, &list, &open(&[at])).is_done, is_connected, "{at}");
+            assert_eq!(
+                planner.plan(SECOND, &list, &open(&[at])).has_enough_connections,
+                is_connected,
+                "{at}"
+            );
         }
     }
 
@@ -290,7 +294,7 @@ mod tests {
         dials(&mut planner, SECOND, &before, 2, 3);
         let after = list(1..4);
         let round = planner.plan(2 * SECOND, &after, &open(&[3]));
-        assert_eq!((round.connected, round.is_done), (1, false));
+        assert_eq!((round.connected, round.has_enough_connections), (1, false));
     }
 
     #[test]
@@ -301,7 +305,10 @@ mod tests {
             ..OpenConnections::default()
         };
         let round = planner.plan(SECOND, &list, &pending);
-        assert_eq!((round.connected, round.is_done, round.due.len()), (0, false, 0));
+        assert_eq!(
+            (round.connected, round.has_enough_connections, round.due.len()),
+            (0, false, 0)
+        );
     }
 
     #[test]

@@ -19,7 +19,7 @@ pub(super) struct IdentityReporter {
     pub(super) peer_port: Arc<PeerPort>,
     pub(super) latest: watch::Receiver<LatestPoll>,
     pub(super) connections: watch::Receiver<Connections>,
-    /// The instant from which the times in the voting verdict are measured.
+    /// When the sidecar started. `latest.verdict`, which says whether ledgers are closing, measures time from here.
     pub(super) started_at: Instant,
     pub(super) process: Mutex<Process>,
 }
@@ -42,16 +42,13 @@ pub(super) struct Process {
 impl IdentityReporter {
     pub(super) async fn report(&self) -> IdentityReport {
         let mut process = self.process.lock().await;
-        let (info, is_gone, closes_ledgers) = {
+        let (info, command_port_is_closed, closes_ledgers) = {
             let latest = self.latest.borrow();
-            (
-                latest.info(),
-                latest.is_gone,
-                latest.verdict.at(self.started_at.elapsed()).is_ok(),
-            )
+            let closes_ledgers = latest.verdict.at(self.started_at.elapsed()).is_ok();
+            (latest.info(), latest.command_port_is_closed, closes_ledgers)
         };
 
-        if is_gone {
+        if command_port_is_closed {
             *process = Process::default();
         }
         if let Some(info) = &info {
@@ -66,7 +63,7 @@ impl IdentityReporter {
         }
 
         IdentityReport {
-            state: process.state(is_gone, closes_ledgers),
+            state: process.state(command_port_is_closed, closes_ledgers),
             core: Some(process.identity.clone()).filter(Identity::is_valid),
             delivered: self.connections.borrow().delivered,
             has_peer: process.has_peer,
@@ -101,8 +98,8 @@ impl Process {
         self.identity.protocol = as_u32(&info["protocol_version"]);
         self.identity.has_ledgers = info["ledger"]["num"].as_u64() > Some(1);
 
-        // Once there is a ballot, `validated` appears for a validator but not for a watcher
-        // (`Slot::getJsonQuorumInfo`).
+        // `phase` appears once the node has seen a round of voting. From then on, only a validator also has the field
+        // `validated` (`Slot::getJsonQuorumInfo`).
         let ballot = &info["quorum"]["qset"];
         if !ballot["phase"].is_null() {
             self.identity.is_validator = Some(!ballot["validated"].is_null());
@@ -112,7 +109,10 @@ impl Process {
         self.trusts_one_key = trusts_one_key(info);
     }
 
-    /// Returns the state to report. A port counts as closed only if the other port shows that stellar-core is running.
+    /// Returns the state to report.
+    ///
+    /// stellar-core has an HTTP command port and a peer port, and both are closed while it starts. A closed port is
+    /// therefore reported only if the other port has responded. The identity comes from the command port.
     fn state(&self, command_port_is_closed: bool, closes_ledgers: bool) -> State {
         if !self.identity.is_valid() {
             if self.accepts_peers && command_port_is_closed {

@@ -25,8 +25,7 @@ pub(super) struct LedgerReporter(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     seen: SeenLedgers,
-    /// The ledger that the network is voting on, give or take one, according to the messages that stellar-core
-    /// receives.
+    /// The ledger that the network is voting on, according to stellar-core's peers. It may be off by one.
     network_ledger: Option<u32>,
 }
 
@@ -37,9 +36,9 @@ async fn fetch_network_ledger(core: &StellarCore, info: &Value) -> Option<u32> {
         return from_info;
     }
 
-    // `/info` describes the consensus round before the current one (`ApplicationImpl::getJsonInfo`). If stellar-core
-    // has just jumped ahead, it never saw that round, and the next may take 35 s. `/quorum` describes the last round it
-    // knows.
+    // `/info` describes the previous consensus round (`ApplicationImpl::getJsonInfo`). A node that has just jumped
+    // ahead to its network's round never saw the previous round, so the field can be missing for 35 s. `/quorum`
+    // describes the last round that the node did see.
     let body = core.command("/quorum?compact=true").await.ok()?;
     let response: Value = body.parse().ok()?;
     as_u32(&response["qset"]["ledger"])
@@ -84,7 +83,7 @@ impl LedgerReporter {
         let state = self.lock();
         Some(Report {
             ledger,
-            // The network's ledger is reported only if this node has fallen behind it.
+            // `heard` is the network's ledger. It is reported only if this node is more than one ledger behind.
             heard: state
                 .network_ledger
                 .filter(|number| number.saturating_sub(ledger.number) > 1),

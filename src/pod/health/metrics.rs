@@ -167,6 +167,7 @@ pub(super) fn render(
     let mut text = String::new();
     // Writing into a string does not fail.
     let _ = encode(&mut text, &registry);
+    // The encoder writes OpenMetrics, which is converted if the client has requested the Prometheus text format.
     format.of(text)
 }
 

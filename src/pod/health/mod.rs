@@ -6,6 +6,16 @@
 //!
 //! The endpoints share cached results, so that more clients cause no more load on stellar-core and little on the
 //! sidecar, whose container has only a twentieth of a CPU.
+//!
+//! | path | serves |
+//! |---|---|
+//! | `/alive`, `/listening`, `/voting` | the kubelet's probes |
+//! | `/ledger` | the ledger report: recent ledger hashes, and the vote for network upgrades |
+//! | `/maintenance` | the maintenance report: whether the rest of the organisation is voting |
+//! | `/introduction` | the identity report: stellar-core's network, public key and state |
+//! | `/hearing` | the quorum report: whose votes stellar-core receives |
+//! | `/checkup` | the diagnostics: startup and backup progress, free space and protocol versions |
+//! | `/metrics` | Prometheus metrics |
 
 mod arming;
 mod backup;
@@ -315,11 +325,12 @@ fn json_response(body: String) -> Response {
 /// The result of the most recent request to stellar-core's `/info`.
 #[derive(Debug)]
 struct LatestPoll {
+    /// Whether the validator is voting, judged from this poll and the earlier polls.
     verdict: Verdict,
     /// The `info` object of the response, or `None` while stellar-core is booting or not responding.
     info: Option<Arc<Value>>,
     /// Whether stellar-core is not listening on its HTTP port at all, as opposed to being slow.
-    is_gone: bool,
+    command_port_is_closed: bool,
     // The metrics in each format, rendered on first use.
     open_metrics: OnceLock<Bytes>,
     prometheus: OnceLock<Bytes>,
@@ -341,7 +352,7 @@ impl LatestPoll {
         Self {
             verdict,
             info: info.map(Arc::new),
-            is_gone: false,
+            command_port_is_closed: false,
             open_metrics: OnceLock::new(),
             prometheus: OnceLock::new(),
         }
@@ -443,15 +454,15 @@ async fn poll_info(core: &StellarCore, mut judge: VotingJudge, started_at: Insta
             Ok(body) => {
                 let now = started_at.elapsed();
                 let mut verdict = judge.answer(now, &body);
-                // `/info` can hide that the validator is behind its network. The queue of consensus messages reveals
-                // that.
+                // `/info` can say `Synced!` for a validator that is behind. Its queued consensus messages reveal the
+                // lag.
                 if judge.needs_queue() {
                     verdict = judge.answer_with_queue(now, &body, core.scp_queue().await);
                 }
                 LatestPoll::new(verdict, Some(&body))
             }
             Err(failure) => LatestPoll {
-                is_gone: matches!(failure, Silence::Gone(_)),
+                command_port_is_closed: matches!(failure, Silence::Gone(_)),
                 ..LatestPoll::new(judge.silence(started_at.elapsed(), failure), None)
             },
         };

@@ -1,8 +1,9 @@
 //! Serves the maintenance report, which tells the operator whether the rest of this validator's organisation is voting.
 //!
 //! An organisation's validators may run in different clusters, whose operators cannot see each other's pods. Each
-//! operator restarts a validator only while that validator receives votes from all other members. The operators take
-//! turns by ledger number, which requires them to agree on the membership. So each member is reported as one of:
+//! operator restarts a validator only while that validator receives votes from all other members. To avoid simultaneous
+//! restarts, each member gets its own window of ledger numbers. The windows are derived from the list of members, so
+//! everyone must agree on that list. Each member is therefore reported as one of:
 //!
 //! - [`Presence::Present`]: it is voting, and its quorum set lists the same organisation members.
 //! - [`Presence::OtherMembers`]: it is voting, but its list of members is different or unknown.
@@ -44,7 +45,7 @@ struct State {
     cache: Option<(Instant, Option<MaintenanceReport>)>,
     /// When each member was last seen to agree on the membership.
     agreed_at: BTreeMap<String, Instant>,
-    /// The last ledger at which each member was missing. Keeping this in the pod lets it survive a change of leader.
+    /// The last ledger at which each member was missing. The pod keeps this, so it survives a restart of the operator.
     last_missed_ledger: BTreeMap<String, u32>,
 }
 
@@ -58,6 +59,8 @@ impl OrganisationReporter {
     }
 
     /// Responds with the report. `voting_ledger` is this validator's last closed ledger, or `None` if it is not voting.
+    ///
+    /// `has_pending_uploads` means that checkpoints are waiting to be published to a history archive.
     pub(super) async fn respond(&self, voting_ledger: Option<u32>, has_pending_uploads: bool) -> Response {
         let Some(mut report) = self.report(voting_ledger).await else {
             return (StatusCode::SERVICE_UNAVAILABLE, "stellar-core is not responding\n").into_response();
@@ -82,8 +85,8 @@ impl OrganisationReporter {
             return report.clone();
         }
 
-        // Cache a failure first. This future is dropped if the client disconnects, which must not bypass the rate
-        // limit.
+        // Record the request as failed until it succeeds. This future is dropped if the client disconnects, and the
+        // next client must not cause another request within `CACHE_TTL`.
         let requested_at = Instant::now();
         state.cache = Some((requested_at, None));
 
@@ -94,7 +97,7 @@ impl OrganisationReporter {
 
     async fn fetch_report(&self, state: &mut State, now: Instant) -> Option<MaintenanceReport> {
         let quorum = self.fetch_quorum("").await?;
-        // This is the ledger under consensus rather than the last closed ledger, so a slow validator reports the same.
+        // Report the ledger that is being voted on. Unlike the last closed ledger, it is the same on a slow validator.
         let ledger = as_u32(&quorum["qset"]["ledger"])?;
         let local_key = quorum["node"].as_str()?;
         let members: BTreeSet<&str> = self.members.iter().map(String::as_str).chain([local_key]).collect();
@@ -117,6 +120,7 @@ impl OrganisationReporter {
             ledger: Some(ledger),
             colleagues: presences,
             missed: state.last_missed_ledger.clone(),
+            // `respond` fills this in, so that it is not cached.
             uploads: false,
         })
     }

@@ -1,14 +1,14 @@
 //! Collects the evidence that the stellar-core in this pod is too old for its network's protocol.
 //!
-//! stellar-core does not report that over HTTP. It stalls at the last ledger before the upgrade, in one of two states:
+//! An outdated stellar-core reports no error over HTTP. It stalls just before the upgrade, in one of two states:
 //!
 //! - `Catching up` with no status message about the progress, because it has given up
 //!   (`LedgerApplyManagerImpl::processLedger`).
 //! - `Joining SCP`, if the upgrade changed the format of votes, as CAP-88 does. It then discards all votes and never
 //!   learns that it is behind (`PendingEnvelopes::recvSCPEnvelope`).
 //!
-//! During such a stall, this module reports which protocol most peers support, judging by their major versions. Without
-//! a stall that would mean nothing, because nodes are upgraded weeks before their network is.
+//! During such a stall, this module reports which protocol most peers support, judging by their major versions. Newer
+//! peers alone would prove nothing, because nodes get a new release weeks before their network adopts its protocol.
 
 use std::time::Duration;
 
@@ -51,8 +51,9 @@ pub(super) async fn monitor(
     }
 }
 
-/// What has been observed since the ledger last changed. A restart of stellar-core does not reset it, as it cannot
-/// help.
+/// What has been observed since the ledger last changed.
+///
+/// This is kept when stellar-core restarts, because the same outdated release would stall again.
 #[derive(Debug, Default)]
 struct Stall {
     ledger: Option<u64>,

@@ -51,8 +51,8 @@ impl QuorumReporter {
             return report.clone();
         }
 
-        // Cache a failure first. This future is dropped if the client disconnects, which must not bypass the rate
-        // limit.
+        // Record the request as failed until it succeeds. This future is dropped if the client disconnects, and the
+        // next client must not cause another request within `CACHE_TTL`.
         let requested_at = Instant::now();
         *cache = Some((requested_at, None));
 

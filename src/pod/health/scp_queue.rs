@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-/// Requests two ledgers, because only one validator may have sent a message for the newest so far.
+/// Lists the messages for two ledgers, because the newest ledger may so far have a message from only one validator.
 pub(super) const COMMAND: &str = "/scp?limit=2";
 /// The response is large, because it has every statement of the transitive quorum for up to four ledgers.
 pub(super) const MAX_RESPONSE_BYTES: usize = 4 << 20;
 /// The age at which the local ledger is overdue. The network normally closes four ledgers in this time.
 const OVERDUE_LEDGER_AGE: Duration = Duration::from_secs(20);
 
-/// The newest ledgers that other validators have decided, according to their queued messages, or 0 without any.
+/// The newest ledgers that other validators have decided, according to their queued messages. 0 means no such ledger.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ScpQueue {
     /// The newest ledger that at least one validator has decided.

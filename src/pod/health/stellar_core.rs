@@ -57,8 +57,9 @@ impl StellarCore {
 impl CommandError {
     /// Decides whether this error means that stellar-core is not running (`Gone`) or may only be busy (`Unanswered`).
     ///
-    /// A busy process never refuses a connection, because the kernel accepts it. A broken connection is inconclusive,
-    /// but if the process has exited, the next connection is refused. An invalid response also counts as not running.
+    /// The kernel accepts connections even for a busy process, so a refused connection means that stellar-core is not
+    /// running. So does an invalid response. A timeout or a broken connection is inconclusive, but if the process has
+    /// exited, the next poll is refused.
     fn classify(&self) -> Silence {
         let reason = format!("stellar-core's /info cannot be read: {}", on_one_line(self));
         match self {

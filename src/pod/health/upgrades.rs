@@ -1,7 +1,8 @@
 //! Keeps stellar-core *armed* with (set to vote for) the network upgrades that the operator has requested.
 //!
 //! The operator puts the desired upgrades into a pod annotation, which the kubelet mounts as a file. Once a second,
-//! [`arming`] works out which of them are still *due*, and this module sends stellar-core the necessary command.
+//! [`arming`] works out which upgrades are *due* (not yet on the ledger, and possible to vote for), and this module
+//! sends stellar-core the necessary command.
 //!
 //! A user can also arm stellar-core by hand. While no upgrade is requested, or after the request has expired, the
 //! sidecar withdraws its own vote but leaves any other vote alone.
@@ -60,6 +61,7 @@ impl UpgradeVoter {
         // The kubelet leaves the file empty while the pod has no such annotation.
         let text = tokio::fs::read_to_string(&self.file).await;
         if text.as_deref().is_ok_and(str::is_empty) {
+            // Recognise the sidecar's vote by its values alone, whatever time it is scheduled for.
             self.withdraw(Parameters::has_values_of).await?;
         }
 
@@ -74,8 +76,8 @@ impl UpgradeVoter {
 
         let has_expired = ledger_info.has_expired(&desired);
         let progress = if has_expired {
-            // The sidecar's vote may still be armed, if the requested time was moved into the past. The time has to
-            // match too, because the user may have armed the same values by hand for a second attempt.
+            // The sidecar's vote may still be armed, if the user has moved the requested time into the past. It is
+            // recognised by its values and its time, so that a manual second attempt with the same values stays armed.
             self.withdraw(Parameters::eq).await?;
             match progress {
                 Progress::Applied => progress,

@@ -4,9 +4,12 @@
 //! peers (`CONSENSUS_STUCK_TIMEOUT_SECONDS`), and also while it replays old ledgers. Conversely, a high `ledger.age`
 //! proves nothing, because it depends on the local clock. [`VotingJudge`] therefore follows the responses over time:
 //!
-//! - A validator starts voting once it is connected and has closed two ledgers in sync, the second in real time.
+//! - A validator starts voting once it is connected and has closed two ledgers in sync. The second must follow *in real
+//!   time*, that is, at the network's pace and not at the speed of a replay.
 //! - It stops when it loses sync or its peers, falls behind its network, or closes no ledger for [`STALL_TIMEOUT`].
 //! - A missed poll changes nothing by itself, because a DNS lookup can block stellar-core's main thread for seconds.
+//! - `Synced!` is regularly checked against the *queue* ([`ScpQueue`]): consensus messages that stellar-core has
+//!   received but not yet processed. They show how far ahead the network is.
 //!
 //! No I/O happens here. Times are durations since an arbitrary instant, which must be the same for all calls.
 
@@ -19,11 +22,13 @@ use crate::ledger::live::STALL_TIMEOUT;
 
 /// The tolerance for comparing close times with local time. They are in whole seconds, and polling adds another second.
 const REAL_TIME_TOLERANCE: Duration = Duration::from_secs(2);
-/// A ledger this recent in the first response counts as the first of the two, so a restarted sidecar is ready sooner.
+/// If the first poll shows a ledger this recent, it counts as closed in sync, so a restarted sidecar is ready sooner.
 const FRESH_LEDGER_AGE: Duration = Duration::from_secs(5);
-/// How far a voting validator may lag behind consensus. With parallel apply, stellar-core says `Synced!` beyond this.
+/// How many ledgers a voting validator may lag behind its network. A stellar-core that applies ledgers in the
+/// background says `Synced!` even when it is further behind.
 const MAX_UNAPPLIED_LEDGERS: u64 = 4;
-/// How often the large [`ScpQueue`] is fetched. This continues while ledgers look recent, as the clock may be behind.
+/// How often the queue, a large response, is fetched. It is fetched even while the last ledger looks recent, because a
+/// slow local clock makes old ledgers look recent.
 const QUEUE_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// The shorter interval that applies while the last ledger is older than [`LATE_LEDGER_AGE`].
 const LATE_QUEUE_POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -134,10 +139,10 @@ impl Ledger {
     }
 }
 
-/// Returns `true` if the quorum set in the `info` object consists of a single key, which agrees.
+/// Returns `true` if the quorum set in the `info` object has a single validator, which agrees with this node.
 ///
-/// A validator that trusts only itself needs no peer. If the key is another validator's, losing that peer stops the
-/// ledgers, which is detected anyway.
+/// That validator is normally the node itself, which then needs no peer. A follower also has such a quorum set, and
+/// does need a peer. Exempting it is harmless, because without a peer it closes no ledgers and counts as stalled.
 pub(super) fn trusts_one_key(info: &Value) -> bool {
     let ballot = &info["quorum"]["qset"];
     let counts = ["agree", "delayed", "disagree", "missing"].map(|state| ballot[state].as_u64().unwrap_or(0));

@@ -35,7 +35,9 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Like [`Self::parse`], but rejects a state without buckets. Use this before copying or deleting bucket files.
+    /// Like [`Self::parse`], but rejects a state without buckets.
+    ///
+    /// Use this before copying or deleting bucket files, where such a state would make every bucket look unneeded.
     pub(crate) fn parse_with_buckets(text: &[u8]) -> Option<Self> {
         Self::parse(text).filter(|state| !state.buckets.is_empty())
     }
@@ -68,8 +70,9 @@ impl State {
     }
 }
 
-/// Computes the hash as `HistoryArchiveState::getBucketListHash` does. A malformed state gives a hash that no ledger
-/// has.
+/// Computes the hash of all buckets, as `HistoryArchiveState::getBucketListHash` does.
+///
+/// Malformed fields need no error, because the resulting hash matches no ledger header.
 fn combined_bucket_hash(state: &Value) -> Option<Hash> {
     match state["version"].as_u64()? {
         1 => Some(bucket_list_hash(&state["currentBuckets"])),

@@ -40,9 +40,9 @@ type Server = (String, u16);
 
 /// Returns the routes that contact other members.
 ///
-/// One request can cause many, which a client outside the pod must not be able to exploit. Files are therefore served
-/// only over loopback. The probe has to accept any client, because the kubelet's address is unknown, so its result is
-/// cached.
+/// One incoming request causes requests to many members, so clients outside the pod could use these routes to amplify
+/// load. Files are therefore served only over loopback. `/checkpoint` has to accept any client, because the kubelet's
+/// address is unknown, so its result is cached instead.
 pub(super) fn router(group: GroupArgs) -> Router {
     let cache = CheckpointCache::default();
     let probed_group = group.clone();
@@ -57,6 +57,7 @@ pub(super) fn router(group: GroupArgs) -> Router {
         }
     });
 
+    // The HTTP server attaches the connection's `Permit`, which has the client's address, to each request.
     let files = get(
         move |Extension(connection): Extension<Permit>, method: Method, uri: Uri| async move {
             if !connection.client().is_loopback() {
@@ -129,7 +130,11 @@ fn servers(list: &PeerList, node: &NodeId, domain: &str) -> Vec<Server> {
     after
         .into_iter()
         .chain(before)
-        .filter_map(|member| Some((archive_host(&member.node, domain)?, member.history?)))
+        .filter_map(|member| {
+            let host = archive_host(&member.node, domain)?;
+            let port = member.history?;
+            Some((host, port))
+        })
         .take(MAX_SERVERS)
         .collect()
 }

@@ -3,8 +3,9 @@
 //! A new node starts from the buckets of a recent checkpoint, and needs no earlier history (stellar-core's
 //! `calculateCatchupRange`). Age is measured in ledgers rather than time, so a halted network loses nothing.
 //!
-//! Each checkpoint has a state file that lists its buckets. Checkpoints share bucket files, so a bucket is deleted only
-//! if no remaining state lists it. A pass can be interrupted at any point, and the next pass finishes the work.
+//! Each checkpoint has a *state* file that lists its buckets (the files of ledger entries), and [`ROOT_STATE`] is a
+//! copy of the newest state. Checkpoints share buckets, so a bucket is deleted only if no remaining state lists it. A
+//! pass can be interrupted at any point, and the next pass finishes the work.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read as _};
@@ -23,7 +24,8 @@ use crate::pod::backup::LazyBackup;
 
 /// The interval between passes. A pass is expensive, because it reads the states of all remaining checkpoints.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
-/// The delay after a first pass that has to wait for the backup. It doubles with every pass, up to [`PRUNE_INTERVAL`].
+/// The delay after a pass that kept checkpoints because they were not yet backed up. It doubles with every pass, up to
+/// [`PRUNE_INTERVAL`].
 const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How many checkpoints are deleted together. The hashes of their buckets take a few MiB of memory.
 const BATCH_SIZE: usize = 4096;

@@ -24,8 +24,9 @@ pub(super) const INITIAL_STATE: &str = "history/00/00/00/history-00000000.json";
 /// The time limit for one command. The files are small, and a hanging store must not keep a validator from starting.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Parses an archive's state file. Text that does not resemble one, such as a web server's error page, counts as
-/// absent.
+/// Parses a state file, the JSON document that describes a checkpoint.
+///
+/// Unrelated text, such as a web server's error page, counts as an absent file.
 pub(super) fn parse_state(bytes: &[u8]) -> Observation<State> {
     let text = String::from_utf8_lossy(bytes);
     match State::parse(bare_value(&text).as_bytes()) {
@@ -62,7 +63,7 @@ impl Archive {
     /// Returns the path of the marker file which records that the archive has been checked for use with this volume.
     ///
     /// The path depends on the commands, so pointing the validator at another location causes a new check.
-    pub(super) fn marker(&self) -> String {
+    pub(super) fn checked_marker(&self) -> String {
         // This text must not change, because existing volumes have markers with its digest.
         let identity = format!(
             "{:?} {:?} {:?}",
@@ -78,7 +79,7 @@ impl Archive {
 
     /// Returns the path of the marker file which records that this validator has begun to initialise the archive.
     pub(super) fn begun_marker(&self) -> String {
-        self.marker() + ".begun"
+        self.checked_marker() + ".begun"
     }
 
     /// Downloads a file.

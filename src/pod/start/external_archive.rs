@@ -56,7 +56,7 @@ pub(super) fn prepare(
     network: &Network,
     handover: &mut Handover,
 ) -> Result<(), StartError> {
-    let was_checked_before = host.entry(archive.marker()).exists()?;
+    let was_checked_before = host.entry(archive.checked_marker()).exists()?;
     let volume_is_unverified = handover.is_unverified;
     if was_checked_before && !volume_is_unverified {
         return Ok(());
@@ -74,7 +74,7 @@ pub(super) fn prepare(
             Action::ReadLedger => facts.volume_ledger = Some(stellar_core::last_ledger(host)),
             Action::Accept { checkpoint } => {
                 offer_for_restore(host, archive, checkpoint, handover);
-                host.write(archive.marker(), "")?;
+                host.write(archive.checked_marker(), "")?;
                 host.remove(archive.begun_marker())?;
                 break Some(checkpoint);
             }
@@ -115,7 +115,8 @@ fn read_root_state(host: &Host, archive: &Archive) -> Observation<State> {
             return state;
         }
 
-        // The state of ledger 0 reveals an archive that has lost its root state, unless this validator left it there.
+        // `new-hist` also writes `INITIAL_STATE`. If that file exists, the archive is not empty but has lost its root
+        // state. The exception is an interrupted `new-hist` of this validator, which may have written only that file.
         if !initialisation_was_interrupted {
             match archive.state(host, INITIAL_STATE) {
                 Observation::Present(_) => {
@@ -166,7 +167,7 @@ fn next_action(facts: &Facts, archive: &Archive, network: &Network) -> Result<Ac
         let Some(observation) = facts.volume_ledger.clone() else {
             return Ok(Action::ReadLedger);
         };
-        let volume_ledger = observation.known()?.ok_or(StartError::VolumeUnreadable)?.number;
+        let volume_ledger = observation.require_known()?.ok_or(StartError::VolumeUnreadable)?.number;
         if checkpoint > volume_ledger {
             return Err(StartError::ArchiveAhead {
                 name,
@@ -205,7 +206,7 @@ fn offer_for_restore(host: &Host, archive: &Archive, checkpoint: u32, handover: 
     let contents = external::compare_with_volume(checkpoint, volume_ledger, clock::now().into(), |number| {
         archive.get(host, &checkpoint_path("ledger", number)).present()
     });
-    handover.longest = Some(LongestArchive {
+    handover.longest_archive = Some(LongestArchive {
         archive: archive.name.clone(),
         contents,
     });

@@ -1,6 +1,7 @@
 //! `handover.json`, through which the containers of a validator's pod pass the state of its start to each other.
 //!
-//! 1. `new-db` records what it has found on the volume and in the external archives.
+//! 1. `new-db` records what it has found on the volume and in the *external* archives, the history archives outside the
+//!    volume that the validator publishes to.
 //! 2. `await-ledger` reports that to the operator if necessary, and adds the tasks that the start permit requires.
 //! 3. The `stellar-core` container works through the tasks, while `health` reports the current step.
 //!
@@ -21,14 +22,15 @@ use crate::ledger::{Ledger, from_text, to_text};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Handover {
-    /// Whether the marker on the volume is not enough for the validator to start without a permit.
+    /// Whether the volume is unverified, so that the validator may need a start permit.
     #[serde(rename = "isDoubted")]
     pub(crate) is_unverified: bool,
     /// The last ledger on an unverified volume. `None` if the volume is verified, or stellar-core cannot read it.
     pub(crate) ledger: Option<Ledger>,
     /// The newest checkpoint of each external archive that was checked, by name. `None` if the archive was unreadable.
     pub(crate) checkpoints: BTreeMap<String, Option<u32>>,
-    pub(crate) longest: Option<LongestArchive>,
+    #[serde(rename = "longest")]
+    pub(crate) longest_archive: Option<LongestArchive>,
     /// The tasks that remain before stellar-core can run, in order.
     pub(crate) tasks: VecDeque<Task>,
     /// The step that the `stellar-core` container is working on.
@@ -49,7 +51,8 @@ pub(crate) struct LongestArchive {
 
 /// A run of stellar-core that must precede the normal start. `target` is the argument of `stellar-core catchup`.
 ///
-/// Each task has its own config. It contains a seed, so it is stored next to the main config and not in the handover.
+/// Each task also has a config file. That file contains a seed, so it is stored next to the main config instead of
+/// here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub(crate) enum Task {
@@ -81,7 +84,7 @@ impl Handover {
 
     /// Reads the file. Returns `None` if it is missing or cannot be parsed.
     pub(super) fn load(host: &Host) -> Result<Option<Self>, StartError> {
-        Ok(host.read_text(HANDOVER).known()?.as_deref().and_then(from_text))
+        Ok(host.read_text(HANDOVER).require_known()?.as_deref().and_then(from_text))
     }
 
     pub(super) fn store(&self, host: &Host) -> Result<(), StartError> {

@@ -49,8 +49,8 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn new(root: PathBuf, may_proceed: impl Fn(Step, Operation) -> bool + Send + Sync + 'static) -> Self {
-        // The pod template hides variables such as LD_PRELOAD from this program behind a prefix. Children get them
-        // back.
+        // The user's loader variables, such as LD_PRELOAD, are meant for stellar-core and not for this program. The pod
+        // template adds a prefix to their names, and child processes get them under the original names.
         let mut environment = Vec::new();
         for name in LOADER_ENV {
             if let Some(value) = std::env::var_os(format!("{CHILD_ENV_PREFIX}{name}")) {

@@ -40,9 +40,9 @@ const MAX_METRICS_BYTES: usize = 1 << 20;
 pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Result<(), StartError> {
     let mut handover = Handover::load(host)?.ok_or(StartError::Missing(HANDOVER))?;
     if handover.has_run {
-        // stellar-core has exited before, and may do so again. The kubelet would use its log as the termination
-        // message, but cuts off the last lines in a pod with this many containers. So any error about the volume is put
-        // there now.
+        // The container is restarting, so stellar-core may be crashing on its volume. The kubelet would report the log
+        // as the termination message, but truncates it and loses the fatal error at the end. This program cannot report
+        // anything once stellar-core has replaced it, so it tests the volume now and writes any error in advance.
         host.enter(Step::Exec);
         if let Some(error) = stellar_core::volume_error(host) {
             write_termination_message(host, &error);
@@ -55,7 +55,8 @@ pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Resul
         for archive in Archive::all_from_config(config) {
             recheck_archive(host, &archive, &handover)?;
         }
-        // From here on, this validator may publish checkpoints itself. A restarted container must not object to those.
+        // Forget the checkpoints that `new-db` saw. This validator may now publish newer checkpoints itself, which a
+        // restarted container must not mistake for another validator's.
         handover.checkpoints.clear();
     }
 
@@ -81,8 +82,8 @@ pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Resul
         handover.tasks.pop_front();
     }
 
-    // Mark the tasks as finished on the volume before stellar-core votes. Otherwise, a later start could discard that
-    // vote.
+    // Record in the volume's marker file that the tasks are finished, before stellar-core casts a real vote. Otherwise,
+    // a later start could repeat `Task::ForgetVote` and discard that vote.
     host.enter(Step::Exec);
     if let Some(mut marker) = read_marker(host)?.filter(|marker| marker.unfinished) {
         marker.unfinished = false;
@@ -101,22 +102,23 @@ fn enter_step(host: &Host, handover: &mut Handover, step: Step) -> Result<(), St
     handover.store(host)
 }
 
-/// Fails if another validator has published to an external archive while this pod was waiting.
+/// Fails if another validator has published to an external archive (one outside the volume) while this pod was waiting.
 ///
 /// The operator based the permit on what the `new-db` container had read, so a later checkpoint invalidates the permit.
 fn recheck_archive(host: &Host, archive: &Archive, handover: &Handover) -> Result<(), StartError> {
-    // Removing the archive's marker makes the failure stick across container restarts, until a new pod checks the
-    // archive.
+    // The `new-db` container writes a marker file for each archive that it has checked. Removing that file makes this
+    // failure persist across container restarts, until a new pod checks the archive again.
     if has_archive_advanced(host, archive, handover)? {
-        host.remove(archive.marker())?;
+        host.remove(archive.checked_marker())?;
     }
 
-    if !host.entry(archive.marker()).exists()? {
+    if !host.entry(archive.checked_marker()).exists()? {
         return Err(StartError::ArchiveAdvanced);
     }
     Ok(())
 }
 
+/// Returns `true` if the archive's newest checkpoint is later than the permit assumes.
 fn has_archive_advanced(host: &Host, archive: &Archive, handover: &Handover) -> Result<bool, StartError> {
     if let Some(Task::Restore { ledger, .. }) = handover.tasks.front() {
         let Some(state) = archive.state(host, ROOT_STATE).present() else {
@@ -139,9 +141,12 @@ fn has_archive_advanced(host: &Host, archive: &Archive, handover: &Handover) -> 
 }
 
 /// Catches up to `target`, and fails unless the volume is then at exactly `ledger`.
+///
+/// `is_external` means that the ledgers come from an external archive, rather than from a downloaded backup.
 fn restore(host: &Host, target: &str, ledger: Ledger, is_external: bool) -> Result<(), StartError> {
-    // The external archive is ahead of any checkpoints that are still queued, so publishing them would set it back.
-    // They cannot stay queued either, because a replay waits for a long queue to drain (`DownloadApplyTxsWork`).
+    // The volume may have old checkpoints queued for publishing. Publishing them would make the external archive name
+    // an older checkpoint as its newest. Leaving them queued could block the replay, which waits for a long queue to
+    // drain (`DownloadApplyTxsWork`). So the queue is moved away.
     let queue = Path::new(BUCKET_DIR).join("publishqueue");
     if is_external && host.entry_in(&queue, |_| true).exists()? {
         host.set_aside(&[queue])?;

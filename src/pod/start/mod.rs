@@ -159,7 +159,7 @@ impl Container {
     fn run(&self, host: &Host) -> Result<(), StartError> {
         let config = host
             .read_text(CONFIG_FILE)
-            .known()?
+            .require_known()?
             .ok_or(StartError::Missing(CONFIG_FILE))?;
         let config = RenderedConfig::parse(&config)?;
 
@@ -186,8 +186,9 @@ impl Prepare {
             handover.ledger = stellar_core::last_ledger(host).present();
         }
 
-        // After a node reboot, the init containers run again but the pod keeps its permit. The permit was based on the
-        // earlier state of the archives, so that state must stay in the handover for `launch` to compare with.
+        // After a reboot of the machine, the init containers run again but the pod keeps its permit. The operator based
+        // that permit on the archives as they were before. Keep the earlier handover, so that `launch` can still detect
+        // whether an archive has changed since then.
         if let Some(earlier) = Handover::load(host)?
             && handover.is_unverified
             && !earlier.tasks.is_empty()
@@ -207,14 +208,20 @@ impl Prepare {
     }
 }
 
+/// Reads the file in which a pod records that the operator has verified the volume.
 fn read_marker(host: &Host) -> Result<Option<Marker>, StartError> {
-    Ok(host.read_text(LEDGER_MARKER).known()?.as_deref().and_then(from_text))
+    Ok(host
+        .read_text(LEDGER_MARKER)
+        .require_known()?
+        .as_deref()
+        .and_then(from_text))
 }
 
 /// Returns `true` if the marker on the volume allows the validator to start without a permit from the operator.
 fn is_volume_verified(host: &Host) -> Result<bool, StartError> {
-    let volume = host.pod_field(VOLUME_FILE).known()?.unwrap_or_default();
-    Ok(read_marker(host)?.is_some_and(|marker| marker.admit(&volume, None).is_some()))
+    // The operator changes this name in the pod template whenever the volume has to be verified again.
+    let volume_name = host.pod_field(VOLUME_FILE).require_known()?.unwrap_or_default();
+    Ok(read_marker(host)?.is_some_and(|marker| marker.admit(&volume_name, None).is_some()))
 }
 
 /// Logs an error and makes it the termination message, which the operator copies into the `PodBlocked` condition.

@@ -16,7 +16,7 @@ pub(super) enum Observation<T = ()> {
 
 impl<T> Observation<T> {
     /// Converts to an `Option`, and fails if the result is unknown.
-    pub(super) fn known(self) -> Result<Option<T>, StartError> {
+    pub(super) fn require_known(self) -> Result<Option<T>, StartError> {
         match self {
             Self::Present(value) => Ok(Some(value)),
             Self::Absent => Ok(None),
@@ -26,12 +26,12 @@ impl<T> Observation<T> {
 
     /// Returns whether the value is present, and fails if that is unknown.
     pub(super) fn exists(&self) -> Result<bool, StartError> {
-        Ok(self.as_ref().known()?.is_some())
+        Ok(self.as_ref().require_known()?.is_some())
     }
 
     /// Converts to an `Option`, treating an unknown result as absent. Use this only where `None` is the safe outcome.
     pub(super) fn present(self) -> Option<T> {
-        self.known().ok().flatten()
+        self.require_known().ok().flatten()
     }
 
     pub(super) fn as_ref(&self) -> Observation<&T> {

@@ -2,6 +2,9 @@
 //!
 //! The queries run through the `psql` in stellar-core's image. It uses the same libpq as stellar-core, and so
 //! interprets the connection settings in the same way.
+//!
+//! A database can outlive the validator's volume. An *owner record* in the database names the StellarNode that uses it,
+//! and allows that StellarNode to empty it again without the user's confirmation.
 
 use std::io;
 use std::path::Path;

@@ -1,7 +1,8 @@
 //! Initialises the history archive on the validator's volume.
 //!
-//! stellar-core publishes only to an archive that has a root state file, which `stellar-core new-hist` creates. A
-//! marker file exists while that command runs, so that the next start can recognise and repeat an interrupted attempt.
+//! stellar-core publishes only to an archive that has a *root state* ([`HISTORY_STATE`]), the file that names its
+//! newest checkpoint. `stellar-core new-hist` creates that file. The marker [`NEW_HIST_BEGUN`] exists while the command
+//! runs, so that the next start can recognise and repeat an interrupted attempt.
 
 use super::archive::parse_state;
 use super::error::StartError;
@@ -30,7 +31,7 @@ fn needs_initialisation(
     begun_marker: &Observation,
     network: &Network,
 ) -> Result<bool, StartError> {
-    let Some(bytes) = root_state.known()? else {
+    let Some(bytes) = root_state.require_known()? else {
         return Ok(true);
     };
     let state = parse_state(&bytes);
@@ -38,7 +39,9 @@ fn needs_initialisation(
     // `new-hist` only writes ledger 0. A later state was copied here by the user, and must be kept despite the marker.
     let may_have_history = match &state {
         Observation::Present(state) => state.ledger > 0,
+        // The content does not resemble a state file.
         Observation::Absent => false,
+        // The file is a damaged state, whose ledger cannot be read.
         Observation::Unknown(_) => true,
     };
     if !may_have_history && begun_marker.exists()? {

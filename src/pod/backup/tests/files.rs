@@ -61,7 +61,7 @@ fn transactions_and_results_pass_only_with_each_set_that_the_headers_name() {
     let mut source = Synthetic::new(8, 0);
     let [first, second] = [(); 2].map(|()| Files::from_iter(source.next_checkpoint()));
     let headers = Headers::parse(7, &pack(".gz", &first[&headers_path(7)])).unwrap();
-    for (file, next) in headers.set_files().into_iter().zip(set_paths(15)) {
+    for (file, next) in headers.tx_and_result_files().into_iter().zip(set_paths(15)) {
         let check = |content: &[u8], step: usize| {
             let mut check = file.set_check.clone().unwrap();
             content.chunks(step).try_for_each(|chunk| check.update(chunk))?;

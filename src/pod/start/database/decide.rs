@@ -7,6 +7,9 @@
 //! two apart.
 //!
 //! An error keeps the validator from starting. docs/existing-data.md presents the same rules as tables.
+//!
+//! Most facts are [`Observation`]s: present, absent, or unknown after a read error. `exists()?` and `require_known()?`
+//! turn an unknown fact into an error, so that it is never mistaken for an absent ledger.
 
 use std::path::{Path, PathBuf};
 
@@ -62,9 +65,10 @@ pub(super) struct PostgresFacts {
 }
 
 pub(super) enum Action {
-    /// Have stellar-core open the database, then decide again. This is a last resort, as it deletes unknown buckets.
+    /// Have stellar-core open the database, then decide again. This is a last resort, because stellar-core then deletes
+    /// any bucket files that the database does not refer to.
     TryOpen,
-    /// Remove the stale marker, then decide again. The files on the volume are the user's.
+    /// Remove `begun_marker`, then decide again. The marker is stale, because the user has since imported a ledger.
     RemoveBegunMarker,
     /// Run `new-db`. This is the only action that empties a database.
     Create { is_confirmed: bool },
@@ -88,7 +92,7 @@ pub(super) fn next_action(facts: &Facts) -> Result<Action, StartError> {
 
 impl Facts {
     fn files(&self) -> Result<&[PathBuf], StartError> {
-        Ok(self.ledger_files.as_ref().known()?.map_or(&[], Vec::as_slice))
+        Ok(self.ledger_files.as_ref().require_known()?.map_or(&[], Vec::as_slice))
     }
 
     fn buckets(&self) -> Result<Vec<&PathBuf>, StartError> {
@@ -99,7 +103,7 @@ impl Facts {
     ///
     /// This is not proof: `new-db` writes a single bucket, but a young imported ledger may also have only one.
     fn may_be_interrupted_creation(&self) -> Result<bool, StartError> {
-        let creation_has_begun = self.begun_marker.clone().known()? == Some(true);
+        let creation_has_begun = self.begun_marker.clone().require_known()? == Some(true);
         if !creation_has_begun || self.buckets()?.len() > 1 {
             return Ok(false);
         }
@@ -148,7 +152,7 @@ fn first_start_with_sqlite(facts: &Facts, sqlite: &SqliteFacts) -> Result<Action
         return Err(StartError::NoDatabase { found, layout });
     }
     // Without its log, the database is at an earlier ledger, and stellar-core would delete the later ledgers' buckets.
-    if let Some(logs) = sqlite.logs_left_behind.as_ref().known()? {
+    if let Some(logs) = sqlite.logs_left_behind.as_ref().require_known()? {
         let found = describe_locations(logs);
         return Err(StartError::LogLeftBehind { found, layout });
     }
@@ -174,7 +178,7 @@ fn first_start_with_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<
         if !facts.may_be_interrupted_creation()? {
             return adopt_postgres(facts, postgres);
         }
-        // A single bucket is a leftover only if the database has no ledger to go with it.
+        // If the database has a ledger, the single bucket was imported with it and is not left over from `new-db`.
         if !facts.buckets()?.is_empty() {
             match postgres.ledger {
                 Observation::Present(_) => return adopt_postgres(facts, postgres),
@@ -191,7 +195,7 @@ fn first_start_with_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<
         if !postgres.has_psql {
             return Err(needs_confirmation(postgres, ConfirmationReason::NoPsql));
         }
-        if let Some(count) = postgres.tables.clone().known()?
+        if let Some(count) = postgres.tables.clone().require_known()?
             && !postgres.owner_record.exists()?
         {
             return Err(needs_confirmation(postgres, ConfirmationReason::ForeignTables(count)));
@@ -208,11 +212,11 @@ fn needs_confirmation(postgres: &PostgresFacts, reason: ConfirmationReason) -> S
     }
 }
 
-/// Accepts buckets that the user has imported, but only once their database has been read successfully.
+/// Accepts a ledger that the user has imported, provided that its PostgreSQL database can be read.
 fn adopt_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, StartError> {
     if postgres.has_psql {
         // Fail if the database could not be queried.
-        postgres.tables.as_ref().known()?;
+        postgres.tables.as_ref().require_known()?;
         return use_postgres(facts, postgres);
     }
 

@@ -55,8 +55,8 @@ impl Database {
 
     /// Returns the content of the marker file that is written before `new-db` runs.
     ///
-    /// It is the SQLite path if that differs from the default, and otherwise empty. A marker left by one database then
-    /// cannot make another database look half created.
+    /// The content is the SQLite path if that differs from the default, and otherwise empty. If the user configures
+    /// another path after an interrupted `new-db`, the old marker then does not make that database look half created.
     pub(super) fn marker_text(&self) -> &str {
         self.path().filter(|path| *path != DATABASE_FILE).unwrap_or_default()
     }

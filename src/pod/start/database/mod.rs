@@ -57,8 +57,9 @@ fn create(host: &Host, database: &Database, uid: &str, is_confirmed: bool) -> Re
     let result = stellar_core::run(host, &["new-db"]);
 
     if matches!(database, Database::Postgres) {
-        // Recording the owner after a failure lets the next attempt drop the half-created tables. That is safe only if
-        // there were no foreign tables before, and no other program has written a ledger in the meantime.
+        // Recording the owner after a failure lets the next attempt drop the half-created tables without asking the
+        // user. That is unsafe if this attempt needed a confirmation, because someone else's tables may still be there.
+        // It is also unsafe if the database now has a ledger, which another program may have written.
         let owns_tables =
             result.is_ok() || (!is_confirmed && postgres::last_ledger_buckets(host) == Observation::Absent);
         if owns_tables {
@@ -83,7 +84,7 @@ fn upgrade(host: &Host, files: &Sqlite) -> Result<(), StartError> {
         other => return other,
     }
 
-    // The failed command may have left an empty file, which would be in the way of the user's.
+    // The failed command may have created an empty `misc` file. Remove it, so that the user can supply the real file.
     if observe::non_empty_sqlite_file(host, &files.misc) == Observation::Absent {
         host.remove(&files.misc)?;
     }

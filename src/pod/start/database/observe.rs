@@ -37,6 +37,7 @@ pub(super) fn facts(host: &Host, validator: &Prepare, database: &Database) -> Fa
             files: files.clone(),
             main: host.size(&files.main).map(drop),
             misc: non_empty_sqlite_file(host, &files.misc),
+            // The newest protocol that a release supports equals its major version.
             needs_misc: supported_protocol(&validator.core_version)
                 .is_none_or(|release| release >= FIRST_RELEASE_WITH_MISC_FILE),
             logs_left_behind: ledger_files
@@ -75,6 +76,7 @@ pub(super) fn non_empty_sqlite_file(host: &Host, file: &Path) -> Observation {
                 // The file itself has no tables, but its write-ahead log may have some.
                 host.size(with_suffix(file, "-wal")).map(drop)
             } else {
+                // A file with unrecognised content must not be treated as blank.
                 Observation::Present(())
             }
         })
@@ -101,7 +103,9 @@ fn logs_left_behind(host: &Host, configured: &Sqlite, ledger_files: &[PathBuf]) 
     Observation::Present(logs)
 }
 
-/// Returns `true` if `database` no longer exists, or has been copied to a configured path without its log.
+/// Given that `database` has a write-ahead log next to it, returns `true` if the user has left that log behind.
+///
+/// That is the case if `database` no longer exists, or if a configured path has a copy of it but no log.
 fn was_moved_without_log(host: &Host, database: &Path, configured: &Sqlite) -> Result<bool, StartError> {
     if !host.entry(database).exists()? {
         return Ok(true);
@@ -128,7 +132,8 @@ fn postgres_facts(host: &Host, validator: &Prepare) -> PostgresFacts {
         Observation::Absent | Observation::Unknown(_) => postgres::unreadable(),
     };
 
-    // The user confirms by setting an annotation to the pod's UID, so a confirmation never applies to a later pod.
+    // The user allows the database to be emptied by setting an annotation to the pod's UID. Such a confirmation never
+    // applies to a later pod.
     let pod_uid = host.pod_field(UID_FILE).present();
     PostgresFacts {
         has_psql,

@@ -296,7 +296,10 @@ fn a_volume_behind_its_archive_gets_the_headers_for_a_restore() {
         volume.holds(own);
         volume.set_unverified(true);
         assert!(volume.starts());
-        let reading = volume.handover().longest.map(|longest| longest.contents.unwrap());
+        let reading = volume
+            .handover()
+            .longest_archive
+            .map(|longest| longest.contents.unwrap());
         assert_eq!(
             reading.map(|reading| reading.ledger().map(|ledger| ledger.number)),
             expected

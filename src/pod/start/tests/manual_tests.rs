@@ -91,7 +91,7 @@ fn a_pod_does_what_the_manual_says() {
                 assert!(pod.starts(), "{row}");
                 let found = pod.handover();
                 let offered = found
-                    .longest
+                    .longest_archive
                     .and_then(|longest| longest.contents)
                     .and_then(BackupContents::ledger);
                 assert_eq!(found.checkpoints["far"], checkpoint, "{row}");
