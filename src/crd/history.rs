@@ -39,7 +39,7 @@ pub enum Publish {
     Commands,
 }
 
-/// The commands of an archive. stellar-core runs them without a shell; {0} and {1} are the files, and the image of stellar-core must have the programs.
+/// The commands that read and write an archive. In get and put, {0} is the source file and {1} the destination. The commands run without a shell, and their programs must be in stellar-core's image.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct HistoryCommands {

@@ -15,7 +15,7 @@ const MAX_EVENTS: i32 = 10_000;
 pub struct HorizonConfig {
     /// Name of the Secret, in the same namespace, that holds the database's URL.
     pub database_secret_ref: String,
-    /// Key of that Secret. Default DATABASE_URL.
+    /// The key that holds the URL, in the Secret named by databaseSecretRef. Default DATABASE_URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database_secret_key: Option<String>,
     /// URL of the stellar-core to submit transactions to. Default: the captive core in the same pod, if ingestion is enabled.

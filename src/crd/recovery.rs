@@ -83,7 +83,7 @@ pub struct ClosedLedger {
     pub hash: String,
 }
 
-/// A request to compare the validators' volumes. Removing its annotation does not close it; only a comparison or a voting quorum does.
+/// A request to compare the validators' volumes. The request stays open until the volumes are compared or a quorum votes, even if its annotation is removed.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -113,7 +113,7 @@ pub struct RecoveryPlan {
     pub role: RecoveryRole,
     /// Whether it is proven that no ledger is lost.
     pub lossless: bool,
-    /// The highest ledger that a validator, Horizon or RPC reported, if it is above the plan's. The ledgers up to it are lost.
+    /// The highest ledger that a validator, Horizon or RPC reported, if that is later than the plan's ledger. All ledgers after the plan's, up to and including this ledger, are lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "int64"))]
     pub lost_up_to: Option<u32>,

@@ -86,7 +86,7 @@ pub struct PeersStatus {
     /// Why a restart is pending: PeersChanged, NotLinked or SpecChanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_restart: Option<String>,
-    /// Hash of the pending change, the value that the annotation stellar.org/approve-restart must have with --restart manual.
+    /// Hash of the pending change. If the operator runs with --restart manual, set the annotation stellar.org/approve-restart to this value to approve the restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_hash: Option<String>,
 }

@@ -96,10 +96,10 @@ pub struct StellarNodeSpec {
     /// Scales the node to 0 and keeps its Service and storage.
     #[serde(default)]
     pub suspended: bool,
-    /// CPU and memory of the main container. A new validator without them requests 6 CPUs and 12Gi on mainnet, 250m and 2Gi on testnet and futurenet, 100m and 256Mi on a private network; {} requests nothing.
+    /// CPU and memory of the main container. If unset, a new validator requests 6 CPUs and 12Gi on mainnet, 250m and 2Gi on testnet and futurenet, 100m and 256Mi on a private network; {} requests nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
-    /// The volume for the database and the buckets. Without it, Horizon and SorobanRpc keep them in the pod and lose them with it.
+    /// The volume for the database and the buckets. If unset, a Horizon or SorobanRpc loses this data whenever its pod is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<StorageConfig>,
     /// Number or percentage of a Horizon's or SorobanRpc's pods that must stay available while machines are drained. Cannot be combined with maxUnavailable.
@@ -144,7 +144,7 @@ pub struct ValidatorConfig {
     /// Name of the Secret, in the same namespace, that holds the validator's secret seed (S…). Not read with keySource KMS.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub seed_secret_ref: String,
-    /// Key of that Secret. Default STELLAR_CORE_SEED.
+    /// The key that holds the seed, in the Secret named by seedSecretRef. Default STELLAR_CORE_SEED.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seed_secret_key: Option<String>,
     /// Where the seed comes from: Secret (default), or KMS, a file that a CSI driver or agent puts into the pod.
@@ -167,7 +167,7 @@ pub struct ValidatorConfig {
     /// The ConfigMap in which the operator keeps the peer list of this validator's group. Default stellar-peers, key KNOWN_PEERS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known_peers_ref: Option<KnownPeersRef>,
-    /// Joins this validator's group with those of other namespaces. It takes effect only where both namespaces list each other, the operator watches both, and it runs with --cross-namespace-groups.
+    /// Joins this validator's group with those of other namespaces. Two namespaces are joined only if each lists the other. The operator must watch both, and run with --cross-namespace-groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_group: Option<PeerGroup>,
     /// Peers to use in addition to the discovered ones, as host or host:port.
@@ -197,7 +197,7 @@ pub struct ValidatorConfig {
     /// A dedicated external database to use instead of SQLite on the volume. Cannot be added or removed after creation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<DatabaseConfig>,
-    /// Resources for each of the operator's containers in the pod: render-config, await-ledger, health and history. With history.backup, await-ledger uses stellar-core's resources instead. Unset values default to cpu 50m and memory 64Mi, as both request and limit.
+    /// Resources for each of the operator's containers in the pod: render-config, await-quorum-set, report-ledger, await-ledger, health and history. With history.backup, await-ledger uses stellar-core's resources instead. Unset values default to cpu 50m and memory 64Mi, as both request and limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub helper_resources: Option<ResourceRequirements>,
 }
@@ -267,7 +267,7 @@ pub struct KnownPeersRef {
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct PeerGroup {
-    /// Name of the group: the same in every namespace of it.
+    /// Name of the group, which must be the same in all of its namespaces.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
     /// The other namespaces of the group. Each of them must list this one.

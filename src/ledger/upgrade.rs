@@ -9,8 +9,8 @@ use super::to_text;
 use crate::util::digest;
 
 /// Tells the user that a vote has expired, and what to do about it.
-pub(crate) const EXPIRED_MESSAGE: &str = "the vote has expired, since stellar-core drops it 15 minutes after its \
-     start time: remove upgrades, or set the next agreed time";
+pub(crate) const EXPIRED_MESSAGE: &str = "the vote has expired, because stellar-core stops voting for an upgrade 15 \
+    minutes after its start time: remove validatorConfig.upgrades, or set a new time agreed with the other validators";
 
 /// The values to vote for (`Upgrades::UpgradeParameters` in stellar-core).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -148,10 +148,10 @@ impl SharedKey {
     /// Returns the `SeedInUse` condition for the validator.
     pub fn finding(&self) -> Finding {
         let message = format!(
-            "the validator's pod reports the public key {}, and so does {}: two nodes with one seed harm consensus; \
-             suspend one of them immediately and give it a different seed",
-            self.key,
-            self.pods.join(", "),
+            "the validator's pod reports the public key {key}, and so does {other_pods}: two nodes with one seed \
+             harm consensus; suspend one of the nodes immediately and give that node a different seed",
+            key = self.key,
+            other_pods = self.pods.join(", ")
         );
         Finding::new(SeedInUse::SeedInUse, true, message).warning()
     }

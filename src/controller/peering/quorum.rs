@@ -221,11 +221,11 @@ impl<'a> Generator<'a> {
             Some(_) | None => format!("run the validator {missing_key} again, with its seed and its volume"),
         };
         let halted = format!(
-            "the network is halted: its quorum set needs {} of its {} validators, and {} remain. To recover without \
-             losing ledgers, {remedy}",
-            threshold(current),
-            current.validators.len(),
-            keys_where(staying, |validator| is_in_set(validator, current)).len(),
+            "the network is halted: its quorum set needs {required} of its {total} validators, and {remaining} \
+             remain. To recover without losing ledgers, {remedy}",
+            required = threshold(current),
+            total = current.validators.len(),
+            remaining = keys_where(staying, |validator| is_in_set(validator, current)).len()
         );
 
         // Pods that still run with the old set could form a second quorum.
@@ -347,10 +347,11 @@ fn describe_duplicate_key(first: &Validator, second: &Validator) -> String {
 
     // Without a StatefulSet, the key may come from an annotation instead of a pod's report.
     format!(
-        "{} and {} have the same seed, or the same {}",
-        first.id,
-        second.id,
-        labels::PUBLIC_KEY
+        "{first} and {second} have the same seed, or the same {annotation} annotation: each validator needs its own \
+         key",
+        first = first.id,
+        second = second.id,
+        annotation = labels::PUBLIC_KEY
     )
 }
 
@@ -402,12 +403,14 @@ impl<'a> KeyIndex<'a> {
                 && let Some(other) = lists.iter().find(|other| **other != list)
             {
                 return Some(format!(
-                    "the validator {key} is in the quorum set but uses another peer list, {}",
-                    other.name
+                    "the validator {key} is in this group's quorum set, but uses a different peer list, {peer_list}",
+                    peer_list = other.name
                 ));
             }
             if self.without_node.contains(&entry) {
-                return Some(format!("the validator {key} still runs without a StellarNode"));
+                return Some(format!(
+                    "the StellarNode of validator {key} has been deleted, but its pod has not terminated"
+                ));
             }
         }
 

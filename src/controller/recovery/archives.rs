@@ -66,9 +66,10 @@ pub(super) fn allow_join(group: &RecoveryGroup<'_>, member: &Participant<'_>) ->
 pub(super) fn report_foreign(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     for member in group.waiting().filter(|member| is_foreign(group, member)) {
         let message = format!(
-            "the validator's history archive goes up to ledger {}, which the network had not closed yet, so it \
-             belongs to a different history. Set {NEW_PATH_HINT}",
-            member.archives().checkpoint
+            "the validator's history archive already went up to ledger {archive_ledger} before this network reached \
+             that ledger, so the archive belongs to a different history. Publish to an empty archive instead: set \
+             {NEW_PATH_HINT}",
+            archive_ledger = member.archives().checkpoint
         );
         let condition = LedgerCondition::new(LedgerReason::ForeignArchive, &message);
         recovery.conditions.insert(member.id().clone(), condition);
@@ -94,10 +95,11 @@ pub(super) fn find_blocker(
 
     let id = member.id();
     let message = format!(
-        "the archive of {id} cannot be read and may contain later ledgers. Set {NEW_PATH_HINT}, or fix the error in \
-         the logs of the pod's init containers and run: kubectl delete pod {} --namespace {}",
-        labels::pod_name(&id.name),
-        id.namespace
+        "the history archive of {id} cannot be read and may contain later ledgers than the volumes. Either set \
+         {NEW_PATH_HINT}, or fix the error that the pod's init containers have logged and then run: kubectl delete \
+         pod {pod_name} --namespace {namespace}",
+        pod_name = labels::pod_name(&id.name),
+        namespace = id.namespace
     );
     Some((LedgerReason::ArchiveUnreadable, message))
 }
@@ -105,12 +107,12 @@ pub(super) fn find_blocker(
 /// Returns the reason and message for an archive whose history no plan can continue.
 pub(super) fn describe_conflict(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
     let message = format!(
-        "the archive of {} goes up to ledger {}, and may contain a different history from the volumes or the other \
-         archives. Restore a volume with that ledger, or give the archive {NEW_PATH_HINT} (docs/existing-data.md). \
-         Then run: {}",
-        member.id(),
-        member.archives().checkpoint,
-        group.recover_command()
+        "the history archive of {id} goes up to ledger {archive_ledger}, and may contain a different history from \
+         the volumes or the other archives. Either restore a volume that has this ledger, or switch to an empty \
+         archive by setting {NEW_PATH_HINT} (docs/existing-data.md). Then run: {recover_command}",
+        id = member.id(),
+        archive_ledger = member.archives().checkpoint,
+        recover_command = group.recover_command()
     );
     (LedgerReason::ArchiveAhead, message)
 }

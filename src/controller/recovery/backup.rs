@@ -220,9 +220,9 @@ fn wait_for_idle_backup(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> O
     let newest_ledger = recent_uploads.into_iter().max()?;
     let max_minutes = MAX_CHECKPOINT_INTERVAL.as_secs() / 60;
     Some(format!(
-        "the backup recently received ledger {newest_ledger}, so the old validators may still be running: stop them \
-         if they write to this backup URL. A recovery plan will appear within {max_minutes} minutes of the last \
-         upload"
+        "the backup recently received ledger {newest_ledger}, so the original validators may still be running \
+         elsewhere: stop any that write to this backup URL. A recovery plan will appear once the backup has been \
+         idle for up to {max_minutes} minutes"
     ))
 }
 
@@ -257,14 +257,19 @@ fn describe_gap(pod: WaitingPod<'_>) -> Option<String> {
     }
 
     let id = &pod.member.validator.id;
-    let detail = match &pod.report.culprit {
-        Some(file) => format!("{file} between them is missing or damaged. Repair that file, suspend"),
-        None => "lacks the ledgers in between, so the two cannot be compared. Suspend".to_owned(),
+    let problem = match &pod.report.culprit {
+        Some(file) => format!(
+            "the backup is ahead of the volume of {id}, but the backup file {file}, which is needed to catch up, is \
+             missing or damaged. Repair that file, suspend {id}, or restore its volume from a newer snapshot"
+        ),
+        None => format!(
+            "the backup is ahead of the volume of {id}, but lacks the ledgers in between, so their histories cannot be \
+             compared. Suspend {id}, or restore its volume from a newer snapshot"
+        ),
     };
     Some(format!(
-        "the backup has later ledgers than the volume of {id}, but {detail} that validator, or restore a newer \
-         volume for it. To recover from the backup alone, take a snapshot of that volume and replace it with an \
-         empty one"
+        "{problem}. Alternatively, to recover from the backup alone, take a snapshot of the current volume of {id} and \
+         then wipe that volume (docs/recovery.md, \"Wipe a volume\")"
     ))
 }
 

@@ -94,18 +94,19 @@ fn find_stop_blocker(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>]) ->
         .find(|member| member.may_close_ledgers() || member.awaits_first_poll());
     if let Some(member) = possible_voter {
         let message = format!(
-            "no pod is Ready, but {} may still be closing ledgers. To stop all validators anyway and recover the \
-             network, run: {}",
-            member.id(),
-            group.recover_command()
+            "no pod is Ready, but {id} may still be closing ledgers. To stop all validators anyway and recover the \
+             network, run: {recover_command}",
+            id = member.id(),
+            recover_command = group.recover_command()
         );
         return Some((LedgerReason::Comparing, message));
     }
 
     if !group.may_stop_automatically() {
         let message = format!(
-            "no validator is voting. To compare all volumes and resume from the newest ledger, run: {}",
-            group.recover_command()
+            "no validator is voting. To resume the network from the newest ledger on any validator's volume, run: \
+             {recover_command}",
+            recover_command = group.recover_command()
         );
         return Some((LedgerReason::Halted, message));
     }
@@ -237,14 +238,18 @@ fn report(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, recove
 
 fn describe_missing_report(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
     let Validator { id, list, .. } = member.validator;
-    let remedy = if list == group.list {
-        "If it never reports, suspend that validator and run"
-    } else {
-        "To stop that validator, which is in another namespace, run"
-    };
-
     let command = ledger_condition::recover_command(&list.namespace, &list.name);
-    let message =
-        format!("no quorum is voting, and recovery is waiting for {id} to report its last ledger. {remedy}: {command}");
+
+    let message = if list == group.list {
+        format!(
+            "no quorum is voting, and recovery is waiting for {id} to report its last ledger. If that validator's pod \
+             cannot start, suspend {id} and run: {command}"
+        )
+    } else {
+        format!(
+            "no quorum is voting, and recovery is waiting for {id}, in another namespace, to stop and report its last \
+             ledger. To stop that validator, run: {command}"
+        )
+    };
     (LedgerReason::Comparing, message)
 }

@@ -23,12 +23,12 @@ const HALT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The text must not contain the separators that older releases parse: see [`for_plan`].
 pub(super) fn describe_volume(member: &Participant<'_>) -> String {
     match member.ledger() {
-        Some(ledger) if ledger.is_genesis() => "its volume is empty".to_owned(),
-        Some(ledger) => format!("its volume holds {ledger}"),
+        Some(ledger) if ledger.is_genesis() => "the validator's volume is empty".to_owned(),
+        Some(ledger) => format!("the validator's volume holds {ledger}"),
         None if member.waiting_report().is_some() => {
-            "stellar-core cannot read its volume, see the log of new-db".to_owned()
+            "stellar-core cannot read the validator's volume (see the log of the new-db container)".to_owned()
         }
-        None => "its volume has not been read".to_owned(),
+        None => "the validator's volume has not been read yet".to_owned(),
     }
 }
 
@@ -51,8 +51,9 @@ pub(super) fn for_plan(
     let command = group.recover_command();
     if let Some(missing) = plan_text::describe_missing_validators(plan) {
         let message = format!(
-            "{step}. {missing} Then run: {command}. If they run elsewhere, start without a comparison with them: kubectl \
-             annotate stellarnode {name} --namespace {namespace} --overwrite {annotation}={hash}",
+            "{step}. {missing} Then run: {command}. If the missing validators are running elsewhere, you can instead \
+             start without checking their ledgers: kubectl annotate stellarnode {name} --namespace {namespace} \
+             --overwrite {annotation}={hash}",
             name = member.id().name,
             namespace = member.id().namespace,
             annotation = labels::APPROVE_RESTART,
@@ -71,10 +72,10 @@ pub(super) fn for_plan(
 /// Returns the message for a fork at ledger `number`. `other` names the validators that have a different hash.
 pub(super) fn describe_fork(group: &RecoveryGroup<'_>, other: &str, number: u32) -> String {
     format!(
-        "ledger {number} has a different hash on {other}: the network has forked. Take snapshots, stop all \
-         validators with `{}`, and wipe the volumes with the history that you want to discard (docs/recovery.md, \"A \
-         fork\")",
-        group.recover_command()
+        "ledger {number} has a different hash on {other}: the network has forked. Stop all validators with \
+         `{recover_command}`, take snapshots of all volumes, and then wipe the volumes whose history you want to \
+         discard (docs/recovery.md, \"A fork\")",
+        recover_command = group.recover_command()
     )
 }
 
@@ -130,8 +131,9 @@ fn for_new_seed(member: &Participant<'_>) -> Option<LedgerCondition> {
     }
 
     let message = format!(
-        "the pod started with a new seed: its public key is now {key}. Quorum sets that still name the old key no \
-         longer count this validator, which can halt the network"
+        "the pod started with a new seed: its public key is now {key}. Replace the validator's old public key in \
+         every spec.validatorConfig.quorumSet that names it, or the network may halt. Generated quorum sets need no \
+         edit"
     );
     Some(LedgerCondition::new(LedgerReason::NewSeed, &message))
 }
@@ -148,9 +150,9 @@ pub(super) fn report_unrelated_sets(group: &RecoveryGroup<'_>, voters: &Voters<'
         let set = member.validator.quorum_set.as_deref();
         if set.is_some_and(|set| !set.keys().iter().any(|key| voters.is_ready(key))) {
             let message = format!(
-                "{}; the validator's quorum set contains none of the voting validators, so starting it would fork \
-                 the network. Add them to spec.validatorConfig.quorumSet",
-                describe_volume(member)
+                "{volume_state}; the validator's quorum set contains none of the voting validators, so starting this \
+                 validator would fork the network. Add the voting validators to spec.validatorConfig.quorumSet",
+                volume_state = describe_volume(member)
             );
             let condition = LedgerCondition::new(LedgerReason::Comparing, &message);
             recovery.conditions.entry(member.id().clone()).or_insert(condition);
@@ -212,22 +214,22 @@ fn describe_halt(group: &RecoveryGroup<'_>) -> String {
         .collect();
     if followers.is_empty() {
         return format!(
-            "the network is halted because no quorum is voting. If the validators' pods are running and can reach \
-             each other, compare their volumes and resume from the newest ledger: {command}"
+            "the network is halted because no quorum is voting. Check that the validators' pods are running and can \
+             reach each other. If so, resume from the newest ledger on their volumes by running: {command}"
         );
     }
 
     // A follower catches up by replaying its source's saved consensus messages. Those have a gap if the source has
     // changed its seed or has itself caught up. The follower then needs a new checkpoint, which a halted network cannot
     // produce, so the other validators must first resume without it.
-    let edit_sets = match group.generated_set() {
+    let remove_from_quorum_sets = match group.generated_set() {
         Some(_) => "",
         None => ", remove them from the quorum sets",
     };
     format!(
-        "no quorum is voting, and these validators have not caught up: {}. If their logs show no progress, suspend \
-         them{edit_sets}, and run: {command}. Resume them once the others are voting; they will catch up at the next \
-         checkpoint",
-        followers.join(", ")
+        "no quorum is voting, and these validators have not caught up: {names}. If their logs show no progress, \
+         suspend them{remove_from_quorum_sets}, and run: {command}. Resume them once the other validators are \
+         voting; they will catch up at the next checkpoint",
+        names = followers.join(", ")
     )
 }

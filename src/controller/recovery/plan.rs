@@ -351,7 +351,7 @@ fn not_compared(group: &RecoveryGroup<'_>, volumes: &[&Volume], history_is_compl
             .and_then(Participant::key)
             .is_some_and(|key| absent_keys.contains(key));
         if !is_compared && !is_already_named {
-            names.insert(format!("the claim {}", labels::pod_claim_name(&volume.node)));
+            names.insert(format!("the PVC {}", labels::pod_claim_name(&volume.node)));
         }
     }
 

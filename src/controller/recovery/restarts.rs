@@ -164,7 +164,9 @@ fn follower_need(input: Input<'_>, member: &Participant<'_>, recovery: &Recovery
     if wait.is_none() {
         if !validator.is_voting() {
             wait = Some(Wait::For(
-                "the validator is still catching up with the validator that it temporarily trusts".into(),
+                "the validator is still catching up from another validator, and will restart with its own quorum set \
+                 afterwards"
+                    .into(),
             ));
         } else if let Some(message) = recovery.keeps_following.get(&validator.id) {
             wait = Some(Wait::For(message.clone().into()));
@@ -201,9 +203,9 @@ fn require_data_loss_approval(need: &mut Need, validator: &Validator) {
         let reason = format!(
             "a restart would delete the validator's ledger (storage.mode: EmptyDir), and the network would lose its \
              quorum without this validator. To restart it anyway, run: kubectl annotate stellarnode {name} \
-             --namespace {namespace} --overwrite {}={}",
-            labels::APPROVE_RESTART,
-            need.hash
+             --namespace {namespace} --overwrite {annotation}={hash}",
+            annotation = labels::APPROVE_RESTART,
+            hash = need.hash
         );
         need.wait = Some(Wait::ForPerson(reason.into()));
     }

@@ -94,8 +94,8 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
         conditions::report_unrelated_sets(group, &voters, recovery);
         let message = format!(
             "some pods are Ready, but too few validators in the quorum set are known to be closing ledgers. To stop \
-             all validators and compare their volumes, run: {}",
-            group.recover_command()
+             all validators and resume from the newest ledger on their volumes, run: {recover_command}",
+            recover_command = group.recover_command()
         );
         report(group, LedgerReason::Halted, &message, recovery);
     } else if has_ready_pod {

@@ -341,7 +341,7 @@ fn a_validator_that_trusts_only_itself_is_told_to_name_those_that_went_on() {
     assert!(
         condition
             .message
-            .ends_with("Add them to spec.validatorConfig.quorumSet")
+            .ends_with("Add the voting validators to spec.validatorConfig.quorumSet")
     );
     world.needs(&[EditSets]);
 }
