@@ -226,7 +226,7 @@ fn show_verdict(verdict: &Verdict, url: &BackupUrl, now: SystemTime, out: &mut d
     if !unverified_files.is_empty() {
         writeln!(
             out,
-            "Files of a format that this release cannot check fully: {}. Use a newer stellar-operator.",
+            "Files in a format that this release cannot check fully: {}. To check them, use a newer stellar-operator.",
             unverified_files.len()
         )?;
     }

@@ -167,7 +167,7 @@ impl StoredObjects {
             }
         };
         if let Some(problem) = network_mismatch(&peer_list, network) {
-            warn_about_peer_list(&format!("it {problem}"), err)?;
+            warn_about_peer_list(&format!("the ConfigMap {problem}"), err)?;
             return Ok(None);
         }
 
@@ -231,8 +231,8 @@ fn header_comment(id: &NodeId, config: &ValidatorConfig, public_key: Option<&str
 
     if public_key.is_none() {
         text.push_str(
-            "# its own [[VALIDATORS]] entry, if any, which is still included: no pod has reported the public key; \
-             pass --public-key\n",
+            "# the validator's own [[VALIDATORS]] entry, if any, which the pod would remove: no pod has reported the \
+             public key, so pass --public-key to remove the entry here too\n",
         );
     }
 

@@ -36,7 +36,7 @@ pub enum RestartError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
     /// The validator does not exist, or an API request failed. `name` is `*` if listing the validators failed.
-    #[error("failed to request a restart of {name}")]
+    #[error("failed to request a restart of {}", display_name(.name))]
     Api {
         name: String,
         #[source]
@@ -47,6 +47,11 @@ pub enum RestartError {
     NotValidator(String),
     #[error("failed to write the output")]
     Write(#[from] io::Error),
+}
+
+/// Spells out the `*` of [`RestartError::Api`].
+fn display_name(name: &str) -> &str {
+    if name == "*" { "the validators" } else { name }
 }
 
 impl RestartArgs {
@@ -62,7 +67,7 @@ impl RestartArgs {
             self.names.clone()
         };
         if names.is_empty() {
-            writeln!(out, "no validator runs in the namespace {namespace}")?;
+            writeln!(out, "found no validator to restart in namespace {namespace}")?;
         }
 
         let restarter = Restarter {

@@ -232,9 +232,10 @@ impl PortHints {
         let mut warning = None;
         if is_ambiguous {
             warning = Some(format!(
-                "{field}: the name {name:?} suggests that stellar-core listens on {number}, but its default is {}: \
-                 set the correct port in the annotation {}",
-                self.default, self.annotation
+                "{field}: the name {name:?} suggests that stellar-core listens on {number}, but the default port \
+                 is {default}: set the correct port in the annotation {annotation}",
+                default = self.default,
+                annotation = self.annotation
             ));
         }
 

@@ -195,10 +195,13 @@ impl Election {
             match acquired {
                 Ok(Some(held)) => {
                     warned_at = None;
-                    info!(identity = self.identity, "leading");
+                    info!(
+                        identity = self.identity,
+                        "acquired the leader Lease; this replica is now leading"
+                    );
                     self.metrics.leading(true);
                     tokio::select! {
-                        () = work() => error!("the leader's work ended; restarting it"),
+                        () = work() => error!("the leader's tasks stopped unexpectedly; restarting them"),
                         () = self.keep_renewing(held) => warn!("lost the leader Lease; stopping the controllers until it is acquired again"),
                         () = watch.detect_hangs(self.duration) => {}
                     }

@@ -69,10 +69,17 @@ impl ObservedLease {
         holder.is_none_or(|holder| holder == identity) || now >= expires_at
     }
 
-    /// Logs the holder if it has changed.
+    /// Logs the holder if it has changed. The holder can be this replica, for example after its container restarted.
     pub(super) fn log_new_holder(&mut self, spec: &LeaseSpec, identity: &str) {
         if let Some(holder) = self.new_holder(spec) {
-            info!(leader = holder, identity, "another replica leads");
+            if holder == identity {
+                info!(
+                    leader = holder,
+                    identity, "the leader Lease already names this replica as its holder"
+                );
+            } else {
+                info!(leader = holder, identity, "another replica leads");
+            }
         }
     }
 
@@ -178,7 +185,7 @@ impl LeaseWatch {
             .replaced_at
             .is_some_and(|time| time.elapsed() < Self::MIN_REPLACE_INTERVAL);
         if self.is_established && !was_replaced_recently {
-            warn!("the watch of the leader's Lease hangs; replacing all watches");
+            warn!("the watch on the leader Lease has stopped delivering events; reconnecting all watches");
             self.replaced_at = Some(Instant::now());
             self.watches.replace();
         }

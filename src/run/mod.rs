@@ -154,7 +154,10 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
 
     let readiness = Readiness::default();
     readiness.require(CRD, "the CustomResourceDefinition is not installed");
-    readiness.require(CACHES, "the caches are not complete");
+    readiness.require(
+        CACHES,
+        "the operator has not finished listing the objects that it watches",
+    );
 
     let controller_config = ControllerConfig {
         scope: scope.clone(),
@@ -355,7 +358,7 @@ fn shutdown_signal() -> Result<impl Future<Output = ()> + Send, std::io::Error> 
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
-        info!("stopping on a signal; draining");
+        info!("received a shutdown signal; draining the webhook's connections");
     })
 }
 

@@ -17,10 +17,10 @@ pub enum NotADuration {
     Unreadable(String),
     #[error("{0:?} is not a lifetime: use a number and a unit, such as 90d, 12h or 30s")]
     NoLifetime(String),
-    #[error("must be between 3 s and 36500 days")]
+    #[error("a certificate's lifetime must be between 3 s and 36500 days")]
     Lifetime,
     /// `leaseDurationSeconds` cannot hold this duration.
-    #[error("must be whole seconds, from 1s to 1h")]
+    #[error("the lease duration must be whole seconds, from 1s to 1h")]
     Lease,
 }
 

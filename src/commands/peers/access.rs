@@ -168,8 +168,8 @@ fn error_code<T>(result: Result<T, ApiError>) -> Option<u16> {
 /// command reads slots from only one namespace.
 pub(crate) fn unread_slots_warning(namespace: &str) -> String {
     format!(
-        "the restart slots of the operator in namespace {namespace} were not read, so its restarts in progress are \
-         not shown as such: to see them, set --namespace to a namespace that this operator watches"
+        "some validators belong to the operator in namespace {namespace}, and the output does not show which of them \
+         are restarting: to see that, set --namespace to a namespace that this operator watches"
     )
 }
 
@@ -179,7 +179,8 @@ pub(crate) fn unread_pvcs_warning(namespace: &str, error: &ApiError) -> String {
         _ => "the API server did not list",
     };
     format!(
-        "{cause} persistentvolumeclaims in namespace {namespace}: a recovery is shown as the operator last reported it"
+        "{cause} persistentvolumeclaims in namespace {namespace}: recovery states are taken from the operator's last \
+         report, and may be out of date"
     )
 }
 
@@ -191,7 +192,8 @@ pub(crate) fn skipped_kind_warning(kind: OptionalKind, slots_namespace: &str) ->
              validators are restarting: restarts are shown as if none were in progress"
         ),
         OptionalKind::Budgets => {
-            "your account may not list poddisruptionbudgets: the next steps are shown as if there were none".to_owned()
+            "your account may not list poddisruptionbudgets: the output assumes that no PodDisruptionBudget exists"
+                .to_owned()
         }
         OptionalKind::Refusals => {
             "your account may not list events: a pod that the API server refuses is shown without the reason".to_owned()

@@ -61,7 +61,10 @@ fn describe_plan(snapshot: &Snapshot, plan: &Plan) -> Vec<String> {
         lines.push(format!("let the waiting pod of {} start", permit.node));
     }
     for stop in &plan.recovery.stops {
-        lines.push(format!("replace the pod of {}, to compare its ledger", stop.node));
+        lines.push(format!(
+            "replace the pod of {}, to compare its last ledger with the other validators'",
+            stop.node
+        ));
     }
 
     // Show each validator's `Ledger` condition. `NewSeed` only reports a changed key, and is not part of a recovery.

@@ -47,7 +47,7 @@ enum LiveError {
     Read(#[from] std::io::Error),
     #[error("no response within {} s", REQUEST_TIMEOUT.as_secs())]
     Timeout,
-    #[error("the request cannot be built")]
+    #[error("failed to build the HTTP request for the pod's metrics")]
     Request(#[from] axum::http::Error),
 }
 

@@ -121,16 +121,16 @@ pub enum PeersCommandError {
     )]
     Forbidden { kinds: String, place: String },
     #[error(
-        "the CustomResourceDefinition {} is not installed in this cluster",
+        "the CustomResourceDefinition {} is not installed in this cluster: install the operator",
         crate::labels::CRD_NAME
     )]
     NotInstalled,
     /// Some objects could not be read in time.
     #[error("listing the objects timed out after {} s: check the API server with kubectl, and run the command again", SYNC_TIMEOUT.as_secs())]
     Incomplete,
-    #[error("--selector cannot be applied")]
+    #[error("failed to list the objects that match --selector")]
     Selector(#[source] ApiError),
-    #[error("no validator of this name in the namespace: {names}")]
+    #[error("the namespace has no validator named {names}: check the name, or use --namespace")]
     NoSuch { names: String },
     /// JSON output failed: a bug in this program.
     #[error("the validators cannot be written as JSON")]
@@ -250,7 +250,7 @@ impl PeersArgs {
         }
 
         if rows.is_empty() {
-            tracing::warn!("no validators found");
+            tracing::warn!("no validators found: check the selected namespace and any --selector");
         }
         if !unparsable.is_empty() {
             let names = unparsable

@@ -264,7 +264,7 @@ fn summarise<'a>(validator: &Validator, conditions: &'a [Condition<'a>], is_inva
             Some(pod) if pod.deleting => {
                 return (
                     "Stopping",
-                    "the pod is stopping, and a new one follows once it has stopped",
+                    "the pod is stopping, and a new pod follows once it has stopped",
                 );
             }
             Some(_) => {}

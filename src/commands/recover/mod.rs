@@ -82,7 +82,7 @@ pub(crate) enum RecoverError {
     Timeout,
     #[error(
         "the operator is too old for this command, as it does not write status.recovery: upgrade the operator and \
-         its CustomResourceDefinition, or run the command from the operator's release"
+         its CustomResourceDefinition, or use a stellar-operator binary of the same release as the operator"
     )]
     OldOperator,
     #[error("the network has recovered, but resetting Horizon and RPC failed")]
@@ -157,7 +157,8 @@ impl RecoverArgs {
             group.remove_requests(&rows).await?;
             writeln!(
                 out,
-                "Validators are Ready, so nothing was changed. A halt can take up to 45 s to be detected."
+                "Validators are Ready, so nothing was changed. If the network has only just halted, run this command \
+                 again in 45 s, which is how long detecting a halt can take."
             )?;
 
             let is_done = Progress::from_rows(&rows) == Progress::Done;
@@ -177,7 +178,7 @@ impl RecoverArgs {
         if rows.iter().all(|row| row.is_suspended) {
             writeln!(
                 out,
-                "All validators are suspended. Resume them now: they will wait for the plan."
+                "All validators are suspended. Resume them now: their pods will wait for the recovery plan."
             )?;
         } else {
             writeln!(out, "Stopping the validators to compare the ledgers on their volumes.")?;
@@ -268,7 +269,11 @@ impl RecoverArgs {
                 }
                 Progress::Refused => {
                     progress::show(&rows, out)?;
-                    writeln!(out, "Refused. The validators stay stopped.")?;
+                    writeln!(
+                        out,
+                        "Refused. The validators stay stopped because of the archive or backup problem shown above: \
+                         fix that problem, then run this command again."
+                    )?;
                     ExitCode::FAILURE
                 }
                 // Until a plan is confirmed, the status may still show the original halt.

@@ -81,9 +81,9 @@ pub(crate) enum ResetError {
     Psql { pod: String, namespace: String },
     #[error("cannot create pod {0}, because an unrelated pod has that name: follow the manual steps in docs/backup.md")]
     NameTaken(String),
-    #[error("the pod for psql cannot be built")]
+    #[error("failed to build the pod that empties Horizon's database")]
     Pod(#[from] serde_json::Error),
-    #[error("the program's list of images cannot be read")]
+    #[error("failed to parse the built-in list of images")]
     Images(#[from] toml::de::Error),
     #[error("failed to read from or write to the terminal")]
     Terminal(#[from] io::Error),
@@ -199,7 +199,7 @@ impl Reset {
                 Data::Database { .. } => Box::pin(self.empty_database(name, data, out)).await?,
                 Data::AlreadyClean(_) | Data::InUse(_) => continue,
             }
-            writeln!(out, "  {name}: its data is deleted")?;
+            writeln!(out, "  {name}: data deleted")?;
         }
 
         // The annotation names the recovery plan, so that it does not also apply to a later recovery.

@@ -48,8 +48,14 @@ impl fmt::Display for Data {
             Self::Database { secret, .. } => {
                 write!(f, "everything in schema public of the database in Secret {secret}")
             }
-            Self::AlreadyClean(other) => write!(f, "nothing, because {other} uses its database and needs no reset"),
-            Self::InUse(other) => write!(f, "nothing, and it stays stopped, because {other} uses its database"),
+            Self::AlreadyClean(other) => write!(
+                f,
+                "nothing, because the database is shared with {other}, which needs no reset"
+            ),
+            Self::InUse(other) => write!(
+                f,
+                "nothing, because {other} uses the same database; this node stays stopped"
+            ),
         }
     }
 }

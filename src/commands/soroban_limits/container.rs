@@ -82,7 +82,7 @@ fn failure_reason(status: Option<Status>) -> Option<String> {
                 .message
                 .unwrap_or_else(|| "the exit status contains no reason".to_owned()),
         ),
-        None => Some("the connection ended without its exit status".to_owned()),
+        None => Some("the connection closed before the command reported an exit status".to_owned()),
     }
 }
 

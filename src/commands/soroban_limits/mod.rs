@@ -85,7 +85,8 @@ pub(crate) enum LimitsError {
     )]
     NoGroup,
     #[error(
-        "the network is below protocol {MIN_PROTOCOL}: set validatorConfig.upgrades.protocolVersion, and wait for the condition Upgraded"
+        "the network is below protocol {MIN_PROTOCOL}: set validatorConfig.upgrades.protocolVersion to {MIN_PROTOCOL} \
+         or later on all validators, and wait for their Upgraded condition"
     )]
     Protocol,
     #[error("the command {program} failed in the pod {pod}: {reason}")]
@@ -94,7 +95,10 @@ pub(crate) enum LimitsError {
         pod: String,
         reason: String,
     },
-    #[error("{0} already votes for other settings: remove its upgrades.sorobanSettingsKey, and run the command again")]
+    #[error(
+        "{0} already votes for other settings: remove validatorConfig.upgrades.sorobanSettingsKey from that \
+         StellarNode, and run the command again"
+    )]
     OtherKey(String),
     #[error("--settings-file cannot be used")]
     SettingsFile(#[from] FileError),
@@ -121,7 +125,7 @@ pub(crate) enum LimitsError {
          again"
     )]
     Timeout,
-    #[error("the terminal or the connection to the pod failed")]
+    #[error("failed to write the output, or to exchange data with the validator's pod")]
     Io(#[from] io::Error),
 }
 
@@ -155,7 +159,7 @@ impl SorobanLimitsArgs {
         if !target.skipped.is_empty() {
             writeln!(
                 out,
-                "These entries of the file are not applied: {}.",
+                "Skipping the entries of --settings-file that this command cannot change: {}.",
                 truncate(target.skipped.join(", "), 400)
             )?;
         }
@@ -180,12 +184,15 @@ impl SorobanLimitsArgs {
         };
         writeln!(
             out,
-            "Account {} proposes the settings, which takes four ledgers.",
+            "Uploading the proposed settings from account {}, which takes four ledgers.",
             seed.public_key()
         )?;
         let key = group.propose(&seed, &upgrade).await?;
 
-        writeln!(out, "The validators vote for the key {key}.")?;
+        writeln!(
+            out,
+            "Asking the validators to vote for the uploaded settings (key {key})."
+        )?;
         for validator in &group.validators {
             group
                 .patch_upgrades(validator, json!({ "sorobanSettingsKey": key }))
@@ -405,7 +412,11 @@ impl Group {
         for validator in &self.validators {
             if settings_key(validator).is_some_and(|key| settings.is_key_from_this_command(&key)) {
                 self.remove_key(validator).await?;
-                writeln!(out, "Removed the key of an earlier run from {}.", validator.name_any())?;
+                writeln!(
+                    out,
+                    "Removed the sorobanSettingsKey that an earlier run of this command left on {}.",
+                    validator.name_any()
+                )?;
             }
         }
         Ok(())

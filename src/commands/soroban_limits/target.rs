@@ -29,7 +29,7 @@ pub(crate) enum FileError {
     Duplicate(Name),
     #[error("{field} needs a whole number from {min} to {max}")]
     Number { field: Name, min: i64, max: i64 },
-    #[error("{high_name} is too low for {low_name}, and stellar-core would refuse that: raise it")]
+    #[error("{high_name} is too low for {low_name}, so stellar-core would reject the settings: raise {high_name}")]
     Order { high_name: Name, low_name: Name },
     #[error("the file has no entry with a limit, such as contract_compute_v0")]
     NoLimit,

@@ -110,7 +110,7 @@ fn describe_awaited(goal: Goal) -> String {
     match goal {
         Goal::Operator => "the operator".to_owned(),
         Goal::Consensus => "the validators".to_owned(),
-        Goal::Protocol => "the first upgrade".to_owned(),
+        Goal::Protocol => "the network's first protocol upgrade".to_owned(),
         Goal::Serves(role) => role.to_string(),
     }
 }

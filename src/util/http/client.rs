@@ -18,7 +18,7 @@ pub(crate) enum RequestError {
     Connect(#[from] std::io::Error),
     #[error("the HTTP request was interrupted")]
     Http(#[from] hyper::Error),
-    #[error("the request cannot be built")]
+    #[error("failed to build the HTTP request")]
     Request(#[from] axum::http::Error),
     #[error("failed to read the response")]
     Body(#[source] Box<dyn std::error::Error + Send + Sync>),
