@@ -209,8 +209,8 @@ fn unsafe_restart_warning(node: &str, namespace: &str) -> String {
 
 fn no_core_container_warning() -> String {
     format!(
-        "no container of the pod is known as stellar-core, so {variable} was not added: name the container \
-         {container_name:?}, or its port {port_name:?}",
+        "no container of the pod is known as stellar-core, so {variable} was not added: rename the stellar-core \
+         container to {container_name:?}, or name its peer port {port_name:?}",
         variable = labels::KNOWN_PEERS,
         container_name = labels::CORE_CONTAINER,
         port_name = labels::PEER_PORT_NAME,

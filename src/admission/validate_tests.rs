@@ -145,7 +145,7 @@ fn a_stateful_set_must_not_contradict_itself() {
     refused(
         &annotated(peer(11625), "11700"),
         number,
-        &["11625 is not the 11700", "same port in both"],
+        &["11625 differs from port 11700", "same port in both"],
     );
     let two = stateful_set(&json!([
         { "name": "exporter", "ports": [{ "containerPort": 11700 }] },

@@ -35,7 +35,7 @@ pub(super) fn problem(address: &str) -> Option<String> {
 
     if port.is_some_and(|port| parse_port(port).is_none()) {
         return Some(format!(
-            "the port in {address:?} is not a port: use a number from 1 to 65535"
+            "the port in {address:?} is not a port number: use a number from 1 to 65535"
         ));
     }
 

@@ -143,7 +143,7 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
             }
             // RPC exits if this port differs from its own setting.
             ("HTTP_PORT", Value::Integer(port)) if *port != i64::from(labels::HTTP_PORT) => problems.push(format!(
-                "HTTP_PORT is {port}, and a captive core must listen at {}: remove it",
+                "HTTP_PORT is {port}, but a captive core must listen on port {}: remove HTTP_PORT",
                 labels::HTTP_PORT
             )),
             ("NETWORK_PASSPHRASE", Value::String(passphrase)) if Network::parse(passphrase) != *network => {
@@ -227,7 +227,8 @@ pub(crate) fn captive_warnings(text: &str, operator_adds_peers: bool) -> Vec<Str
         && !is_writable_in_pod(Path::new(file))
     {
         warnings.push(format!(
-            "DATABASE must be SQLite in a writable place, and only {} and /tmp are writable in the pod: remove it",
+            "DATABASE must be SQLite in a writable place, and only {} and /tmp are writable in the pod: remove \
+             DATABASE to use the default",
             pod_paths::DATA_DIR
         ));
     }
@@ -294,8 +295,8 @@ pub fn unlisted_keys(text: &str) -> Vec<String> {
             ""
         };
         warnings.push(format!(
-            "{key} is not in the operator's list of captive core settings: Horizon or Stellar RPC exits at start if it \
-             does not know the key{advice}"
+            "{key} is not in the operator's list of captive core settings: Horizon or Stellar RPC exits at start if \
+             it does not know the key, so check that your version supports it{advice}"
         ));
     }
     warnings.into_vec()

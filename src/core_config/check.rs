@@ -148,7 +148,9 @@ pub(super) fn core_config_problems(toml: &str, version: Keys, has_database: bool
     let mut problems = Problems::default();
     for (key, value) in &table {
         match keys::reserved_key_advice(key) {
-            Some(advice) => problems.push(format!("{key} belongs to the operator: {advice}")),
+            Some(advice) => problems.push(format!(
+                "{key} belongs to the operator and cannot be set here: {advice}"
+            )),
             None => problems.extend(keys::problems(key, value, version)),
         }
     }

@@ -27,7 +27,7 @@ const MAX_PATH_DEPTH: usize = 12;
 pub(super) fn check_text(text: &str) -> Result<(), String> {
     if text.len() > MAX_CONFIG_BYTES {
         return Err(format!(
-            "it has {} bytes: shorten it to at most {MAX_CONFIG_BYTES}",
+            "the text has {} bytes: shorten it to at most {MAX_CONFIG_BYTES}",
             text.len()
         ));
     }
@@ -55,14 +55,21 @@ pub(super) fn check_text(text: &str) -> Result<(), String> {
 
         if tables > MAX_TABLES {
             return Err(format!(
-                "it has more than {MAX_TABLES} tables and parts of dotted keys: use fewer"
+                "the TOML defines more than {MAX_TABLES} tables (each dot in a key such as a.b counts as a table): \
+                 remove sections that you do not need"
             ));
         }
         if values > MAX_VALUES {
-            return Err(format!("it has more than {MAX_VALUES} lines and values: use fewer"));
+            return Err(format!(
+                "the TOML has more than {MAX_VALUES} lines and values in total: remove comments, \
+                                blank lines or entries that you do not need"
+            ));
         }
         if tokens > MAX_TOKENS {
-            return Err(format!("it has more than {MAX_TOKENS} TOML tokens: shorten it"));
+            return Err(format!(
+                "the text has more than {MAX_TOKENS} TOML tokens (keys, values, punctuation and \
+                                spaces): shorten the text"
+            ));
         }
 
         if kind != TokenKind::Whitespace {
@@ -76,7 +83,10 @@ pub(super) fn check_text(text: &str) -> Result<(), String> {
 /// Checks that a parsed config will not grow excessively when it is written.
 pub(super) fn check_table(table: &Table) -> Result<(), String> {
     if table.len() > MAX_KEYS {
-        return Err(format!("it has {} keys: use at most {MAX_KEYS}", table.len()));
+        return Err(format!(
+            "the TOML has {} top-level keys: use at most {MAX_KEYS}",
+            table.len()
+        ));
     }
     check_paths(table, MAX_PATH_LENGTH, MAX_PATH_DEPTH)
 }

@@ -182,7 +182,8 @@ fn program_warning(command: &str, mounts: &[&str]) -> Option<String> {
         return None;
     }
     Some(format!(
-        "only {data} and csi volumes without readOnly are writable and outlast the pod: use a path below one of them",
+        "the command writes to a path that is read-only or lost with the pod: use a path below {data}, or in a csi \
+         volume without readOnly",
         data = pod_paths::DATA_DIR
     ))
 }
@@ -197,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_command_that_needs_a_shell_or_another_disk_is_warned_of() {
-        let (shell, disk) = (Some("runs no shell"), Some("are writable"));
+        let (shell, disk) = (Some("runs no shell"), Some("read-only or lost"));
         for (command, words) in [
             ("aws s3 cp {0} s3://bucket/{1}", None),
             ("curl -sf https://example.org/{0}?a=1&b=2 -o {1}", None),
@@ -235,7 +236,7 @@ mod tests {
             (
                 "[HISTORY.a]\nput='cp {0} /srv/{1}'",
                 "testnet",
-                Some("HISTORY.a.put: only /data"),
+                Some("HISTORY.a.put: the command writes to"),
             ),
         ] {
             let found = core_config_warnings(text, &Network::parse(network), &[]);

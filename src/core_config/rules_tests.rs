@@ -61,7 +61,7 @@ fn core_config_may_hold_what_stellar_core_knows_and_the_operator_does_not_own() 
         ("NODE_SEED='x'", "seedSecretRef"),
         ("PEER_PORT=1", "peerPort"),
         ("KNOWN_PEERS=[]", "knownPeers"),
-        ("PUBLIC_HTTP_PORT=true", "ask for no password"),
+        ("PUBLIC_HTTP_PORT=true", "has no authentication"),
         ("[QUORUM_SET]\nVALIDATORS=[]", "quorumSet"),
         ("SPEED=1", "knows no key"),
         ("MAX_PENDING_CONNECTIONS='many'", "from 1 to 65535"),

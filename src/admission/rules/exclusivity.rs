@@ -75,8 +75,8 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
         other_networks.sort();
         verdict.warn(format!(
             "spec.validatorConfig.knownPeersRef.name: ConfigMap {peer_list:?} is shared with validators of another \
-             network, {}; a peer list serves one network, so the other is left out: use another knownPeersRef.name, \
-             for example {peer_list}-{}",
+             network, {}; a peer list serves one network, so only one network's validators are listed: use another \
+             knownPeersRef.name, for example {peer_list}-{}",
             other_networks.join(", "),
             network.short_hash(),
         ));

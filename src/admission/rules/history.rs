@@ -104,7 +104,8 @@ fn check_commands(history: &HistoryConfig, mounts: &[&str], verdict: &mut Verdic
             continue;
         };
         if text.trim().is_empty() {
-            let message = "the command is empty: set a command, with {0} and {1} as placeholders for the files";
+            let message = "the command is empty: set a command, with {0} for the source file and {1} for the \
+                           destination (in mkdir, {0} is the directory)";
             verdict.error(FieldError::required(format!("{field}.{name}"), message));
         } else if let Some(problem) = core_config::command_problem(name, text, placeholder_count) {
             verdict.error(FieldError::invalid(format!("{field}.{name}"), problem));
@@ -296,9 +297,9 @@ fn warn_of_unsuitable_storage(spec: &Json<'_>, verdict: &mut Verdict) {
         && spec["validatorConfig"]["history"]["keepLedgers"].is_null()
     {
         verdict.warn(format!(
-            "spec.storage.size: {size} must also hold the archive that this validator publishes, which only grows (an \
-             idle network uses up the inodes of {MIN_UNPRUNED_VOLUME_SIZE} in three months): increase the size, or set \
-             validatorConfig.history.keepLedgers"
+            "spec.storage.size: {size} must also hold the archive that this validator publishes, which only grows \
+             (even on an idle network, a {MIN_UNPRUNED_VOLUME_SIZE} volume runs out of inodes in three months): \
+             increase the size, or set validatorConfig.history.keepLedgers"
         ));
     }
 }

@@ -176,8 +176,10 @@ fn check_rpc(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 
     if !config["enablePreflight"].is_null() {
-        verdict
-            .warn("spec.sorobanConfig.enablePreflight: Stellar RPC always simulates, so it has no effect: remove it");
+        verdict.warn(
+            "spec.sorobanConfig.enablePreflight: Stellar RPC always simulates transactions, so this field has \
+                   no effect: remove it",
+        );
     }
 
     let replicas = spec["replicas"].as_i64().unwrap_or(1);

@@ -58,8 +58,8 @@ pub(super) fn check_change(spec: &Json<'_>, old_spec: &Json<'_>, verdict: &mut V
     let warning = match (spec["nodeType"].as_str(), is_downgrade) {
         (Some("Validator"), false) => upgrades::warning(old, new),
         (Some("Validator"), true) => Some(format!(
-            "{new} is older than {old}, and an older stellar-core does not start with a database that a newer one has \
-             upgraded: continue only if {old} has never run, or with a new volume"
+            "{new} is older than {old}, and an older stellar-core does not start with a database that a newer one \
+             has upgraded: keep {old}, unless it has never run on this validator's volume"
         )),
         (Some("Horizon"), true) => Some(format!(
             "{new} is older than {old}, and an older Horizon does not start with a database that a newer one has \

@@ -23,8 +23,8 @@ pub(crate) fn check(field: &str, number: Option<i64>, text: &str, verdict: &mut 
 pub(crate) fn warn_if_privileged(field: &str, number: i64, text: &str, verdict: &mut Verdict) {
     if number < 1024 {
         verdict.warn(format!(
-            "{field}: {text} is below 1024, and some machines do not let a non-root process bind such a port: 11625 is \
-             safe"
+            "{field}: {text} is below 1024, and some machines do not let a non-root process bind such a port: use \
+             1024 or higher, for example 11625"
         ));
     }
 }

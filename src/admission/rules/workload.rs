@@ -47,7 +47,7 @@ fn check_container_port(set: ValidatorSet<'_>, core: Container<'_>, verdict: &mu
         verdict.error(FieldError::invalid(
             field,
             format!(
-                "{} is not the {port} of the annotation {}: use the same port in both",
+                "port {} differs from port {port} in the annotation {}: use the same port in both",
                 declared.number,
                 labels::PEER_PORT
             ),

@@ -90,8 +90,8 @@ fn check_events(settings: &Settings<'_>, version: Keys, problems: &mut Vec<Strin
     let can_check_events = has_stream && emits_events && backfills_events;
     if !can_check_events && invariants::enables(&settings.strings("INVARIANT_CHECKS"), invariants::EVENTS, version) {
         problems.push(
-            "INVARIANT_CHECKS: the invariant EventsAreConsistentWithEntryDiffs needs METADATA_OUTPUT_STREAM, which no \
-             validator can have: leave it out, as in \"(?!BucketList|Events).*\""
+            "INVARIANT_CHECKS: the invariant EventsAreConsistentWithEntryDiffs needs METADATA_OUTPUT_STREAM, which \
+             no validator can have: exclude that invariant, for example with the pattern \"(?!BucketList|Events).*\""
                 .to_owned(),
         );
     }
@@ -120,16 +120,16 @@ fn check_flow_control(settings: &Settings<'_>, version: Keys, problems: &mut Vec
     let batch = settings.int("FLOW_CONTROL_SEND_MORE_BATCH_SIZE", 40);
     if batch > flood {
         problems.push(format!(
-            "FLOW_CONTROL_SEND_MORE_BATCH_SIZE is {batch} and PEER_FLOOD_READING_CAPACITY is {flood}: make the former \
-             no greater than the latter"
+            "FLOW_CONTROL_SEND_MORE_BATCH_SIZE is {batch} and PEER_FLOOD_READING_CAPACITY is {flood}: set the batch \
+             size no higher than the capacity"
         ));
     }
 
     let reading = settings.int("PEER_READING_CAPACITY", 201);
     if reading <= flood && !version.is_before(Release::new(22, 3, 0)) {
         problems.push(format!(
-            "PEER_READING_CAPACITY is {reading} and PEER_FLOOD_READING_CAPACITY is {flood}: make the former greater \
-             than the latter"
+            "PEER_READING_CAPACITY is {reading} and PEER_FLOOD_READING_CAPACITY is {flood}: raise \
+             PEER_READING_CAPACITY above {flood}"
         ));
     }
 
@@ -138,9 +138,9 @@ fn check_flow_control(settings: &Settings<'_>, version: Keys, problems: &mut Vec
     let uses_automatic_sizes = flood == 0 && batch == 0;
     if !uses_automatic_sizes && flood.saturating_sub(batch) < MAX_TRANSACTION_BYTES {
         problems.push(format!(
-            "PEER_FLOOD_READING_CAPACITY_BYTES is {flood} and FLOW_CONTROL_SEND_MORE_BATCH_SIZE_BYTES is {batch}: make \
-             the former greater by {MAX_TRANSACTION_BYTES} at least (and by the largest transaction of the network, if \
-             that is larger), or remove both"
+            "PEER_FLOOD_READING_CAPACITY_BYTES is {flood} and FLOW_CONTROL_SEND_MORE_BATCH_SIZE_BYTES is {batch}: \
+             make the capacity exceed the batch size by at least {MAX_TRANSACTION_BYTES} (or by the network's maximum \
+             transaction size, if that is larger), or remove both keys"
         ));
     }
 }
@@ -157,8 +157,8 @@ fn check_networked_validator(settings: &Settings<'_>, problems: &mut Vec<String>
 
     if settings.is_enabled("ENABLE_SOROBAN_DIAGNOSTIC_EVENTS") {
         problems.push(
-            "ENABLE_SOROBAN_DIAGNOSTIC_EVENTS is true, and a validator cannot have it: remove it, and set it for the \
-             captive core of Horizon or Stellar RPC"
+            "ENABLE_SOROBAN_DIAGNOSTIC_EVENTS is true, but a validator cannot emit these events: remove the key \
+             here, and set it for the captive core of Horizon or Stellar RPC"
                 .to_owned(),
         );
     }
@@ -231,6 +231,8 @@ fn check_distribution(settings: &Settings<'_>, values_key: &str, weights_key: &s
             weights.len()
         ));
     } else if weights.iter().any(|weight| weight.as_integer() == Some(0)) {
-        problems.push(format!("{weights_key} holds 0: use whole numbers above 0"));
+        problems.push(format!(
+            "{weights_key} contains a weight of 0: use whole numbers above 0"
+        ));
     }
 }

@@ -237,7 +237,7 @@ fn keys_that_do_not_go_together() {
         (
             "ENABLE_SOROBAN_DIAGNOSTIC_EVENTS=true",
             "26.1.0",
-            "a validator cannot have it",
+            "a validator cannot emit these events",
         ),
         ("ENABLE_SOROBAN_DIAGNOSTIC_EVENTS=false", "26.1.0", ""),
         (
@@ -294,7 +294,7 @@ fn keys_that_do_not_go_together() {
         (
             "PEER_FLOOD_READING_CAPACITY_BYTES=200000\nFLOW_CONTROL_SEND_MORE_BATCH_SIZE_BYTES=100000",
             "26.1.0",
-            "greater by 102400",
+            "by at least 102400",
         ),
         (
             "PEER_FLOOD_READING_CAPACITY_BYTES=202400\nFLOW_CONTROL_SEND_MORE_BATCH_SIZE_BYTES=100000",
@@ -304,21 +304,21 @@ fn keys_that_do_not_go_together() {
         (
             "PEER_FLOOD_READING_CAPACITY_BYTES=102399",
             "26.1.0",
-            "greater by 102400",
+            "by at least 102400",
         ),
         (
             "FLOW_CONTROL_SEND_MORE_BATCH_SIZE_BYTES=1",
             "26.1.0",
-            "greater by 102400",
+            "by at least 102400",
         ),
         ("PEER_FLOOD_READING_CAPACITY_BYTES=0", "26.1.0", ""),
         ("PEER_FLOOD_READING_CAPACITY_BYTES=0", "22.2.0", "from 1 to"),
-        ("PEER_READING_CAPACITY=200", "26.1.0", "greater than the latter"),
+        ("PEER_READING_CAPACITY=200", "26.1.0", "CAPACITY above 200"),
         ("PEER_READING_CAPACITY=200", "22.2.0", ""),
         (
             "FLOW_CONTROL_SEND_MORE_BATCH_SIZE=201",
             "26.1.0",
-            "no greater than the latter",
+            "no higher than the capacity",
         ),
         ("EXPERIMENTAL_PARALLEL_LEDGER_APPLY=true", "25.1.0", ""),
         ("EXPERIMENTAL_PARALLEL_LEDGER_APPLY=true", "25.0.1", "SQLite"),

@@ -35,15 +35,15 @@ const RESERVED_KEYS: &[(&str, &str)] = &[
     ("CATCHUP_COMPLETE", "set spec.validatorConfig.catchupComplete"),
     ("DATABASE", "the operator puts the database on the validator's volume"),
     ("HOME_DOMAINS", "move it to spec.validatorConfig.quorumSet"),
-    ("HTTP_PORT", "the operator keeps it at 11626 on localhost"),
+    ("HTTP_PORT", "the HTTP port is always 11626 on localhost"),
     ("KNOWN_PEERS", "list your own peers in spec.validatorConfig.knownPeers"),
     ("LOG_FILE_PATH", "the log goes to the container's output"),
     ("NETWORK_PASSPHRASE", "set spec.network"),
     ("NODE_HOME_DOMAIN", "set spec.validatorConfig.homeDomain"),
-    ("NODE_IS_VALIDATOR", "it follows from spec.nodeType"),
+    ("NODE_IS_VALIDATOR", "spec.nodeType determines its value"),
     ("NODE_SEED", "name a Secret in spec.validatorConfig.seedSecretRef"),
     ("PEER_PORT", "set spec.validatorConfig.peerPort"),
-    ("PUBLIC_HTTP_PORT", "the HTTP port stays on localhost: its commands ask for no password"),
+    ("PUBLIC_HTTP_PORT", "the HTTP port has no authentication, so it stays on localhost"),
     ("QUORUM_SET", "move it to spec.validatorConfig.quorumSet"),
     ("VALIDATORS", "move it to spec.validatorConfig.quorumSet"),
 ];
@@ -136,7 +136,7 @@ pub(super) fn warning(key: &str, value: &Value, version: Keys) -> Option<String>
         KeySupport::Unknown if !version.is_fully_known() && may_be_new(key) => {
             let newest = releases().last().map(ToString::to_string).unwrap_or_default();
             Some(format!(
-                "{key} is not a key of stellar-core {newest} or older, and a newer one may know it: {advice}"
+                "{key} is not a key of stellar-core {newest} or older, but may exist in a newer release: {advice}"
             ))
         }
         KeySupport::AddedIn(since) if !version.is_fully_known() => Some(format!(

@@ -417,7 +417,8 @@ impl<'a> Parser<'a> {
     fn report_unknown_key(&mut self, location: &str, key: &str, allowed: &str) {
         self.problems.push(if super::keys::is_known(key) {
             format!(
-                "{key} comes after {location} and so belongs to it: move it above the first line that starts with '['"
+                "{key} comes after {location} and so TOML reads it as part of that table: move it above the first \
+                 line that starts with '['"
             )
         } else {
             format!("{location} has no key {key:?}: it takes {allowed}")

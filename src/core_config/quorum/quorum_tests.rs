@@ -72,7 +72,7 @@ fn quorum_sets_are_judged_as_stellar_core_judges_them() {
         (domains("x.org=MEDIUM", &THREE.replace("HISTORY", "ADDRESS").replace("curl ", "")), "archive", "verifyHistoryValidatorsBlocking"),
         (domains("x.org=HIGH", &THREE.replace("NAME='b'", "NAME='a'")), "is given twice", "addValidatorName: name already used"),
         (domains("x.org=HIGH", &THREE.replace("NAME='b'", "")), "NAME is missing", "parseValidators: missing 'NAME'"),
-        (domains("x.org=HIGH", &THREE.replace("NAME='b'", "NAME='b'\nQUALITY='HIGH'")), "keep the latter", "parseValidators: quality already defined"),
+        (domains("x.org=HIGH", &THREE.replace("NAME='b'", "NAME='b'\nQUALITY='HIGH'")), "remove QUALITY from", "parseValidators: quality already defined"),
         (domains("x.org=HIGH", &format!("{THREE}PORT=1")), "no key \"PORT\"", "parseValidators: unknown element"),
         (domains("x.org=HIGH", &format!("{THREE}UNSAFE_QUORUM=true")), "move it above", "parseValidators: a key after a table"),
         (domains("x.org=LOW", THREE), "QUALITY LOW", "setValidatorWeightConfig: all LOW"),

@@ -129,8 +129,9 @@ impl Parser<'_> {
         if !self.allows_unsafe_quorum() {
             if failure_safety == 0 {
                 self.problems.push(format!(
-                    "a quorum set of {entries} entries that tolerates no failure (FAILURE_SAFETY 0) is refused by \
-                     stellar-core: name at least 4, or set UNSAFE_QUORUM=true if that is what you want"
+                    "stellar-core refuses a quorum set that tolerates no failure, and FAILURE_SAFETY is 0 for this \
+                     set of {entries} entries: name at least 4 validators or organisations and leave FAILURE_SAFETY \
+                     unset, or set UNSAFE_QUORUM=true to accept the risk of a halt"
                 ));
             }
             if set.threshold < safe_threshold {
@@ -140,8 +141,8 @@ impl Parser<'_> {
                     add_validators
                 };
                 self.problems.push(format!(
-                    "the quorum set needs {} of its {entries} entries, {safe_threshold} is the safe minimum: {raise}, \
-                     or set UNSAFE_QUORUM=true",
+                    "the quorum set needs {} of its {entries} entries to agree, but {safe_threshold} is the safe \
+                     minimum: {raise}, or set UNSAFE_QUORUM=true",
                     set.threshold
                 ));
             }

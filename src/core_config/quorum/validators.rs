@@ -141,7 +141,8 @@ impl Parser<'_> {
         match (domains.get(home_domain), entry_quality) {
             (Some(_), Some(_)) => {
                 self.problems.push(format!(
-                    "{location}: QUALITY is given here and in HOME_DOMAINS {home_domain:?}: keep the latter"
+                    "{location}: QUALITY is given here and in HOME_DOMAINS {home_domain:?}: remove QUALITY from this \
+                     validator's entry"
                 ));
                 None
             }

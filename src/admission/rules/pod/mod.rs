@@ -256,8 +256,9 @@ fn warn_of_validator_probe(probe: &Json<'_>, name: &str, handler: &str, field: &
         ));
     } else if name == "readiness" {
         verdict.warn(format!(
-            "{field}: the peer lists and the order of restarts depend on which validators are Ready: this pod is Ready \
-             only while this probe passes and container {:?} sees the validator vote",
+            "{field}: the peer lists and the order of restarts depend on which validators are Ready, so a failure of \
+             this probe affects both: remove the probe unless you need it, since container {:?} already checks that \
+             the validator votes",
             labels::HEALTH_CONTAINER
         ));
     } else if name == "liveness" && handler != "tcpSocket" {

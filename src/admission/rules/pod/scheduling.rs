@@ -92,7 +92,10 @@ fn check_toleration(toleration: &Json<'_>, field: &str, verdict: &mut Verdict) {
         let message = "operator Exists takes no value: omit it, or use operator: Equal";
         verdict.error(FieldError::invalid(format!("{field}.value"), message));
     } else if !is_label_value(value) {
-        let message = format!("{value:?} is not a valid taint value");
+        let message = format!(
+            "{value:?} is not a valid taint value: use at most 63 letters, digits, hyphens, \
+                               underscores or dots; start and end with a letter or digit"
+        );
         verdict.error(FieldError::invalid(format!("{field}.value"), message));
     }
 
@@ -100,7 +103,7 @@ fn check_toleration(toleration: &Json<'_>, field: &str, verdict: &mut Verdict) {
         let message = format!("unsupported value {effect:?}: use {}, or omit it", EFFECTS.join(", "));
         verdict.error(FieldError::invalid(format!("{field}.effect"), message));
     } else if !toleration["tolerationSeconds"].is_null() && effect != "NoExecute" {
-        let message = "tolerationSeconds needs effect NoExecute: use that, or omit tolerationSeconds";
+        let message = "tolerationSeconds needs effect NoExecute: set effect: NoExecute, or omit tolerationSeconds";
         verdict.error(FieldError::invalid(format!("{field}.effect"), message));
     }
 }

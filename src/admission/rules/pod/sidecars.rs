@@ -131,7 +131,9 @@ fn check_mounts(spec: &Json<'_>, sidecar: &Json<'_>, field: &str, verdict: &mut 
         let field = format!("{field}.volumeMounts[{index}].name");
         let message = format!("the pod has no volume {name:?}: mount one of {}", volumes.join(", "));
         if spec["nodeType"] == "Validator" {
-            verdict.warn(format!("{field}: {message}, unless a webhook for pods adds it"));
+            verdict.warn(format!(
+                "{field}: {message}, unless another admission webhook adds this volume to the pod"
+            ));
         } else {
             verdict.error(FieldError::invalid(field, message));
         }
@@ -199,7 +201,7 @@ fn warn_of_validator_risks(sidecar: &Json<'_>, field: &str, verdict: &mut Verdic
     if sidecar["readinessProbe"].is_object() {
         verdict.warn(format!(
             "{field}.readinessProbe: while this probe fails, the pod is not Ready, and the operator assumes that the \
-             validator does not vote"
+             validator does not vote: remove the probe unless you intend that"
         ));
     }
 

@@ -184,18 +184,18 @@ fn impact_on(
 
 fn consequence_for_generated_set(others_form_quorum: bool, removal: Removal) -> &'static str {
     if others_form_quorum {
-        return "all of them are needed, so the network halts whenever one restarts; the operator then takes this \
-                validator out of the quorum sets";
+        return "all of them are needed, so the network halts whenever one restarts; the operator will remove this \
+                validator from the generated quorum sets";
     }
 
     match removal {
         Removal::Suspension => {
-            "the network halts during each of their restarts; this validator keeps running until the others vote with \
-             a quorum set that excludes it"
+            "the network halts each time a remaining validator restarts; this validator keeps running until the \
+             others vote with a quorum set that excludes it"
         }
         Removal::Deletion => {
-            "the network halts until one of the removed validators is back; create it again, and suspend it before you \
-             delete it"
+            "the network halts until one of the removed validators is back; create this StellarNode again, and \
+             suspend it before you delete it"
         }
     }
 }
