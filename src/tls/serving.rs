@@ -12,15 +12,15 @@ use rustls::sign::CertifiedKey;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServingError {
-    #[error("the certificate cannot be read")]
+    #[error("the webhook's certificate cannot be read as PEM")]
     Certificate(#[source] rustls::pki_types::pem::Error),
     #[error("the certificate chain is empty")]
     Empty,
-    #[error("the private key cannot be read")]
+    #[error("the webhook's private key cannot be read as PEM")]
     Key(#[source] rustls::pki_types::pem::Error),
-    #[error("certificate and private key cannot be used")]
+    #[error("the webhook's certificate and private key cannot be used: check that the key belongs to the certificate")]
     Pair(#[source] rustls::Error),
-    #[error("TLS cannot be set up")]
+    #[error("failed to set up TLS for the webhook")]
     Config(#[source] rustls::Error),
 }
 

@@ -83,8 +83,8 @@ fn describe_lasting_problem(validator: &Validator, now: Timestamp) -> Option<Str
     }
     if stopped_at.is_some_and(|time| is_past(time, REJOIN_TIMEOUT, now)) {
         return Some(format!(
-            "it has not voted for over {} minutes",
-            REJOIN_TIMEOUT.as_secs() / 60
+            "the validator has not voted for over {minutes} minutes: check stellar-core's log",
+            minutes = REJOIN_TIMEOUT.as_secs() / 60
         ));
     }
     None

@@ -309,7 +309,7 @@ impl Organisation<'_> {
         let name = member.name();
         let message = format!(
             "{name} may be configured with different organisation members, so it could restart at the same time as \
-             this validator"
+             this validator: check that both quorum sets list the same validators for the home domain"
         );
         Some(Blocker::new(Severity::Waiting, message))
     }

@@ -201,7 +201,7 @@ fn across_operators_a_template_waits_for_a_spaced_window_and_for_steady_colleagu
             (
                 48,
                 None,
-                "264 to 267, in about 18 min at 5 s per ledger (may be overridden)",
+                "264 to 267, and opens in about 18 min at 5 s per ledger (may be overridden)",
             ),
             (264, None, ""),
             (264, Some(136), ""),
@@ -209,7 +209,7 @@ fn across_operators_a_template_waits_for_a_spaced_window_and_for_steady_colleagu
             (
                 264,
                 Some(140),
-                "660 to 663, in about 33 min at 5 s per ledger (core-c was missing at ledger 140)",
+                "660 to 663, and opens in about 33 min at 5 s per ledger (core-c was missing at ledger 140)",
             ),
         ] {
             let mut cluster = Cluster::new(network, "b", "abc");

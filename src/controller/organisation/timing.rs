@@ -68,8 +68,9 @@ pub(super) fn wait_for_window(
     let last = window.end();
     let minutes = (ledgers_to_wait * SECONDS_PER_LEDGER).div_ceil(60);
     Some(format!(
-        "waiting for this validator's restart window in its organisation: ledgers {first} to {last}, in about \
-         {minutes} min at {SECONDS_PER_LEDGER} s per ledger{cause}"
+        "waiting for this validator's restart window, because the validators of an organisation take turns by ledger \
+         number: the window covers ledgers {first} to {last}, and opens in about {minutes} min at \
+         {SECONDS_PER_LEDGER} s per ledger{cause}"
     ))
 }
 

@@ -120,10 +120,7 @@ fn a_member_that_does_not_vote_gets_the_slot_first() {
     let (given, waits) = given(&seen(all, Vec::new()));
     // A change of a validator that does not vote costs no vote.
     assert_eq!(given, ["d"]);
-    assert_eq!(
-        waits.as_deref(),
-        Some("stellar/d is restarting and holds the restart slot")
-    );
+    assert_eq!(waits.as_deref(), Some("stellar/d holds the restart slot"));
 }
 
 #[test]

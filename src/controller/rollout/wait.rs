@@ -82,7 +82,11 @@ pub(crate) fn wait_if_paused(snapshot: &Snapshot, validator: &Validator) -> Opti
         return None;
     }
 
-    let message = format!("restarts are paused by the annotation {}", labels::PAUSE_RESTARTS);
+    let message = format!(
+        "restarts are paused by the annotation {annotation} on this object or its namespace: remove the annotation \
+         to resume them",
+        annotation = labels::PAUSE_RESTARTS
+    );
     Some(Wait::ForPerson(message.into()))
 }
 

@@ -143,7 +143,7 @@ fn check_shared_key(observed: &Observed, validator: &Validator) -> Option<Connec
     let shared = observed.shared_keys.get(&validator.id)?;
     let message = format!(
         "this node's key {} also runs in {}, which harms consensus: stop one of the pods immediately, and use a \
-         separate seed for it",
+         separate seed for each node",
         shared.key,
         shared.pods.join(", ")
     );
@@ -276,8 +276,8 @@ fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<
 
     if !stateful_set.is_admitted {
         let message = format!(
-            "the StatefulSet was stored while the webhook was down, so its label and annotations have no effect. To \
-             apply them, which replaces its pods: kubectl rollout restart statefulset {name} --namespace {namespace}"
+            "the StatefulSet was stored while the webhook was down, so its stellar.org label and annotations have no \
+             effect. To apply them, restart its pods: kubectl rollout restart statefulset {name} --namespace {namespace}"
         );
         return Some(ConnectedCondition::new(NeedsUser, "NotAdmitted", &message));
     }
@@ -437,7 +437,7 @@ fn describe_missing_report(validator: &Validator, node: &UserManagedNode) -> &'s
         None if node.is_protected() => "waiting for the pod to be created",
         None => {
             "the StatefulSet has no pod with the operator's sidecar yet. With podManagementPolicy OrderedReady, \
-             delete an older pod that is not Ready"
+             Kubernetes does not replace an old pod that is not Ready: delete that pod"
         }
         Some(_) if node.lacks_sidecar => "the pod has no sidecar, so the operator relies on its readiness probe",
         Some(pod) if pod.deleting => "the pod is terminating, and will be replaced once it has stopped",

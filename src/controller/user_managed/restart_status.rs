@@ -161,7 +161,7 @@ fn describe_role_change(pod: &UserManagedPod<'_>) -> Option<ConnectedCondition> 
         None => describe_first_role(&new),
     };
 
-    let message = format!("the new pod {change}. Roll the change back, or approve it");
+    let message = format!("the new pod {change}. Roll the change back, or approve the new pod");
     let hash = records::role_approval_hash(validator, &new);
     let wait = wait_for_annotation(&message, validator, labels::APPROVE_RESTART, &hash);
     Some(ConnectedCondition::new(NeedsUser, "IdentityChanged", wait.reason()))
@@ -194,7 +194,10 @@ fn describe_first_role(new: &Role) -> String {
 
 fn describe_unreadable_lease(lease: &str) -> ConnectedCondition {
     let name = labels::slots_lease_name(lease);
-    let message = format!("the Lease {name} cannot be read: delete it");
+    let message = format!(
+        "the Lease {name}, which records the restarts in progress, cannot be read: delete the Lease once no \
+         validator is down"
+    );
     ConnectedCondition::new(NeedsUser, RolloutStalled::TurnsUnreadable.into(), &message)
 }
 
@@ -248,7 +251,7 @@ fn describe_slot(
     }
 
     let message = "the new pod did not sync with the network within the deadline, so the rollout is blocked: roll the \
-                   change back, or correct it";
+                   change back, or correct the pod template";
     ConnectedCondition::new(NeedsUser, RolloutStalled::DeadlineExceeded.into(), message)
 }
 

@@ -155,7 +155,8 @@ fn wait_for_lower_ordinals(list: &UserManagedList<'_>, node: &UserManagedNode) -
             && other.node.ready_since.is_none()
     })?;
     let id = &unready.validator.id;
-    let message = format!("with OrderedReady, Kubernetes would not recreate this pod until {id} is Ready");
+    let message =
+        format!("with podManagementPolicy OrderedReady, Kubernetes would not recreate this pod until {id} is Ready");
     Some(Wait::For(message.into()))
 }
 
@@ -276,7 +277,12 @@ fn wait_for_user(
 
     if node.stateful_set.replicas > 1 && !node.has_distinct_seeds() {
         return Some(Wait::ForPerson(
-            "the StatefulSet has more than one pod: scale it to 1 replica".into(),
+            format!(
+                "the StatefulSet has more than one pod: scale it to 1 replica or, if each pod has its own seed, add \
+                 the annotation {annotation}: \"true\"",
+                annotation = labels::DISTINCT_SEEDS
+            )
+            .into(),
         ));
     }
 

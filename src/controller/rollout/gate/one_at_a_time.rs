@@ -25,7 +25,7 @@ pub(super) fn stalled_slot(stop: &Stop<'_, '_>) -> Option<Refusal> {
         .iter()
         .find(|slot| stop.list.includes(&slot.group) && stop.is_overdue(slot))?;
     let holder = describe_holder(stop, stalled);
-    let message = format!("the restart of {holder} has not ended within its deadline");
+    let message = format!("the restart of {holder} has not ended within its deadline: check that validator's pod");
     Some(Refusal::waiting(message, Remedy::Wait))
 }
 
@@ -161,10 +161,7 @@ pub(super) fn unavailable(stop: &Stop<'_, '_>) -> Vec<(NodeId, &'static str)> {
 
 fn wait_for_slot(stop: &Stop<'_, '_>, slot: &Slot) -> Refusal {
     let holder = describe_holder(stop, slot);
-    Refusal::waiting(
-        format!("{holder} is restarting and holds the restart slot"),
-        Remedy::Wait,
-    )
+    Refusal::waiting(format!("{holder} holds the restart slot"), Remedy::Wait)
 }
 
 /// Names the holder of `slot`. Adds an explanation if something other than readiness keeps the slot from ending.
