@@ -64,8 +64,8 @@ pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem>
         }
         Some(UploadError::Misconfigured) => {
             let message = format!(
-                "key {culprit} of the backup's Secret is invalid, so nothing is uploaded: check the log of container \
-                 history, correct the key, and run `stellar-operator restart --all`"
+                "key {culprit} of the backup's Secret is invalid, so nothing is uploaded: check the log of the \
+                 `history` container, correct the key, and run `stellar-operator restart --all`"
             );
             return Some(Problem::new(ProblemReason::BackupMisconfigured, &message));
         }
@@ -78,7 +78,7 @@ pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem>
         Some(UploadError::Gap) => &format!(
             "this validator's archive lacks the next checkpoint. If all validators report this, {NEW_PATH_HINT}"
         ),
-        Some(UploadError::Failure) => "check the log of container history for the cause",
+        Some(UploadError::Failure) => "check the log of the `history` container for the cause",
         None => "if status.backup.ledger does not increase, check that stellar-core is closing and publishing ledgers",
     };
 
@@ -93,10 +93,10 @@ fn describe_damaged_file(node: &NodeId, path: &str, is_restoring: bool) -> Strin
     let problem = if is_restoring {
         format!("{path} is missing or damaged in the backup, and the restore will continue once the file is repaired")
     } else {
-        format!("{path} is missing or damaged in the backup, and in this validator's archive")
+        format!("{path} is missing or damaged both in the backup and in this validator's archive")
     };
     let advice = if !is_restoring && let Some(command) = packing_command(node, path) {
-        format!("Rebuild it from the data volume with `{command}`")
+        format!("Rebuild the file from the data volume with `{command}`")
     } else {
         "Run `stellar-operator backup verify` to see what can be restored".to_owned()
     };

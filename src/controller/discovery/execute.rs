@@ -221,7 +221,7 @@ impl Execution<'_> {
                     tracing::info!(
                         budget,
                         check = hold.check,
-                        "no eviction is allowed: {}",
+                        "the PodDisruptionBudget allows no validator to be evicted: {}",
                         hold.wait.reason()
                     );
                 }
@@ -340,7 +340,8 @@ impl Execution<'_> {
             && quorum_reports::is_group_unresponsive(self.observed, self.plan, slot)
         {
             message.push_str(
-                "; no sidecar reported which votes it receives, so the quorum check used only pod states and specs",
+                "; no pod of the group reported whose votes it receives, so the operator relied on pod readiness and \
+                 the specs to check the quorum",
             );
         }
 

@@ -354,7 +354,10 @@ fn emit_user_managed_events(plan: &UserManagedPlan, now: Timestamp, logged: &mut
 fn log_observed(snapshot: &Snapshot, logged: &mut Logged) {
     for validator in &snapshot.validators {
         if !validator.is_wanted() {
-            tracing::debug!(validator = %validator.id, "skipped: suspended, scaled to 0 or being deleted");
+            tracing::debug!(
+                validator = %validator.id,
+                "skipped: the validator is suspended, scaled to 0 or being deleted"
+            );
         }
     }
 

@@ -228,7 +228,7 @@ pub(super) fn report(findings: &BTreeMap<NodeId, Finding>, snapshot: &Snapshot, 
         for finding in &mut report.conditions {
             if finding.reason == Joined::NeverReady.into() {
                 finding.message =
-                    "waiting for stellar-core to respond on its peer port before adding it to the peer list \
+                    "waiting for stellar-core to respond on its peer port before adding the validator to the peer list \
                      (--probe-before-listing)"
                         .into();
             }
@@ -302,8 +302,9 @@ async fn probe(target: &Target) -> Result<(), ProbeFailure> {
         Ok(peer) if key.as_ref().is_none_or(|key| *key == peer.key) => Ok(()),
         Ok(peer) => {
             let message = format!(
-                "the stellar-core at {address} has the public key {}, but the validator's pod reports a different key",
-                peer.key
+                "another stellar-core responds at this validator's address {address}: its public key {found_key} is \
+                 not the key that the validator's pod reports",
+                found_key = peer.key
             );
             Err(ProbeFailure {
                 reason: Reachable::OtherKey,

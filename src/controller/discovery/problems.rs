@@ -210,8 +210,8 @@ fn protocol_problem(
 
     let message = format!(
         "this node's release supports protocol {supported}, most of its peers support protocol {peers}, and \
-         stellar-core is neither in sync nor catching up. Unless the node lacks a quorum, the network has upgraded: \
-         {UPGRADE_HINT}"
+         stellar-core is neither in sync nor catching up. The network has probably upgraded: if enough validators of \
+         this node's quorum set are running, {UPGRADE_HINT}"
     );
     Some(Problem::new(ProblemReason::PeersAreNewer, &message))
 }

@@ -129,7 +129,7 @@ pub(super) mod lines {
         level: Level::WARN,
         conflict: Some("rolling update: the cluster's state changed before the write; will plan again"),
         first_failure: "rolling update failed for this validator; will retry, and peer discovery continues",
-        repeated_failure: "rolling update still fails",
+        repeated_failure: "rolling update still fails for this validator; will retry",
     };
 }
 

@@ -21,8 +21,8 @@ pub enum RestartMode {
     Changed,
     /// Restart only when a group is not connected; validators join and leave without restarting the others.
     Unlinked,
-    /// Like `unlinked`, but first wait --live-wait for the running validators to reconnect, which pods built by older
-    /// releases cannot do. Recommended for production.
+    /// Like `unlinked`, but first give running validators --live-wait to reconnect without a restart. Pods built by
+    /// older operator releases cannot reconnect that way. Recommended for production.
     Live,
     /// Like `changed`, but each restart waits for the annotation stellar.org/approve-restart.
     Manual,
@@ -34,7 +34,8 @@ pub enum RestartMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum QuorumGuard {
-    /// Wait for the unavailable members if their return would keep the quorum; otherwise restart with a warning.
+    /// Delay the restart until enough unavailable validators are voting again. If the quorum would be lost even then,
+    /// restart with a warning.
     Hold,
     /// Like `off`, but warn when a restart would lose the quorum.
     Warn,
@@ -85,7 +86,8 @@ pub struct Options {
     #[arg(long, env = "SETTLE", default_value = "250ms", value_parser = duration)]
     #[serde(skip)]
     pub settle: Duration,
-    /// How long a group must stay unchanged before restarts for peer changes, if some of its validators are not ready
+    /// While some validators of a group are not ready, delay restarts for peer changes until the group has been
+    /// unchanged for this long
     #[arg(long, env = "QUIET", default_value = "10s", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub quiet: Duration,
@@ -107,8 +109,8 @@ pub struct Options {
     #[arg(long, env = "GRACE", default_value = "5m", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub grace: Duration,
-    /// Maximum time that restarts wait for a new validator: restarts for peer changes wait until it joins, and restarts
-    /// of voting validators until it first votes
+    /// Maximum time that a new validator delays restarts in its group: restarts for peer changes wait until the new
+    /// validator has joined, and restarts of voting validators wait until it has voted
     #[arg(long, env = "JOIN_WAIT", default_value = "10m", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub join_wait: Duration,

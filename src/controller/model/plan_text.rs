@@ -12,14 +12,16 @@ fn starts_from_genesis(plan: &RecoveryPlan) -> bool {
 }
 
 /// Describes what a validator does in the recovery. Each validator has a copy of the plan with its own role.
+///
+/// The text completes a line such as "validator-1: its volume holds ledger 338; ...".
 pub(crate) fn describe_role(plan: &RecoveryPlan) -> String {
     let RecoveryPlan { source, ledger, .. } = plan;
     match plan.role {
-        RecoveryRole::Continue if starts_from_genesis(plan) => "it begins a new ledger".to_owned(),
-        RecoveryRole::Continue => "it goes on from there".to_owned(),
+        RecoveryRole::Continue if starts_from_genesis(plan) => "it starts from the genesis ledger".to_owned(),
+        RecoveryRole::Continue => "it resumes from that ledger".to_owned(),
         RecoveryRole::Restore => format!("it restores ledger {ledger} from the backup"),
         RecoveryRole::Follow => format!("it follows {source} to ledger {ledger}"),
-        RecoveryRole::CatchUp => format!("it joins once the others vote from ledger {ledger}"),
+        RecoveryRole::CatchUp => format!("it catches up once the other validators resume from ledger {ledger}"),
     }
 }
 
@@ -30,43 +32,58 @@ pub(crate) fn describe_risks(plan: &RecoveryPlan) -> Vec<String> {
     // Data that is lost.
     let next = plan.ledger.saturating_add(1);
     if starts_from_genesis(plan) {
-        risks.push("The network starts over, without any accounts that it had.".to_owned());
+        risks.push("The network starts over from the genesis ledger, and all its accounts are lost.".to_owned());
     }
     match plan.lost_up_to {
         Some(last) => risks.push(format!(
-            "Ledgers {next} to {last} were closed and are lost, and later ones may be. Their numbers are used again."
+            "Ledgers {next} to {last} were closed and are lost, as are any later ledgers. Their numbers will be \
+             reused."
         )),
         None if plan.lossless || starts_from_genesis(plan) => {}
         None => risks.push(format!(
-            "Ledgers from {next} on may have been closed. They would be lost, and their numbers used again."
+            "Ledgers from {next} on may have been closed. They would be lost, and their numbers reused."
         )),
     }
 
     // Validators that could continue the old history.
     if plan.from_backup {
-        risks.push("The old validators must run nowhere, now or later: they would be a second network.".to_owned());
+        risks.push(
+            "Stop any old copies of these validators and never start them again: they would fork the network."
+                .to_owned(),
+        );
     }
     if !plan.not_compared.is_empty() {
         let names = plan.not_compared.join(", ");
-        risks.push(format!("Not compared: {names}. Wipe such a volume before it returns."));
+        risks.push(format!(
+            "Not compared: {names}. Confirming discards any newer ledgers on their volumes, so wipe those volumes \
+             before their validators start again."
+        ));
     }
 
     // Effects on Horizon and RPC nodes.
     if !plan.lossless {
-        risks.push("The operator stops any Horizon and RPC of this namespace first. Stop others yourself.".to_owned());
+        risks.push(
+            "The operator stops any Horizon and RPC nodes in this namespace first. Stop this network's other Horizon \
+             and RPC nodes yourself."
+                .to_owned(),
+        );
     }
     if !plan.needs_reset.is_empty() {
+        let names = plan.needs_reset.join(", ");
         risks.push(format!(
-            "These need a reset afterwards: {}.",
-            plan.needs_reset.join(", ")
+            "These Horizon or RPC nodes need a data reset afterwards: {names}."
         ));
     }
 
     if plan.replaces_quorum_set {
-        risks.push("The quorum set becomes that of the present validators.".to_owned());
+        risks.push("The generated quorum set will contain only the remaining validators.".to_owned());
     }
     if plan.original_runs {
-        risks.push("Another namespace runs a validator with one of these seeds: stop it first.".to_owned());
+        risks.push(
+            "Another namespace runs a validator with the same seed as a validator in this plan. Stop the validator in \
+             that namespace first, or the network will fork."
+                .to_owned(),
+        );
     }
 
     risks
@@ -80,7 +97,7 @@ pub(crate) fn describe_missing_validators(plan: &RecoveryPlan) -> Option<String>
 
     let names = plan.lacks.join(", ");
     Some(format!(
-        "The quorum sets cannot be met without {names}. Resume or create them, or take them out of \
+        "The quorum sets cannot be met without {names}. Resume or create those validators, or remove them from \
          spec.validatorConfig.quorumSet of each validator."
     ))
 }

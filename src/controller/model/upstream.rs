@@ -75,8 +75,9 @@ pub(crate) enum NoUpstream {
     #[error("this namespace has no validator of the same network")]
     NoGroup,
     #[error(
-        "this namespace has several groups of validators on the same network, and none uses the peer list {}",
-        labels::DEFAULT_PEERS_CONFIG_MAP
+        "this namespace has several groups of validators on the same network, and none uses the default peer list \
+         {default_list}",
+        default_list = labels::DEFAULT_PEERS_CONFIG_MAP
     )]
     SeveralGroups,
     #[error("the validators have not reported their public keys and quorum set yet")]

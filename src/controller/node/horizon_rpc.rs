@@ -238,7 +238,7 @@ fn repair_deployment(existing: &Deployment, without_template: &Value) -> Option<
     }
 
     let write = Write::apply(without_template.clone(), labels::MANAGER_REPLICAS, Some(existing));
-    Some(write.with_log("Deployment repaired"))
+    Some(write.with_log("Deployment's replica count, labels or owner updated to match the StellarNode"))
 }
 
 /// Returns `true` if both Deployments were built from the same spec and follow the same validators.

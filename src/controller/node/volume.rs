@@ -141,8 +141,8 @@ pub(super) fn check_unbound(node: &StellarNode, pvc: &PersistentVolumeClaim) -> 
     let command = format!("kubectl delete {workload}pvc/{name} --namespace {namespace}");
     Some(UnboundPvc {
         message: format!(
-            "{message}, and the spec requests a different storage class. The PVC holds no data, so replace it: \
-             {command}"
+            "{message}, and the spec requests a different storage class. The PVC holds no data, so delete it to have \
+             it recreated with the new class: {command}"
         ),
         must_be_replaced: true,
     })
@@ -176,7 +176,7 @@ pub(super) fn ensure(
         }
     };
 
-    Ok(Some(write.with_log("PVC written")))
+    Ok(Some(write.with_log("PVC created or updated to match the spec")))
 }
 
 #[cfg(test)]
