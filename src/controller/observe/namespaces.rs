@@ -145,7 +145,7 @@ pub(crate) async fn follow_namespaces(
             tracing::warn!(
                 namespace,
                 error = error as &dyn std::error::Error,
-                "failed to read the Namespace; retrying, and using its last known pause-restarts setting until then"
+                "failed to read the Namespace; using its last known pause-restarts annotation until a retry succeeds"
             );
         }
         is_failing = failure.is_some();

@@ -230,7 +230,7 @@ impl Outage {
     fn log(&mut self, kind: &str, error: &watcher::Error) {
         let expired = matches!(error, watcher::Error::WatchError(status) if status.code == 410);
         if self.record_failure(Instant::now()) && !expired {
-            tracing::error!(kind, %error, "a watch failed; retrying, and using the cached objects until then");
+            tracing::error!(kind, %error, "a watch failed; retrying, and using the cached objects in the meantime");
         } else {
             tracing::debug!(kind, %error, "a watch failed; retrying");
         }

@@ -104,10 +104,10 @@ fn consumer_progress<'a>(node: &'a StellarNode, rollout: Option<&'a Finding>, no
 /// Returns the status patch for a node that cannot be parsed, or `None` if its `stored` status is up to date.
 pub fn unreadable_part(invalid: &InvalidObject, stored: &Value, now: Timestamp) -> Option<Value> {
     let message = format!(
-        "this StellarNode cannot be read, so the objects that it owns are left unchanged: {}; correct the \
+        "this StellarNode cannot be read, so the objects that it owns are left unchanged: {error}; correct the \
          StellarNode, or install the CustomResourceDefinition of this operator version and apply the StellarNode \
          again",
-        invalid.error
+        error = invalid.error
     );
     let findings = [
         Finding::new(Ready::ConfigInvalid, false, message.clone()),

@@ -32,14 +32,14 @@ pub(crate) fn in_use(conflict: &InUse) -> NodeReport {
             Ready::SeedInUse,
             format!(
                 "the validator is not started because {holder} has the same seed, and two nodes with one seed harm \
-                 consensus: set seedSecretRef to another Secret, or suspend or delete one of the two"
+                 consensus: set seedSecretRef to another Secret, or suspend or delete one of the two validators"
             ),
         ),
         Exclusive::Database => (
             Ready::DatabaseInUse,
             format!(
-                "the validator is not started because {holder} has the same database, which a start would wipe: point \
-                 database.secretKeyRef to another database, or delete one of the two"
+                "the validator is not started because {holder} has the same database, and starting would wipe that \
+                 database: point database.secretKeyRef to another database, or delete one of the two validators"
             ),
         ),
     };
@@ -58,13 +58,13 @@ pub(crate) fn name_conflict(replicas: i32, obstacle: &Obstacle) -> NodeReport {
     let operator = labels::OPERATOR;
     let message = match obstacle {
         Obstacle::NotOurs(object) => format!(
-            "{object} already exists and is not managed by {operator}: rename or delete it, or label it {}={operator} \
-             to hand it over",
-            labels::MANAGED_BY,
+            "{object} already exists and is not managed by {operator}: rename or delete that object, or label it \
+             {label}={operator} to hand it over to the operator",
+            label = labels::MANAGED_BY,
         ),
         Obstacle::Owned { object, owner } => format!(
-            "{object} is labelled as managed by {operator} but belongs to {owner}, which still controls it: remove \
-             that owner from its ownerReferences to hand it over, or delete the object",
+            "{object} is labelled as managed by {operator} but belongs to {owner}: remove that owner from the \
+             object's ownerReferences to hand the object over to this StellarNode, or delete the object",
         ),
     };
 

@@ -328,11 +328,11 @@ impl Reporter<'_> {
         }
 
         let message = format!(
-            "not joined with {}: each of these namespaces needs a validator on this network that lists \
-             {local_namespace} in a peerGroup named {}, and the operator must watch them and run with \
-             --cross-namespace-groups",
-            missing.join(", "),
-            peer_group.name
+            "peer group {group_name} does not include these namespaces yet: {namespaces}. Each needs a validator on \
+             this network whose peerGroup has the same name and lists {local_namespace}. The operator must also watch \
+             those namespaces and run with --cross-namespace-groups",
+            namespaces = missing.join(", "),
+            group_name = peer_group.name
         );
         Some(Finding::new(PeerGroupJoined::NoConsent, false, message))
     }
@@ -344,7 +344,8 @@ impl Reporter<'_> {
             let message = if has_operator_probe {
                 "the pod is Ready"
             } else {
-                "the pod is Ready by its own probe, which may pass even if the validator is not voting"
+                "the pod is Ready, but its readiness probe is not the operator's and may pass even if the validator \
+                 is not voting"
             };
             return Finding::new(Voting::PodReady, true, message);
         }
@@ -360,8 +361,9 @@ impl Reporter<'_> {
         if self.is_left_behind && self.are_others_voting() {
             let message = "stellar-core accepts peers but has not voted for over a checkpoint interval, although \
                            other validators are voting. Either no reachable history archive has the missing ledgers, \
-                           or its quorum set is not satisfied, or its ledger has diverged from theirs. Keep its \
-                           volume until you know which: docs/archives.md, \"A validator that stays behind\"";
+                           or this validator's quorum set is not satisfied, or its ledger has diverged from the \
+                           network's. Keep its volume until you know the cause: see docs/archives.md, \"A validator \
+                           that stays behind\"";
             return Finding::new(Voting::LeftBehind, false, message).warning();
         }
 
@@ -392,20 +394,21 @@ impl Reporter<'_> {
     fn peers_ready(&self, member: Option<&Member<'_>>) -> Finding {
         if self.is_on_wrong_network() {
             let message = format!(
-                "ConfigMap {} is the peer list for {}, but this validator is on {}: set a different \
-                 validatorConfig.knownPeersRef.name",
-                self.group.id.name,
-                self.group.network.display_name(),
-                self.validator.network.display_name(),
+                "ConfigMap {name} is the peer list for {list_network}, but this validator is on {network}: set a \
+                 different validatorConfig.knownPeersRef.name",
+                name = self.group.id.name,
+                list_network = self.group.network.display_name(),
+                network = self.validator.network.display_name(),
             );
             return Finding::new(PeersReady::NetworkConflict, false, message).warning();
         }
 
         if self.group.action == ListAction::NotOurs {
             let message = format!(
-                "ConfigMap {} is not managed by {}: rename it, or set a different validatorConfig.knownPeersRef.name",
-                self.group.id.name,
-                labels::OPERATOR
+                "ConfigMap {name} is not managed by {operator}, so the peer list cannot be written there: rename that \
+                 ConfigMap, or set a different validatorConfig.knownPeersRef.name",
+                name = self.group.id.name,
+                operator = labels::OPERATOR
             );
             return Finding::new(PeersReady::NotOurs, false, message).warning();
         }
@@ -414,7 +417,7 @@ impl Reporter<'_> {
             return Finding::new(
                 PeersReady::NotJoined,
                 false,
-                "the validator is not a member of its group",
+                "the validator is not a member of its group: see the condition Joined for the reason",
             );
         }
 
@@ -428,8 +431,8 @@ impl Reporter<'_> {
 
         if let Some(reconnection) = self.reconnection {
             let message = format!(
-                "not all members of the group are voting or can reach each other at the addresses that they loaded; \
-                 {reconnection}"
+                "some validators in the group are not voting and cannot reach the others at the peer addresses that \
+                 were loaded at startup; {reconnection}"
             );
             return Finding::new(PeersReady::NotConnected, false, message);
         }
@@ -505,7 +508,7 @@ fn describe_reconnection(
         })
         .min_by_key(|(_, need)| ExpectedStart::from_need(need));
     let Some((node, need)) = next_restart else {
-        return "none of the disconnected members may be restarted".to_owned();
+        return "the operator cannot currently restart any of the disconnected validators".to_owned();
     };
 
     let wait_reason = need.wait.as_ref().map(Wait::reason).or_else(|| {

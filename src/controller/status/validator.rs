@@ -121,9 +121,9 @@ impl Running<'_> {
             return None;
         }
 
-        let message = "the pod template is from an operator version that gave private networks no history archive, \
-                       and stellar-core does not start without one: set validatorConfig.history.publish: Volume to \
-                       restart the validator with an archive";
+        let message = "the pod template is from an older operator version and has no history archive, which \
+                       stellar-core needs in order to start: set validatorConfig.history.publish: Volume to restart \
+                       the validator with an archive";
         Some(Finding::new(Degraded::NoArchive, true, message).warning())
     }
 
