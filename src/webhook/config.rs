@@ -65,7 +65,8 @@ impl WebhookConfig {
             names: self.names(namespace),
             leaf_lifetime: self.certificate_lifetime,
             ca_lifetime: self.ca_lifetime,
-            // API servers see a changed configuration through a watch, within a second or so.
+            // `settle` is how long a new CA must be in `caBundle` before it signs a certificate. API servers watch
+            // the webhook configuration, and normally see the new CA within a second or so.
             settle: SignedDuration::from_secs(30).min(self.ca_lifetime / 12),
         }
     }
@@ -84,8 +85,8 @@ impl WebhookConfig {
 
     /// Returns the minimum interval between checks of the certificate. It shrinks for very short lifetimes.
     pub fn interval(&self) -> Duration {
-        let life = self.certificate_lifetime.min(self.ca_lifetime).unsigned_abs();
-        (life / 40).clamp(Duration::from_millis(100), Duration::from_secs(3))
+        let shortest_lifetime = self.certificate_lifetime.min(self.ca_lifetime).unsigned_abs();
+        (shortest_lifetime / 40).clamp(Duration::from_millis(100), Duration::from_secs(3))
     }
 
     /// Returns the names and addresses by which the API server may call the webhook.

@@ -1,7 +1,11 @@
 //! The webhook's HTTP routes, which read an `AdmissionReview`, pass it to a [`Reviewer`], and send the response.
 //!
-//! Each request reserves memory for its body and its response. Cheap reviews run inline. Other reviews wait for a permit
-//! and run on a blocking thread, so that they cannot stall the server.
+//! Each request, called a review, reserves memory for its body and its response. Cheap reviews run inline. Other reviews
+//! wait for a semaphore permit and run on a blocking thread, so that they cannot stall the server. Small and large
+//! bodies use separate semaphores, so that a small review never queues behind a large review.
+//!
+//! A request ends in either an [`Answer`], which is the reviewer's response and may allow or deny the object, or a
+//! [`Refusal`], which is an HTTP error from the server itself.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,6 +28,7 @@ use super::reviewer::{Answer, Reviewer};
 use crate::metrics::{Metrics, Outcome};
 use crate::util::http::Permit;
 
+/// The state that all routes share.
 struct App {
     reviewer: Arc<dyn Reviewer>,
     metrics: Arc<Metrics>,
@@ -31,6 +36,7 @@ struct App {
     budget: MemoryBudget,
     small_permits: Arc<Semaphore>,
     large_permits: Arc<Semaphore>,
+    /// Set once the server has begun to shut down.
     draining: Arc<AtomicBool>,
 }
 
@@ -76,6 +82,7 @@ async fn validate(State(app): State<Arc<App>>, request: Request) -> Response {
 }
 
 impl App {
+    /// Handles one review, and records its outcome. `path` names the route in metrics and logs.
     async fn handle(
         &self,
         path: &'static str,
@@ -84,7 +91,7 @@ impl App {
     ) -> Response {
         let started_at = Instant::now();
         let metrics = &self.metrics;
-        self.finish(match self.review(path, request, decide).await {
+        let response = match self.review(path, request, decide).await {
             Ok((answer, reservation)) => {
                 metrics.reviewed(path, outcome_of(&answer), started_at.elapsed());
                 log(path, &answer);
@@ -95,12 +102,15 @@ impl App {
                 info!(path, status = refusal.status.as_u16(), "refused: {}", refusal.sentence);
                 refusal.into_response()
             }
-        })
+        };
+        self.finish(response)
     }
 
-    /// Adds `Connection: close` while draining. An axum middleware would clone and box the route for each request.
-    fn finish(&self, answer: impl IntoResponse) -> Response {
-        let mut response = answer.into_response();
+    /// Adds `Connection: close` while draining.
+    ///
+    /// Each route calls this method, because an axum middleware would clone and box the route for each request.
+    fn finish(&self, response: impl IntoResponse) -> Response {
+        let mut response = response.into_response();
         if self.draining.load(Ordering::Relaxed) {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(header::CONNECTION, close);
@@ -108,6 +118,7 @@ impl App {
         response
     }
 
+    /// Reads the body and passes it to `decide`. Returns the answer together with the memory reserved for it.
     async fn review(
         &self,
         path: &'static str,
@@ -121,13 +132,15 @@ impl App {
             _ => (Size::Large, &self.large_permits),
         };
 
-        let reservation = self.budget.reserve(parts.extensions.remove::<Permit>(), size);
+        // This `Permit` is a handle to the connection, which the budget may close to reclaim memory.
+        let connection = parts.extensions.remove::<Permit>();
+        let reservation = self.budget.reserve(connection, size);
         let body = read_body(body, &self.limits, &reservation).await?;
         reservation.mark_complete();
 
         let reviewer = Arc::clone(&self.reviewer);
         if reviewer.is_quick(&body) {
-            // A panic fails only this review, as on a thread of its own.
+            // Catch a panic, so that it fails only this review.
             let decided = catch_unwind(AssertUnwindSafe(|| decide(&*reviewer, &body)));
             let answer = decided.map_err(|_| internal_error(path, &"it panicked"))?;
             return reserve_for_response(answer, reservation);
@@ -142,7 +155,7 @@ impl App {
         };
 
         // On a blocking thread, a review of megabytes delays no other request, and a panic fails only this review.
-        // Its memory is released when the review is done, even if the client disconnects earlier.
+        // The task owns the reservation, so the memory stays accounted for even if the client disconnects meanwhile.
         let decided = tokio::task::spawn_blocking(move || {
             let answer = decide(&*reviewer, &body);
             drop((permit, body));
@@ -179,7 +192,7 @@ fn internal_error(path: &'static str, error: &dyn fmt::Display) -> Refusal {
     Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "the review could not be decided")
 }
 
-/// Checks the headers. Returns the length of the body, if announced.
+/// Checks the content type and the declared size of the body. Returns the `Content-Length`, if present.
 fn check_headers(headers: &HeaderMap, limits: &Limits) -> Result<Option<u64>, Refusal> {
     let media_type = header_text(headers, &header::CONTENT_TYPE)
         .unwrap_or_default()
@@ -213,7 +226,7 @@ fn outcome_of(answer: &Answer) -> Outcome {
     }
 }
 
-/// Logs an answer as one event. A span with these fields would cost time for each review even if nothing logs it.
+/// Logs the answer as a single event. A tracing span would slow down each review, even with debug logging disabled.
 fn log(path: &'static str, answer: &Answer) {
     let Answer { status, facts, .. } = answer;
     debug!(

@@ -1,4 +1,6 @@
-//! Limits of the HTTPS server: connections, memory and time.
+//! Limits the connections, memory and time that the webhook's clients can use.
+//!
+//! A *review* is one `AdmissionReview` request, and a *client* is an IP address.
 
 use std::time::Duration;
 
@@ -12,36 +14,39 @@ use super::memory_budget::Reservation;
 /// All limits of the HTTPS server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The maximum body size in bytes. A review contains an object twice; etcd accepts 1.5 MiB for one object.
+    /// The maximum body size in bytes. The review of an update contains both the old and the new object, and etcd
+    /// accepts objects of up to 1.5 MiB.
     pub body: usize,
-    /// The largest body that counts as small. Small reviews have their own memory and permits, so large reviews
-    /// cannot delay them.
+    /// The largest body, in bytes, that counts as small. Small reviews have their own memory and concurrency limits,
+    /// so that large reviews cannot delay them.
     pub small: usize,
-    /// Memory budget of small reviews in bytes: their bodies, and their answers until they are sent.
+    /// The total bytes that small reviews may use for request bodies and unsent responses.
     pub small_budget: usize,
-    /// Memory budget of large reviews.
+    /// The total bytes that large reviews may use for request bodies and unsent responses.
     pub large_budget: usize,
     /// The maximum number of connections. Exceeding it closes a connection of the client that has the most.
     pub connections: usize,
     /// The maximum number of connections per client. Exceeding it closes another connection of that client.
-    /// An API server opens a connection for each pending review, and may be the only client.
+    /// The default is high because an API server, which may be the only client, opens a connection per pending review.
     pub per_client: usize,
     /// How many small reviews may run on blocking threads at once.
     pub small_reviews: usize,
-    /// How many large reviews may run at once. Each may hold two objects of `MAX_VALUES` values, some 25 MiB.
+    /// How many large reviews may run at once. The two parsed objects of one review can take about 25 MiB.
     pub large_reviews: usize,
-    /// Time that a review waits for its permit.
+    /// How long a review may wait to start while `small_reviews` or `large_reviews` others are running.
     pub queue: Duration,
-    /// Time in which a client must read an answer.
+    /// The time limit for the client to read a response.
     pub answer_time: Duration,
-    /// Time for the TLS handshake.
+    /// The time limit for the TLS handshake.
     pub handshake: Duration,
-    /// Time from the handshake to the end of the first request's headers.
+    /// The time limit from the handshake to the end of the first request's headers.
     pub first_request: Duration,
-    /// Time from one request to the end of the next request's headers. An API server closes an idle connection after 90
-    /// s; closing it earlier could hit a request in flight.
+    /// The time limit from one request to the end of the next request's headers.
+    ///
+    /// An API server closes an idle connection after 90 seconds. If the webhook closed the connection first, a request
+    /// that had just been sent could fail.
     pub idle: Duration,
-    /// Time in which a client must send the request body.
+    /// The time limit for the client to send the request body.
     pub body_time: Duration,
 }
 
@@ -66,7 +71,7 @@ impl Default for Limits {
     }
 }
 
-/// An HTTP error for a request that is rejected without a review. `sentence` is the response body.
+/// An HTTP error that is sent instead of an admission decision. `sentence` is the message in the response body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub status: StatusCode,
@@ -82,9 +87,11 @@ impl Refusal {
     }
 }
 
-/// Reads a body within the limits. Memory is reserved as bytes arrive, so a client that announces much and sends little
-/// reserves little. Refuses with 413 if the body is too large, 408 if it is too slow, 400 if it breaks off, 503 if the
-/// memory budget is used up.
+/// Reads a request body, and charges its size to the memory budget through `reservation`.
+///
+/// Memory is reserved as bytes arrive, so a client cannot use up the budget just by declaring a large `Content-Length`.
+/// Fails with status 413 if the body is too large, 408 if it arrives too slowly, 400 if the transfer fails, and 503 if
+/// the memory budget is used up.
 pub async fn read_body(body: Body, limits: &Limits, reservation: &Reservation) -> Result<Vec<u8>, Refusal> {
     let deadline = Instant::now() + limits.body_time;
     let mut frames = body.into_data_stream();

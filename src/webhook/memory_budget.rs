@@ -1,7 +1,10 @@
 //! Limits the memory that request bodies and responses use, so that slow clients cannot exhaust it.
 //!
-//! Small reviews have a budget of their own, so they never wait for large ones. When a budget is used up, the client
-//! that has reserved most loses the connection with its oldest review.
+//! Each review (an `AdmissionReview` request) holds a [`Reservation`], first for its body and then for its response.
+//! Small and large reviews have separate budgets, so that large reviews cannot crowd out small reviews.
+//!
+//! When a budget is used up, a review that is waiting for its client is *evicted*: its connection is closed and its
+//! reservation is released. Eviction starts with the client that has reserved the most memory.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr};
@@ -12,9 +15,9 @@ use crate::util::http::Permit;
 /// Which budget a review uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Size {
-    /// Up to [`Limits::small`](super::limits::Limits::small) bytes, as nearly all reviews.
+    /// The body has at most [`Limits::small`](super::limits::Limits::small) bytes. Nearly all reviews are small.
     Small,
-    /// Larger, or without a Content-Length.
+    /// The body is larger, or the request has no `Content-Length`.
     Large,
 }
 
@@ -36,17 +39,17 @@ struct Reservations {
 #[derive(Debug)]
 struct Entry {
     /// The handle with which the connection can be closed.
-    permit: Option<Permit>,
+    connection: Option<Permit>,
     size: Size,
     bytes: usize,
-    /// Whether the review waits for its client to send the rest or to read the answer.
+    /// Whether the client has yet to finish sending the body or reading the response. Only then is eviction allowed.
     waits_for_client: bool,
 }
 
 impl Entry {
     /// Returns the client's address. Requests without a connection, as in tests, count as one client.
     fn client(&self) -> IpAddr {
-        self.permit
+        self.connection
             .as_ref()
             .map_or(Ipv4Addr::UNSPECIFIED.into(), Permit::client)
     }
@@ -63,14 +66,14 @@ impl MemoryBudget {
         })))
     }
 
-    /// Opens a reservation of zero bytes.
+    /// Opens a reservation of zero bytes. `permit` is a handle to the review's connection, which an eviction closes.
     pub fn reserve(&self, permit: Option<Permit>, size: Size) -> Reservation {
         let mut reservations = self.lock();
         let id = reservations.next_id;
         reservations.next_id += 1;
 
         let entry = Entry {
-            permit,
+            connection: permit,
             size,
             bytes: 0,
             waits_for_client: true,
@@ -102,17 +105,20 @@ impl Reservations {
         Some(entry)
     }
 
-    /// Chooses a review to abort among those that wait for their client: the oldest of the client with most memory.
-    fn eviction_candidate(&self, size: Size, except: u64) -> Option<u64> {
-        let same_size = self.entries.iter().filter(move |(_, entry)| entry.size == size);
-        let mut bytes: HashMap<IpAddr, usize> = HashMap::new();
-        for (_, entry) in same_size.clone() {
-            *bytes.entry(entry.client()).or_default() += entry.bytes;
+    /// Chooses the reservation to evict in favour of `requester_id`.
+    ///
+    /// Candidates are ranked by their client's total memory in this budget, largest first, and then by age, oldest first.
+    fn eviction_candidate(&self, size: Size, requester_id: u64) -> Option<u64> {
+        let in_budget = self.entries.iter().filter(move |(_, entry)| entry.size == size);
+        let mut bytes_by_client: HashMap<IpAddr, usize> = HashMap::new();
+        for (_, entry) in in_budget.clone() {
+            *bytes_by_client.entry(entry.client()).or_default() += entry.bytes;
         }
 
-        let candidates = same_size.filter(|(id, entry)| entry.waits_for_client && entry.bytes > 0 && **id != except);
-        let first = candidates.min_by_key(|(id, entry)| (std::cmp::Reverse(bytes.get(&entry.client())), **id));
-        first.map(|(id, _)| *id)
+        in_budget
+            .filter(|(id, entry)| entry.waits_for_client && entry.bytes > 0 && **id != requester_id)
+            .min_by_key(|(id, entry)| (std::cmp::Reverse(bytes_by_client.get(&entry.client())), **id))
+            .map(|(id, _)| *id)
     }
 }
 
@@ -124,7 +130,9 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Reserves more bytes, if need be by closing connections of other reviews. Returns false if the budget is used up.
+    /// Reserves more bytes, and evicts other reviews if necessary.
+    ///
+    /// Returns `false` if not enough memory can be freed, or if this review has itself been evicted.
     pub fn grow(&self, bytes: usize) -> bool {
         let mut reservations = self.budget.lock();
         let Some(size) = reservations.entries.get(&self.id).map(|entry| entry.size) else {
@@ -136,8 +144,8 @@ impl Reservation {
             let Some(evicted) = candidate.and_then(|id| reservations.release(id)) else {
                 return false;
             };
-            if let Some(permit) = evicted.permit {
-                permit.close();
+            if let Some(connection) = evicted.connection {
+                connection.close();
             }
         }
 
@@ -148,15 +156,16 @@ impl Reservation {
         true
     }
 
-    /// Marks the review as complete: it no longer waits for its client.
+    /// Records that the whole request body has arrived. The review cannot be evicted while it is being processed.
     pub fn mark_complete(&self) {
         if let Some(entry) = self.budget.lock().entries.get_mut(&self.id) {
             entry.waits_for_client = false;
         }
     }
 
-    /// Replaces the memory of the review by that of its answer, which waits for the client. Returns false if the budget
-    /// is used up.
+    /// Releases the memory of the request body, and reserves `bytes` for the response. Fails like [`Self::grow`].
+    ///
+    /// From now on the review can be evicted again, because the client may be slow to read the response.
     pub fn replace_by_answer(&self, bytes: usize) -> bool {
         let mut reservations = self.budget.lock();
         if let Some(entry) = reservations.entries.get_mut(&self.id) {

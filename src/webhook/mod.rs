@@ -1,14 +1,17 @@
-//! The HTTPS server of the admission webhook: connections, bodies, limits. It has no rules about Stellar.
+//! The HTTPS server of the admission webhook.
 //!
-//! | module | what it is for |
+//! Before it stores an object, the API server sends an `AdmissionReview` request, called a *review* here. This module
+//! handles the transport and its limits. The rules that allow, change or deny the object are in `admission`.
+//!
+//! | module | purpose |
 //! |---|---|
-//! | [`config`] | the webhook's flags |
-//! | [`server`] | joins certificate, server and probes; drains on shutdown |
-//! | [`handler`] | routes: reads, decides and answers a request |
-//! | [`limits`] | limits on connections, memory and time |
-//! | [`memory_budget`] | memory of bodies and answers |
-//! | [`wire`] | parses and writes `AdmissionReview` |
-//! | [`reviewer`] | the trait that decides a review |
+//! | [`config`] | defines the webhook's flags |
+//! | [`server`] | runs the HTTPS server and the health probes, and shuts down gracefully |
+//! | [`handler`] | reads each review, passes it to the rules, and sends the response |
+//! | [`limits`] | defines the limits on connections, memory and time |
+//! | [`memory_budget`] | accounts for the memory of request and response bodies |
+//! | [`wire`] | parses and serialises `AdmissionReview` |
+//! | [`reviewer`] | defines the trait through which the server calls the rules |
 
 pub mod config;
 pub mod handler;

@@ -6,7 +6,7 @@ pub trait Reviewer: Send + Sync + 'static {
     fn mutate(&self, body: &[u8]) -> Answer;
     /// Answers a review sent to `/validate`.
     fn validate(&self, body: &[u8]) -> Answer;
-    /// Whether the review is cheaper to decide than to hand to another thread.
+    /// Returns `true` if the review is so cheap that the server should run it inline, rather than on a blocking thread.
     fn is_quick(&self, body: &[u8]) -> bool;
 }
 
@@ -15,13 +15,13 @@ pub trait Reviewer: Send + Sync + 'static {
 pub struct Answer {
     /// HTTP status: 200 for every decision, allowed or denied; 400 for an invalid review.
     pub status: u16,
-    /// JSON for a decision, otherwise one sentence.
+    /// An `AdmissionReview` in JSON if the status is 200, and otherwise an error message in plain text.
     pub body: Vec<u8>,
-    /// Fields of the log line.
+    /// A summary for logs and metrics, which is not sent to the client.
     pub facts: Facts,
 }
 
-/// Fields of a review's log line; empty if the body does not contain them.
+/// A summary of a review and its outcome. A field is empty if the request does not supply it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
     pub uid: String,

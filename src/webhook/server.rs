@@ -1,6 +1,9 @@
 //! Runs the webhook's HTTPS server, its health probes, and the task that reloads its certificate.
 //!
 //! The server knows nothing about Stellar. It passes each request to a [`Reviewer`].
+//!
+//! Two tasks look after the certificate. The [`Keeper`] issues and rotates it, and writes its CA into the `caBundle` of
+//! the webhook configurations. The [`Follower`] loads the current certificate into this replica's server.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,9 +26,9 @@ use crate::tls::serving::{Serving, ServingError};
 use crate::tls::upkeep::{CA_BUNDLE, CERTIFICATE, Follower, Keeper, Source};
 use crate::util::http::{self, Acceptor, Timeouts, serve_plain};
 
-/// Readiness condition: no shutdown is in progress.
+/// The name of the readiness condition that fails once a shutdown has begun.
 const SERVING: &str = "serving";
-/// Time for pending requests after the server stops accepting new ones.
+/// How long pending requests may take to finish after the server has stopped accepting connections.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +57,10 @@ pub struct Webhook {
 }
 
 impl Webhook {
-    /// Binds both ports.
+    /// Binds the ports of the webhook and of the health probes.
+    ///
+    /// `source` says where the certificate is stored, and `configurations` is a handle to the mutating and validating
+    /// webhook configurations.
     pub async fn bind(
         config: WebhookConfig,
         source: Source,
@@ -66,7 +72,7 @@ impl Webhook {
         let listener = listen(config.webhook_listen)?;
         let probes = listen(config.probe_listen)?;
 
-        // Set before the probes are served: without any condition, the replica would be ready.
+        // A replica without readiness conditions counts as ready, so these must exist before the probes are served.
         readiness.require(CERTIFICATE, "no certificate yet");
         readiness.require(CA_BUNDLE, "not known to be in place yet");
 
@@ -86,12 +92,12 @@ impl Webhook {
         })
     }
 
-    /// Returns the task that creates and rotates the certificate, and updates `caBundle`. Only the leader runs it.
+    /// Returns the task that issues and rotates the certificate, for the leader to run.
     pub fn keeper(&self) -> Keeper {
         self.keeper.clone()
     }
 
-    /// Serves until `shutdown`, then drains. The certificate is only loaded here; [`Self::keeper`] creates it.
+    /// Serves reviews and health probes until `shutdown` completes, then drains as [`HttpsServer::serve`] describes.
     pub async fn serve(
         self,
         reviewer: Arc<dyn Reviewer>,
@@ -99,23 +105,23 @@ impl Webhook {
     ) -> Result<(), ServerError> {
         let metrics = Arc::clone(&self.keeper.metrics);
         let probes_router = probes::router(self.readiness.clone(), Arc::clone(&metrics));
-        let serving = Serving::default();
-        let follower = Follower {
+        let certificate = Serving::default();
+        let certificate_loader = Follower {
             keeper: self.keeper,
-            serving: serving.clone(),
+            serving: certificate.clone(),
             readiness: self.readiness.clone(),
         };
 
         let server = HttpsServer {
             listener: self.listener,
-            serving,
+            serving: certificate,
             limits: Limits::default(),
             drain: self.drain,
             metrics,
         };
         tokio::select! {
             result = server.serve(reviewer, self.readiness, shutdown) => result,
-            () = follower.run() => Ok(()),
+            () = certificate_loader.run() => Ok(()),
             result = serve_plain(self.probes, probes_router, Handle::new()) => {
                 result.map_err(ServerError::Serve)
             }
@@ -123,10 +129,11 @@ impl Webhook {
     }
 }
 
-/// The HTTPS server without certificate upkeep and probes.
+/// The HTTPS server alone, without the certificate tasks and the health probes.
 #[derive(Debug)]
 pub struct HttpsServer {
     pub listener: std::net::TcpListener,
+    /// The certificate that is presented to clients. Another task can replace it through a clone.
     pub serving: Serving,
     pub limits: Limits,
     /// Time to continue serving after the shutdown signal.
@@ -135,9 +142,11 @@ pub struct HttpsServer {
 }
 
 impl HttpsServer {
-    /// Serves until `shutdown`. During the drain, the server is not ready and asks clients to close their connections,
-    /// but still serves: API servers send requests until they see that the pod ends. After the drain, it accepts
-    /// nothing new and returns once the pending requests are answered.
+    /// Serves until `shutdown` completes, and then drains.
+    ///
+    /// API servers keep sending requests until they notice that the pod is terminating. So for the `drain` period the
+    /// server still responds, but fails its readiness probe and asks clients to close their connections. It then stops
+    /// accepting connections, and returns once the pending requests have finished or timed out.
     pub async fn serve(
         self,
         reviewer: Arc<dyn Reviewer>,
@@ -150,6 +159,7 @@ impl HttpsServer {
         let tls = RustlsConfig::from_config(Arc::new(self.serving.server_config()?));
         let timeouts = Timeouts {
             write: self.limits.answer_time,
+            // A partial write does not restart the timer, so a client gains no time by reading slowly.
             whole_write: true,
             lifetime: None,
         };
@@ -163,7 +173,9 @@ impl HttpsServer {
             .acceptor(acceptor)
             .handle(handle.clone())
             .first_request_timeout(self.limits.first_request)
-            .accept_error_handler(|client, error| debug!(?client, %error, "connection refused"))
+            .accept_error_handler(|client, error| {
+                debug!(?client, %error, "connection refused");
+            })
             .http1_only();
         server.http_builder().http1().header_read_timeout(self.limits.idle);
 
@@ -176,11 +188,11 @@ impl HttpsServer {
             handle.graceful_shutdown(Some(SHUTDOWN_TIMEOUT));
         };
 
-        let serving = server.serve(routes.into_make_service());
-        tokio::pin!(serving);
+        let running_server = server.serve(routes.into_make_service());
+        tokio::pin!(running_server);
         tokio::select! {
-            result = &mut serving => result,
-            () = drain => serving.await,
+            result = &mut running_server => result,
+            () = drain => running_server.await,
         }
         .map_err(ServerError::Serve)
     }

@@ -121,6 +121,7 @@ fn check_metadata_fields(metadata: &Value, path: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (name, value) in metadata.as_object().into_iter().flatten() {
         let problem = match (name.as_str(), value) {
+            // The entries of these maps are checked one by one below.
             ("labels" | "annotations", Value::Object(_)) => None,
             ("namespace", Value::String(text)) if !text.is_empty() && !is_dns_label(text) => Some(format!(
                 "{text:?} is not a valid namespace name: use lowercase letters, digits or hyphens, and start and end \
@@ -142,9 +143,9 @@ fn check_metadata_fields(metadata: &Value, path: &str) -> Vec<FieldError> {
     for map in ["labels", "annotations"] {
         for (name, value) in metadata[map].as_object().into_iter().flatten() {
             let field = format!("{path}.{map}[{name}]");
+            // An annotation's name is checked in lower case, because the API server ignores the case of its domain.
             if let Some(error) = require_string(&field, value) {
                 errors.push(error);
-            // The API server ignores the case of an annotation's domain.
             } else if map == "annotations" && !is_qualified(&name.to_lowercase()) {
                 errors.push(FieldError::invalid(field, not_qualified(name, "an annotation")));
             }
@@ -162,7 +163,9 @@ fn check_metadata_fields(metadata: &Value, path: &str) -> Vec<FieldError> {
     errors
 }
 
-/// Checks one field by deserialising it. `ObjectMeta` ignores an unknown field, so the result is then empty.
+/// Returns a message if a metadata field is unknown or has the wrong type.
+///
+/// The field is deserialised on its own. serde skips unknown fields, so an empty `ObjectMeta` reveals an unknown name.
 fn check_object_meta_field(name: &str, value: &Value) -> Option<String> {
     match ObjectMeta::deserialize(json!({ name: value })) {
         Ok(parsed) if parsed == ObjectMeta::default() && !value.is_null() => {

@@ -75,7 +75,7 @@ pub(crate) fn find_kustomization(directory: &Path) -> Option<PathBuf> {
 
 /// Runs `kubectl kustomize`, and returns the directory's name and the rendered manifests.
 pub(super) fn render_kustomization(directory: &Path) -> Result<(String, String), CheckError> {
-    // kubectl could interpret any other argument as a URL.
+    // Only a local kustomization is passed on, because kubectl could interpret anything else as a URL.
     if find_kustomization(directory).is_none() {
         return Err(read_error(
             directory,
@@ -136,14 +136,14 @@ fn read_text(source: impl Read, limit: u64) -> io::Result<String> {
 
 /// Parses a file as JSON or YAML, and returns its non-empty documents.
 pub(crate) fn parse_documents(file: &str, text: &str) -> Result<Vec<Value>, CheckError> {
-    // JSON is tried first, because a sequence of JSON objects is not valid YAML.
+    // JSON is tried first, because a sequence of JSON objects is not valid YAML. `Strict` rejects duplicate keys.
     let json = serde_json::Deserializer::from_str(text).into_iter();
     let json = json.map(|document| document.and_then(|Strict(document)| Value::deserialize(&document)));
     if let Ok(documents) = json.collect() {
         return Ok(documents);
     }
 
-    // The parser's defaults refuse the output of a large chart, and an anchor that a hundred objects use.
+    // The default limits would reject valid input, such as a large chart or an anchor that a hundred objects use.
     let budget = serde_saphyr::budget! {
         max_nodes: MAX_VALUES,
         max_documents: MAX_VALUES,
@@ -190,6 +190,7 @@ fn describe_exceeded_limit(error: &serde_saphyr::Error) -> Option<String> {
 fn describe_parse_error(error: &str, text: &str) -> String {
     let line = error.lines().next().unwrap_or_default();
     let line = line.strip_prefix("error: ").unwrap_or(line);
+    // Advice on parser options starts with ", set ". The user cannot change those options.
     let line = line.split(", set ").next().unwrap_or_default();
 
     if text.lines().any(|line| line.starts_with("NETWORK_PASSPHRASE")) {

@@ -1,4 +1,4 @@
-//! Warns if the [`JOIN`](labels::JOIN) label is misspelt or misplaced, or if its annotations are used without it.
+//! Warns if the `stellar.org/join` label is misspelt or misplaced, or if an annotation that needs the label lacks it.
 //!
 //! The label works only on a StatefulSet or its pod template. The webhook never sees most other objects, so the mistake
 //! would otherwise go unnoticed.
@@ -9,7 +9,7 @@ use crate::admission::join;
 use crate::kubernetes::names::edit_distance;
 use crate::labels;
 
-/// JSON pointers to the maps in which users may put the label.
+/// JSON pointers to the maps in which a user might put the label, rightly or by mistake.
 const SEARCHED_MAPS: [&str; 8] = [
     "/metadata/labels",
     "/metadata/annotations",
@@ -31,6 +31,7 @@ pub(super) fn is_user_managed(object: &Value) -> bool {
 /// the input has a correctly labelled StatefulSet (`has_user_managed_nodes`).
 pub(super) fn warning(object: &Value, has_user_managed_nodes: bool) -> Option<String> {
     let spec = &object["spec"];
+    // These fields identify a workload such as a Deployment, a CronJob, a Pod and a StellarNode, respectively.
     let runs_pods = ["template", "jobTemplate", "containers", "nodeType"]
         .iter()
         .any(|field| !spec[field].is_null());
@@ -42,7 +43,8 @@ pub(super) fn warning(object: &Value, has_user_managed_nodes: bool) -> Option<St
 }
 
 fn annotation_without_label(object: &Value) -> Option<String> {
-    // The pod of a user-managed node inherits these annotations from its template.
+    // The pod of a user-managed node inherits the annotations from its template, which is not a mistake. The webhook
+    // marks such pods with `stellar.org/joined`.
     if object["metadata"]["labels"][labels::JOINED].is_string() {
         return None;
     }
@@ -74,6 +76,7 @@ fn misplaced_join_label(object: &Value) -> Option<String> {
     })
 }
 
+/// Returns `true` for the join label with up to two typos. The webhook's own `stellar.org/joined` is not a typo.
 fn resembles_join_label(key: &str) -> bool {
     key != labels::JOINED && edit_distance(key, labels::JOIN, 2).is_some()
 }

@@ -1,6 +1,7 @@
 //! `stellar-operator check`: checks manifests against the rules of the webhook, without a cluster.
 //!
-//! Each object gets the webhook's additions, and is then validated against the CRD's schema and the webhook's rules.
+//! Each object is patched as the mutating webhook would patch it, and is then validated against the CRD's schema and the
+//! webhook's rules.
 //! The other objects in the input stand in for the cluster, so a duplicate seed is found here too.
 //!
 //! Because `check` sees all manifests at once, it also finds mistakes that the webhook cannot:
@@ -354,6 +355,7 @@ impl SourceObject<'_> {
             RuleSet::None => {
                 report.errors.extend(api_server::check_kind(&self.object));
                 report.warnings.extend(selectors::warning(self, objects));
+                // Such an object counts as checked only if one of these two checks has found something.
                 report.judged = !report.errors.is_empty() || !report.warnings.is_empty();
                 if !report.judged {
                     report.warnings.extend(foreign_group_warning(&self.object));
@@ -382,7 +384,7 @@ impl SourceObject<'_> {
     }
 }
 
-/// Applies the webhook's additions to `object`, and then its validation rules.
+/// Applies the mutating webhook's patch to `object`, validates the result, and adds the findings to `report`.
 fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) {
     let mutation = mutate(&Json::from(&*object), None, context);
     report.warnings.extend(mutation.warnings);
@@ -398,15 +400,21 @@ fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) {
 }
 
 impl Report {
-    /// Adds the remaining findings and limits their number. A placeholder error replaces other errors for its field.
-    fn finish(mut self, cross_checks: Verdict, unfilled: Vec<FieldError>) -> Self {
-        self.judged |= !unfilled.is_empty();
+    /// Adds the findings of the checks across objects and the errors about placeholders, and limits the total number.
+    ///
+    /// A field that still has a placeholder gets no other error, because its value is not meant to be valid yet.
+    fn finish(mut self, cross_checks: Verdict, placeholder_errors: Vec<FieldError>) -> Self {
+        self.judged |= !placeholder_errors.is_empty();
         self.warnings.extend(cross_checks.warnings);
 
         let mut errors = self.errors;
         errors.extend(cross_checks.errors);
-        errors.retain(|error| unfilled.iter().all(|placeholder| placeholder.field != error.field));
-        errors.extend(unfilled);
+        errors.retain(|error| {
+            placeholder_errors
+                .iter()
+                .all(|placeholder| placeholder.field != error.field)
+        });
+        errors.extend(placeholder_errors);
 
         Self {
             errors: bounded_errors(errors),
@@ -419,8 +427,9 @@ impl Report {
 /// Computes how many failures a validator's quorum set tolerates.
 fn tolerance(node: &Value, context: &Manifests) -> Option<Tolerance> {
     let spec: StellarNodeSpec = serde_json::from_value(node["spec"].clone()).ok()?;
-    let Some(quorum) = spec.validator_config.as_ref()?.quorum.as_ref() else {
-        // Without a declared key, the validator is assumed to be one of those that its set lists in its home domain.
+    let Some(generated_quorum) = spec.validator_config.as_ref()?.quorum.as_ref() else {
+        // The quorum set is written in the spec. The public key tells which entry is the validator itself. Without
+        // the annotation, `Tolerance::of` assumes that the validator is one of the entries for its home domain.
         let key = node["metadata"]["annotations"][labels::PUBLIC_KEY].as_str();
         return match key.and_then(|key| QuorumSet::of_validator(&spec, key.trim())) {
             Some(set) => Some(Tolerance::for_set(&set)),
@@ -433,7 +442,7 @@ fn tolerance(node: &Value, context: &Manifests) -> Option<Tolerance> {
     if !(1..=MAX_GENERATED_VALIDATORS).contains(&group.len()) {
         return None;
     }
-    Some(Tolerance::for_flat_set(group, quorum.percent()))
+    Some(Tolerance::for_flat_set(group, generated_quorum.percent()))
 }
 
 /// Warns about a StellarNode in another API group, which may be a typo.
@@ -460,8 +469,10 @@ fn check_api_version(node: &Value) -> Option<FieldError> {
 
 /// Adds the API server's errors to the webhook's `errors`, keeping the more helpful message for each field.
 ///
-/// The webhook's message normally wins. An "invalid value" error is dropped if the API server names a more specific
-/// field inside that value, or if the error only quotes the deserialiser and the API server reports the same field.
+/// The webhook's message normally wins. Its "invalid value" error gives way in two cases:
+///
+/// - The API server names a field inside that value, such as `spec.storage.size` instead of `spec.storage`.
+/// - The webhook's message only quotes a serde error, and the API server reports the same field.
 fn merge_errors(errors: &mut Vec<FieldError>, api_errors: Vec<FieldError>) {
     let api_fields: HashSet<&str> = api_errors.iter().map(|error| error.field.as_str()).collect();
     let mut parent_fields = HashSet::new();
@@ -471,6 +482,7 @@ fn merge_errors(errors: &mut Vec<FieldError>, api_errors: Vec<FieldError>) {
 
     errors.retain(|error| {
         let field = error.field.as_str();
+        // `FieldError` is a released type and cannot gain a marker, so the rules mark serde errors with this prefix.
         let is_from_deserialiser = error.message.starts_with(CANNOT_BE_READ);
         let has_better_error = parent_fields.contains(field) || (is_from_deserialiser && api_fields.contains(field));
         error.reason != Reason::FieldValueInvalid || !has_better_error

@@ -38,7 +38,7 @@ struct OrgMember {
     history: Option<String>,
 }
 
-/// Returns one verdict per object, in the same order. It is empty for anything but an active validator.
+/// Returns the errors and warnings for each object, in the same order. Only validators that are not suspended get any.
 pub(super) fn verdicts(objects: &[SourceObject<'_>]) -> Vec<Verdict> {
     let validators: Vec<_> = objects
         .iter()
@@ -102,6 +102,7 @@ impl<'a> Validator<'a> {
         }
     }
 
+    /// Checks the `[[VALIDATORS]]` entries that this validator's quorum set has for its own organisation.
     fn check_entries(&self, verdict: &mut Verdict) {
         let addresses = self.org_members.iter().filter_map(|member| member.address.as_deref());
         let archives = self.org_members.iter().filter_map(|member| member.history.as_deref());
@@ -130,11 +131,12 @@ impl<'a> Validator<'a> {
         }
     }
 
+    /// Reports a seed, archive or address that both validators use, and members that only `other` knows.
     fn compare(&self, other: &Self, verdict: &mut Verdict) {
         let name = format!("validator {} in {}", other.metadata("name"), other.source.file);
 
-        // The webhook's rules already compare Secret references and archives within a namespace. Two nodes with the
-        // same namespace and name must be meant for different clusters.
+        // Within one namespace of one cluster, the webhook's rules already report a shared Secret or archive, so those
+        // are not reported again here. Nodes with the same namespace and name must be meant for different clusters.
         let is_checked_by_webhook = self.metadata("namespace") == other.metadata("namespace")
             && self.metadata("name") != other.metadata("name");
         let shares_secret = is_checked_by_webhook && self.config.seed_source() == other.config.seed_source();
@@ -219,6 +221,7 @@ impl<'a> Validator<'a> {
         }
     }
 
+    /// Returns, for each remote archive, the words of its `put` command that identify the destination.
     fn archives(&self) -> impl Iterator<Item = Vec<&str>> {
         self.put_commands.iter().filter_map(|put| destination(put))
     }
@@ -237,7 +240,8 @@ impl<'a> Validator<'a> {
         }
 
         let missing: Vec<&str> = other.members().difference(&self.members()).copied().collect();
-        // A quorum set need not list its own validator. If that key is unknown, it may explain one missing key.
+        // A quorum set need not list its own validator. So if this validator's key is unknown, one of the keys that
+        // seem to be missing may be its own.
         let allowed_missing = usize::from(self.key.is_none());
         if missing.len() <= allowed_missing {
             return None;

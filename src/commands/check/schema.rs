@@ -17,17 +17,19 @@ use crate::kubernetes::names::edit_distance;
 /// Fields that the API server validates in its own way, or not at all on a create.
 const SKIPPED_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
 
-const UNKNOWN_FIELD: &str = "unknown field: kubectl rejects the field, and with other clients it is dropped; correct its spelling or remove \
-     it";
+const UNKNOWN_FIELD: &str = "unknown field: kubectl rejects the field, and with other clients it is dropped; correct \
+     its spelling or remove it";
 /// The largest edit distance at which a known field is suggested for an unknown field.
 const MAX_EDIT_DISTANCE: usize = 2;
-/// The shortest name that counts as similar to a name that it is a prefix of.
+/// Two names count as similar if one starts with the other, and the shorter name has at least this length.
 const MIN_PREFIX_LENGTH: usize = 8;
 /// How many levels are searched for a misplaced field. Three reach `spec.validatorConfig.peerPort`.
 const MAX_SEARCH_DEPTH: usize = 3;
 
-/// Removes nulls where the schema allows none, as the API server does before validation (apiextensions-apiserver,
-/// `PruneNonNullableNullsWithoutDefaults`; with a default, the default replaces the null).
+/// Removes each null field that the schema does not mark as nullable, as the API server does before validation.
+///
+/// This mirrors `PruneNonNullableNullsWithoutDefaults` in apiextensions-apiserver. Unlike the API server, it also
+/// removes a null field that has a default, instead of filling in that default.
 pub(crate) fn prune(schema: &JSONSchemaProps, value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -90,15 +92,15 @@ pub(crate) fn check(schema: &JSONSchemaProps, object: &Value) -> Vec<FieldError>
         .iter_mut()
         .filter(|error| error.reason == Reason::FieldValueForbidden)
     {
-        if let Some(hint) = hint(schema, &error.field) {
-            error.message = format!("unknown field{hint}");
+        if let Some(message) = suggest_correction(schema, &error.field) {
+            error.message = message;
         }
     }
     errors
 }
 
-/// Suggests a correction for an unknown field: a sibling with a similar name, or the same name under another parent.
-fn hint(root: &JSONSchemaProps, path: &str) -> Option<String> {
+/// Returns a message for an unknown field that suggests a similarly named sibling, or the same name elsewhere.
+fn suggest_correction(root: &JSONSchemaProps, path: &str) -> Option<String> {
     let (parent, name) = path.rsplit_once('.').unwrap_or(("", path));
     let known = schema_at(root, parent)?.properties.as_ref()?.keys();
 
@@ -112,13 +114,13 @@ fn hint(root: &JSONSchemaProps, path: &str) -> Option<String> {
             .map(|(_, candidate)| candidate.as_str())
             .collect();
         return Some(format!(
-            ": did you mean {}? kubectl rejects an unknown field, and with other clients it is dropped",
+            "unknown field: did you mean {}? kubectl rejects an unknown field, and with other clients it is dropped",
             nearest.join(" or ")
         ));
     }
 
     let correct_path = find_field_path(root, name, MAX_SEARCH_DEPTH)?;
-    Some(format!(" in this place: move it to {correct_path}"))
+    Some(format!("unknown field in this place: move it to {correct_path}"))
 }
 
 /// Returns how much two field names differ, or `None` if they are not similar.

@@ -1,7 +1,7 @@
 //! Finds StellarNodes that refer to a Secret which their pod will not be able to use.
 //!
-//! With `init --gitops`, the Secrets are a separate kustomization. An overlay that changes the namespace or the names
-//! of only one of the two leaves the pods without their Secrets.
+//! With `init --gitops`, the nodes and their Secrets are separate kustomizations. If an overlay changes the namespace or
+//! the names in only one kustomization, the pods no longer find their Secrets.
 //!
 //! A Secret that is merely absent from the input is not a problem, because Secrets are often managed elsewhere. It is
 //! reported only if the input shows that the user meant to supply it. The main evidence is the network ID, which `init`
@@ -29,6 +29,7 @@ const REFERENCE_FIELDS: [&str; 5] = [
 
 /// The Secrets in the input, and the objects from which a secret manager creates more.
 pub(super) struct SecretIndex<'a> {
+    /// Every object with "Secret" in its kind, such as a Secret, an ExternalSecret or a SealedSecret.
     providers: Vec<&'a SourceObject<'a>>,
     /// The Secrets that no StellarNode in the input refers to.
     unused: Vec<&'a SourceObject<'a>>,
@@ -64,6 +65,7 @@ impl<'a> SecretIndex<'a> {
                 continue;
             };
 
+            // SOPS and references to a secret manager get no warning, because other tools resolve them on deployment.
             if Concealment::detect_in_secret(&provider.object) == Some(Concealment::Ciphertext) {
                 verdict.warnings.push(format!(
                     "{field}: Secret {name} is encrypted, so its values were not checked: decrypt it before you apply it"
@@ -72,7 +74,9 @@ impl<'a> SecretIndex<'a> {
         }
     }
 
+    /// Reports a Secret that no object provides, if there is evidence that the user meant to include it in the input.
     fn check_absent_secret(&self, node: &SourceObject<'_>, field: &str, name: &str, verdict: &mut Verdict) {
+        // Look for a Secret of this network that an overlay has moved to another namespace, or has renamed.
         let misplaced = self
             .network_secrets(node)
             .filter(|secret| secret.name() == name || (self.is_unused(secret) && differ_by_affix(secret.name(), name)))
@@ -86,15 +90,15 @@ impl<'a> SecretIndex<'a> {
 
         if field == SEED_FIELD && self.should_contain_seed(node) {
             let message = format!(
-                "the input has Secrets of this network, but not {}: add it to secretGenerator, or correct the name. If \
-                 the Secret is managed elsewhere, pass its manifest too; it needs no values",
+                "the input has Secrets of this network, but not {}: add it to secretGenerator, or correct the name. \
+                 If the Secret is managed elsewhere, pass its manifest too; it needs no values",
                 describe_secret(name, node.namespace())
             );
             verdict.errors.push(FieldError::invalid(field, message));
             return;
         }
 
-        // Without a network ID, the equal name may be a coincidence.
+        // An unused Secret in another namespace may have the same name by coincidence, so this is only a warning.
         if let Some(secret) = self.unused.iter().find(|secret| secret.name() == name) {
             verdict
                 .warnings
@@ -106,6 +110,7 @@ impl<'a> SecretIndex<'a> {
         self.unused.iter().any(|unused| std::ptr::eq(*unused, secret))
     }
 
+    /// Returns the Secrets that have the node's network ID.
     fn network_secrets(&self, node: &SourceObject<'_>) -> impl Iterator<Item = &'a SourceObject<'a>> {
         self.providers
             .iter()
@@ -113,13 +118,15 @@ impl<'a> SecretIndex<'a> {
             .filter(move |secret| has_same_network_id(secret, node))
     }
 
+    /// Returns `true` if the input has related Secrets, which suggests that it should have the node's seed too.
     fn should_contain_seed(&self, node: &SourceObject<'_>) -> bool {
         let network = Network::parse(node.object["spec"]["network"].as_str().unwrap_or_default());
         if network.is_private() {
             return self.network_secrets(node).next().is_some();
         }
 
-        // The clusters of an organisation share one ID, but a user may have the Secrets of only some clusters.
+        // On a public network, all clusters of an organisation share one ID, and the user may have the Secrets of only
+        // some clusters. So a Secret counts only if this node uses it, or if no node does.
         let has_unused_secret = self.unused.iter().any(|secret| has_same_network_id(secret, node));
         let has_secret_of_cluster = self
             .network_secrets(node)

@@ -21,7 +21,9 @@ pub(super) struct Entry<'a> {
     pub(super) value: String,
 }
 
-/// Returns the decoded text entries of a Secret, or nothing for another kind. If a key repeats, the first entry wins.
+/// Returns the decoded text entries of a Secret, or nothing for another kind.
+///
+/// A key that is in both maps is returned twice. Its `stringData` entry, which takes precedence, comes first.
 pub(super) fn entries(object: &Value) -> impl Iterator<Item = Entry<'_>> {
     let maps: &[&'static str] = if object["kind"] == "Secret" { &DATA_FIELDS } else { &[] };
     maps.iter().flat_map(|&map| {
@@ -60,7 +62,7 @@ pub(super) fn find<'a>(node: &SourceObject<'_>, name: &str, objects: &'a [Source
 
     let secret = &source.object;
     let mut maps = DATA_FIELDS.iter().filter_map(|map| secret[map].as_object());
-    // An empty Secret is filled by another program.
+    // An empty Secret is assumed to be a stub that another program fills in.
     if maps.all(serde_json::Map::is_empty) || Concealment::detect_in_secret(secret).is_some() {
         return None;
     }

@@ -7,11 +7,15 @@ use crate::crd::{SeedSource, ValidatorConfig};
 use crate::kubernetes::field_error::FieldError;
 
 /// Returns an error if the pod would reject its seed. Suspended validators are checked too, before they are started.
-pub(super) fn error(node: &SourceObject<'_>, objects: &[SourceObject<'_>]) -> Option<FieldError> {
-    public_key(node, &node.node()?.spec.validator_config?, objects)?.err()
+pub(super) fn error(source: &SourceObject<'_>, objects: &[SourceObject<'_>]) -> Option<FieldError> {
+    let config = source.node()?.spec.validator_config?;
+    public_key(source, &config, objects)?.err()
 }
 
-/// Derives the validator's public key from its seed. Returns `None` if the input does not show the seed.
+/// Derives the validator's public key from its seed.
+///
+/// Returns `None` if the seed cannot be checked, for example because its Secret is encrypted or is not in the input.
+/// Returns an error if the Secret is readable but has no valid seed.
 pub(super) fn public_key(
     node: &SourceObject<'_>,
     config: &ValidatorConfig,

@@ -44,7 +44,8 @@ pub(super) fn warning(source: &SourceObject<'_>, objects: &[SourceObject<'_>]) -
         return None;
     }
 
-    // A Service may belong to a StellarNode that is not in the input, so unrelated files do not count.
+    // Find the intended node: the candidate whose pod lacks the fewest labels. A node in another file is a candidate
+    // only if the selector names it, because the selector may be meant for a node that is not in the input at all.
     let (node, missing) = neighbours
         .into_iter()
         .filter(|node| node.kind() == labels::KIND)
@@ -92,6 +93,8 @@ fn selects_pods_of(selector: &Selector, workload: &SourceObject<'_>) -> bool {
         "Pod" => workload.object["metadata"]["labels"].clone(),
         "StatefulSet" | "Deployment" | "DaemonSet" => {
             let mut pod_labels = workload.object["spec"]["template"]["metadata"]["labels"].clone();
+            // Kubernetes adds the pod-name label, so the template lacks it. A name such as `core-0` is assumed to be
+            // a pod of the workload `core`.
             let pod_name = selector.get(POD_NAME_LABEL).and_then(Value::as_str).unwrap_or_default();
             if pod_name
                 .rsplit_once('-')

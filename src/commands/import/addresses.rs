@@ -34,6 +34,8 @@ struct PodComparison<'a> {
 }
 
 /// Adds replacement objects and notes to `node`, and records in `old_objects` what the migration must delete.
+///
+/// The workload's *neighbours* are the other objects in its input file and namespace.
 pub(super) fn convert(workload: &Workload<'_>, node: &mut ImportedNode, old_objects: &mut OldObjects) {
     let pods = PodComparison::new(workload, node);
     let neighbours = workload.neighbours();
@@ -110,9 +112,11 @@ impl<'a> PodComparison<'a> {
             .iter()
             .any(|other| service_selects(service, &pod_labels(template_labels(other), None)));
         let is_replaced = name == node.name && service["spec"]["clusterIP"] == "None" && !is_shared;
+        // A Service with the name of the operator's headless Service is deleted too; see `check_dns_name`.
         let stays = !is_replaced && name != labels::headless_service_name(&node.name);
         let serves_archive = node.validator_field("history")["publish"] == "Volume";
 
+        // Each problem continues the sentence "the Service NAME ...".
         let mut problems = Vec::new();
         if stays && !service_selects(service, &self.new) {
             problems.push(self.describe_selector_fix(is_shared));
@@ -230,9 +234,12 @@ impl<'a> PodComparison<'a> {
         let stateful_set = Json::from(workload.object);
         let core = core_container::containers(&stateful_set)
             .find(|core| workload.core_index.as_ref().ok() == Some(&core.index));
-        if let Some([Ok(declared), _]) = core.map(|core| core_container::ports(&stateful_set, core))
-            && ![peer_port, core_container::DEFAULT_PEER_PORT.into()].contains(&declared.number.into())
-        {
+        let Some([Ok(declared), _command_port]) = core.map(|core| core_container::ports(&stateful_set, core)) else {
+            return;
+        };
+
+        // `ports` falls back to the default port if the pod declares none, so that value proves nothing.
+        if ![peer_port, core_container::DEFAULT_PEER_PORT.into()].contains(&declared.number.into()) {
             node.add_note(format!(
                 "the old pod declares the peer port {}, but its config has {peer_port}: set peerPort to the port that \
                  peers connect to",
@@ -242,7 +249,7 @@ impl<'a> PodComparison<'a> {
     }
 }
 
-/// Frees the name of the operator's headless Service, and warns if the pod's DNS name changes.
+/// Warns if the pod's DNS name changes, and marks an old Service for deletion if the operator needs its name.
 fn check_dns_name(
     workload: &Workload<'_>,
     neighbours: &[&Value],
@@ -296,6 +303,7 @@ fn replace_service(node: &mut ImportedNode, serves_archive: bool) {
 fn redirect_router(neighbours: &[&Value], node: &mut ImportedNode) -> Option<String> {
     let name = format!("{}-history-router-nginx", node.name);
     let config = find_object(neighbours, "ConfigMap", &name)?["data"]["default.conf"].as_str()?;
+    // The router addresses a pod as `NAME-$pod_index.SERVICE`. The new Service is not headless, so drop the pod's part.
     let config = config.replace(&format!("//{}-$pod_index.", node.name), "//");
     let data = json!({ "default.conf": config });
     node.objects

@@ -30,6 +30,7 @@ pub(super) fn convert(config: &mut Table, node: &mut ImportedNode) {
 
     let mut uses_aws = false;
     for command in archive_commands(config) {
+        // `move_local_archives` has already dealt with `get` commands that read a local directory.
         let is_already_handled = command.is_in_history_table && local_directory(command.text, "/{0}").is_some();
         if !is_already_handled {
             dependencies::check_command(&command.location, command.text, node);
@@ -41,7 +42,7 @@ pub(super) fn convert(config: &mut Table, node: &mut ImportedNode) {
     }
 
     publish_first_writable_archive(config, node);
-    if uses_aws && node.is_on_machine() {
+    if uses_aws && node.is_outside_kubernetes() {
         add_aws_placeholders(node);
     }
 }
@@ -106,6 +107,9 @@ fn validator_command(validator: &mut Value) -> Option<ArchiveCommand<'_>> {
 }
 
 /// Assigns a directory on the new volume to each archive that is written to a local directory.
+///
+/// The first such archive leaves the config, because the operator manages it through `publish: Volume`. Further archives
+/// stay in the config with rewritten commands. Each directory is added to `node.paths`, the list of data to move.
 fn move_local_archives(config: &mut Table, node: &mut ImportedNode) {
     let Some(Value::Table(archives)) = config.remove("HISTORY") else {
         return;
@@ -121,22 +125,20 @@ fn move_local_archives(config: &mut Table, node: &mut ImportedNode) {
 
         let write_directory = lost_directory(string_field(&archive, "put"), "/{1}", node);
         let read_directory = lost_directory(string_field(&archive, "get"), "/{0}", node);
-        match (write_directory, read_directory) {
-            (Some(path), _) if local_archives == 0 => {
-                local_archives = 1;
+        if let Some(path) = write_directory {
+            local_archives += 1;
+            if local_archives == 1 {
                 publish_on_volume(&name, path, node);
                 continue;
             }
-            (Some(path), _) => {
-                local_archives += 1;
-                let subdirectory = format!("{HISTORY_SUBDIR}-{local_archives}");
-                archive = local_archive_commands(&format!("{DATA_DIR}/{subdirectory}"));
-                node.paths.push((path, subdirectory));
-            }
-            (None, Some(path)) => node.add_note(format!(
+
+            let subdirectory = format!("{HISTORY_SUBDIR}-{local_archives}");
+            archive = local_archive_commands(&format!("{DATA_DIR}/{subdirectory}"));
+            node.paths.push((path, subdirectory));
+        } else if let Some(path) = read_directory {
+            node.add_note(format!(
                 "HISTORY.{name} reads {path}, which the new pod lacks: change the get command to download from a URL"
-            )),
-            (None, None) => {}
+            ));
         }
         kept.insert(name, archive);
     }
@@ -146,7 +148,7 @@ fn move_local_archives(config: &mut Table, node: &mut ImportedNode) {
 
 /// Returns the local directory that a command uses, unless the new pod mounts that directory too.
 fn lost_directory(command: Option<&str>, suffix: &str, node: &ImportedNode) -> Option<String> {
-    local_directory(command?, suffix).filter(|path| !node.keeps_path(path))
+    local_directory(command?, suffix).filter(|path| !node.new_pod_has_path(path))
 }
 
 /// Returns the directory before `suffix` if the command is a local copy: `/a` for `cp /a/{0} {1}` and `/{0}`.

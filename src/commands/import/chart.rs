@@ -49,9 +49,10 @@ pub(super) fn convert(input: &Input, workload: &Workload<'_>, config: Input) -> 
         input,
         name_of(object),
         workload.namespace,
-        Origin::Chart(OldObjects::default()),
+        Origin::Workload(OldObjects::default()),
     );
 
+    // Nothing can be converted without knowing which container runs stellar-core.
     if let Err(error) = &workload.core_index {
         return Err(node.error(&error.field, &error.message));
     }
@@ -73,7 +74,7 @@ pub(super) fn convert(input: &Input, workload: &Workload<'_>, config: Input) -> 
 
     let mut old_objects = workload.find_old_objects(&mut node)?;
     addresses::convert(workload, &mut node, &mut old_objects);
-    node.origin = Origin::Chart(old_objects);
+    node.origin = Origin::Workload(old_objects);
 
     Ok(node)
 }
@@ -107,7 +108,8 @@ impl Workload<'_> {
             }
         }
 
-        // An empty map turns off the default requests, which might not fit on the machine that has the volume.
+        // If the old pod had no `resources`, an empty map turns off the operator's default requests. Those might not
+        // fit on the machine that has the volume.
         node.spec["resources"] = node.take_field("resources").unwrap_or_else(|| json!({}));
     }
 
@@ -167,6 +169,7 @@ impl Workload<'_> {
             self.pod_name().as_deref(),
             &self.neighbours(),
         );
+        // The operator creates a ConfigMap of this name, so a mount of an old ConfigMap with that name cannot stay.
         let reserved_name = labels::config_map_name(&node.name);
         let config_mount = self.config.as_ref().map(|config| config.mount);
 
@@ -236,6 +239,8 @@ impl Workload<'_> {
                 );
             }
 
+            // The last migration step deletes a Helm release's old config, which may contain the seed, provided that
+            // nothing else needs the ConfigMap. A ConfigMap with the reserved name is already handled above.
             let is_obsolete = other_keys.is_empty()
                 && name != reserved_name
                 && !self.shares_config_map(name)

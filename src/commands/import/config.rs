@@ -44,12 +44,12 @@ pub(super) fn convert(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), 
     convert_seed(file, &mut config, node)?;
     convert_quorum(file, &mut config, node)?;
 
-    // The archives, the buckets and the database add the paths that the transfer has to move.
+    // These steps fill `node.paths` with the data to move, as pairs of old path and name on the new volume.
     archives::convert(&mut config, node);
     let bucket_directory = file.text("BUCKET_DIR_PATH").unwrap_or(BUCKETS);
     node.paths.push((bucket_directory.to_owned(), BUCKETS.to_owned()));
     convert_database(file, node)?;
-    if !node.is_on_machine() {
+    if !node.is_outside_kubernetes() {
         volumes::plan_transfer(node);
     }
 
@@ -57,6 +57,7 @@ pub(super) fn convert(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), 
     dependencies::check_config(&config, node);
     distribute_remaining_keys(config, node);
 
+    // The node's errors name its input file, so line numbers from a separate config file would be misleading.
     if file.input.name == node.input.name {
         record_source_lines(file, node);
     }
@@ -101,6 +102,7 @@ fn drop_unsupported_keys(file: &ConfigFile, config: &mut Table, node: &mut Impor
     }
 }
 
+/// Moves each remaining key to its own field, to `quorumSet` or to `coreConfig`. Drops keys that the operator manages.
 fn distribute_remaining_keys(config: Table, node: &mut ImportedNode) {
     let mut quorum = Table::new();
     let mut core = Table::new();
@@ -179,6 +181,7 @@ fn convert_seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) 
             // The config may refer to this node as `$name`, but the new pod calls itself `$self`. If another validator
             // already has the name `self`, the public key is used instead.
             if let Some(name) = name.filter(|name| *name != "self") {
+                // A name always ends a quoted string, as in `NAME="self"` or `"G... self"`.
                 let is_taken = core_config::write(config).contains("self\"");
                 core_config::substitute(
                     config,
@@ -230,6 +233,7 @@ fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode
     let is_watcher = is_complete_config && config.get("NODE_IS_VALIDATOR") != Some(&true.into());
     let has_home_domain = file.text("NODE_HOME_DOMAIN").is_some();
 
+    // Errors point at the key that defines the quorum set. With `HOME_DOMAINS` alone, the node trusts only itself.
     let key = if config.contains_key("QUORUM_SET") {
         "QUORUM_SET"
     } else if config.contains_key("VALIDATORS") {
@@ -251,38 +255,47 @@ fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode
     } else {
         imported::validator_quorum_set(config, public_key)
     };
-    let change = match [watcher_set, validator_set].map(|set| set.map(describe_thresholds)) {
-        [Some(old), Some(new)] if old != new => {
-            format!(
-                ". stellar-core adds the node to [[VALIDATORS]], so the threshold of the quorum set goes from \
-                     {old} to {new}"
-            )
-        }
-        _ => String::new(),
-    };
 
-    match (problem, is_watcher) {
-        (Some(problem), false) => return Err(file.error(key, None, problem)),
-        (Some(problem), true) => {
+    if is_watcher {
+        let change = describe_threshold_change(watcher_set, validator_set).unwrap_or_default();
+        if let Some(problem) = problem {
             let message = format!(
                 "this node only watches the network, and its config is invalid for a validator: {problem}{change}"
             );
             return Err(file.error(key, None, message));
         }
-        (None, true) => node.add_note(format!(
+
+        node.add_note(format!(
             "NODE_IS_VALIDATOR is not true, so the old node only watches the network. The new node will vote, and no \
              other node may vote with its seed{change}"
-        )),
-        (None, false) if key == "HOME_DOMAINS" => {
-            config.extend(toml::toml! { QUORUM_SET = { VALIDATORS = ["$self"] } });
-            node.add_note(
-                "the config lists no other validator, so the node trusts only itself: quorumSet now states this in a \
-                 [QUORUM_SET]",
-            );
-        }
-        (None, false) => {}
+        ));
+        return Ok(());
+    }
+
+    if let Some(problem) = problem {
+        return Err(file.error(key, None, problem));
+    }
+    if key == "HOME_DOMAINS" {
+        config.extend(toml::toml! { QUORUM_SET = { VALIDATORS = ["$self"] } });
+        node.add_note(
+            "the config lists no other validator, so the node trusts only itself: quorumSet now states this in a \
+             [QUORUM_SET]",
+        );
     }
     Ok(())
+}
+
+/// Returns a sentence to append to a message, if the thresholds change when a watcher becomes a validator.
+fn describe_threshold_change(watcher_set: Option<QuorumSet>, validator_set: Option<QuorumSet>) -> Option<String> {
+    let old = describe_thresholds(watcher_set?);
+    let new = describe_thresholds(validator_set?);
+    if old == new {
+        return None;
+    }
+
+    Some(format!(
+        ". stellar-core adds the node to [[VALIDATORS]], so the threshold of the quorum set goes from {old} to {new}"
+    ))
 }
 
 /// Formats the thresholds of a set and its inner sets, for example `2 of 2 (2 of 3, 3 of 5)`.
@@ -297,10 +310,11 @@ fn describe_thresholds(set: QuorumSet) -> String {
     }
 }
 
-/// Adds the `NODE_HOME_DOMAIN` that a validator needs, as a placeholder. Returns the resulting quorum set and problem.
+/// Adds a placeholder for the `NODE_HOME_DOMAIN` that a validator needs.
 ///
-/// If a listed domain is short of a validator, the node probably belongs there. Otherwise the placeholder gets its own
-/// entry in `HOME_DOMAINS`.
+/// Returns the quorum set that the node is expected to have, and the first error in that set. If a listed domain is
+/// short of a validator, the node probably belongs there, so the set is first evaluated with that domain. Otherwise the
+/// placeholder gets its own entry in `HOME_DOMAINS`.
 fn add_home_domain_placeholder(config: &mut Table, public_key: Option<&str>) -> (Option<QuorumSet>, Option<String>) {
     config.insert("NODE_HOME_DOMAIN".to_owned(), FILL_IN.into());
 
@@ -320,7 +334,7 @@ fn add_home_domain_placeholder(config: &mut Table, public_key: Option<&str>) -> 
         }
     }
 
-    // A higher quality needs three validators.
+    // stellar-core allows a quality above MEDIUM only for a domain with at least three validators.
     add_entry(
         config,
         "HOME_DOMAINS",
@@ -405,7 +419,7 @@ fn replace_local_host(keywords: &str, node: &mut ImportedNode) -> String {
         return keywords.to_owned();
     }
 
-    node.add_note(if node.is_on_machine() {
+    node.add_note(if node.is_outside_kubernetes() {
         "PostgreSQL runs on the old node's machine. Make the database reachable from the new pod, and set its host in \
          secrets/database.env"
     } else {
@@ -418,7 +432,7 @@ fn replace_local_host(keywords: &str, node: &mut ImportedNode) -> String {
     } else {
         String::new()
     };
-    // This misses a quoted host, which is harmless: libpq uses the last value of a keyword.
+    // Remove the old host. A quoted value is not matched, which is harmless: libpq uses the last value of a keyword.
     let other_keywords = format!(" {keywords} ").replace(&format!(" {host_key}={host} "), " ");
     format!("{}{password} {host_key}={FILL_IN}", other_keywords.trim())
 }

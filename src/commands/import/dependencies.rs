@@ -63,8 +63,9 @@ pub(super) fn check_command(location: &str, command: &str, node: &mut ImportedNo
             .iter()
             .find_map(|directory| program.strip_prefix(directory))
             .unwrap_or(program);
-        // A node that already runs in a pod keeps its image, and therefore its programs.
-        if node.is_on_machine() && !PROGRAMS_IN_IMAGE.contains(&name) {
+        // A node from outside Kubernetes moves to the official image, which may lack the program. A node that already
+        // runs in a pod keeps its image, so it can lose only a script or binary that was mounted.
+        if node.is_outside_kubernetes() && !PROGRAMS_IN_IMAGE.contains(&name) {
             node.add_note(format!(
                 "an archive needs {program} and its credentials in the pod: see docs/archives.md"
             ));
@@ -87,6 +88,7 @@ fn check_argument(location: &str, previous: &str, argument: &str, node: &mut Imp
         Some((option, value)) if !option.contains('/') => (option, value),
         _ => (previous, argument),
     };
+    // Reduce a value such as `file:///archive/{0}`, or curl's `@/etc/headers`, to its path.
     let before_placeholder = value.split('{').next().unwrap_or_default();
     let value = before_placeholder.trim_start_matches('@').trim_start_matches("file://");
 
@@ -108,9 +110,10 @@ fn check_argument(location: &str, previous: &str, argument: &str, node: &mut Imp
 
     let is_path =
         ["/", "./", "../", "~/"].iter().any(|start| value.starts_with(start)) || FILE_OPTIONS.contains(&option);
-    // A base64 key can begin with a slash, and must not be printed as a path.
+    // A base64 secret can begin with a slash, and must not be printed as a path. A dot or `/etc/` indicates a real path.
     let is_secret =
         has_password(&format!(" {previous} {argument} ")) && !value.contains('.') && !value.starts_with("/etc/");
+    // The import itself assigns the directories `history-2`, `history-3` and so on to additional local archives.
     let exists_in_pod = value == "/dev/null" || value.starts_with(&format!("{HISTORY_DIR}-"));
     if is_path && !is_secret && value.len() > 1 && !exists_in_pod {
         check_file(location, value, node);
@@ -161,19 +164,20 @@ pub(super) fn check_connection<'a>(value: impl Fn(&str) -> Option<&'a str>, node
     let has_credentials = ["password", "passfile", "sslcert"]
         .iter()
         .any(|keyword| value(keyword).is_some());
-    if node.is_on_machine() && !has_credentials {
+    if node.is_outside_kubernetes() && !has_credentials {
         node.add_note(
-            "DATABASE has no password: if that comes from ~/.pgpass or PGPASSWORD, add it to secrets/database.env",
+            "DATABASE has no password: if that comes from ~/.pgpass or PGPASSWORD, add it to \
+             secrets/database.env",
         );
     }
 }
 
 fn check_file(location: &str, path: &str, node: &mut ImportedNode) {
-    if node.keeps_path(path) {
+    if node.new_pod_has_path(path) {
         return;
     }
 
-    let caveat = if node.is_on_machine() {
+    let caveat = if node.is_outside_kubernetes() {
         ""
     } else {
         " unless the image has it"
@@ -192,12 +196,12 @@ fn check_address(location: &str, address: &str, node: &mut ImportedNode) {
 }
 
 pub(super) fn check_host(location: &str, name: &str, node: &mut ImportedNode) {
-    let is_short = !name.contains(['.', ':']) || name.ends_with(".docker.internal");
+    let needs_local_dns = !name.contains(['.', ':']) || name.ends_with(".docker.internal");
     if is_local(name) {
         node.add_note(format!(
             "{location} names {name}, which will be the new pod itself: use an address that is reachable from the pod"
         ));
-    } else if is_short && node.is_on_machine() {
+    } else if needs_local_dns && node.is_outside_kubernetes() {
         node.add_note(format!(
             "{location} names the host {name}: check that the cluster resolves it, or use its fully qualified name"
         ));

@@ -62,12 +62,16 @@ impl Input {
         let first = lines
             .find(|line| !line.is_empty() && !line.starts_with('#'))
             .unwrap_or_default();
-        first.starts_with(['{', '-', '%']) || first.matches([':', '=', '[']).next() == Some(":")
+
+        // YAML has `key: value`, whereas TOML has `KEY = value` or `[TABLE]`.
+        let first_separator = first.matches([':', '=', '[']).next();
+        first.starts_with(['{', '-', '%']) || first_separator == Some(":")
     }
 
     /// Creates the input for a config that is embedded in this file, such as a value in a ConfigMap.
     ///
-    /// If the config appears as a literal block, errors use this file's line numbers. Otherwise they use `description`.
+    /// If the config's lines appear in this file unchanged apart from indentation, errors use this file's line numbers.
+    /// Otherwise, errors name the config by `description`, and count lines from the start of the config.
     pub(super) fn embedded(&self, description: &str, text: &str) -> Self {
         match trim_lines(&self.text).split_once(&trim_lines(text.trim_end())) {
             Some((before, _)) => Self {

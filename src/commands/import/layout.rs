@@ -17,7 +17,7 @@ use crate::labels;
 
 const BASE_DIR: &str = "base";
 const NODE_FILE: &str = "node.yaml";
-/// The image of the pod that receives files from a machine.
+/// The image of the helper pod that receives the files of a node from outside Kubernetes.
 const SHELL_IMAGE: &str = "busybox:1.37";
 /// The settings that the helper pod copies from the node, so that it can run wherever the node can.
 const PLACEMENT_FIELDS: [&str; 5] = [
@@ -157,7 +157,7 @@ fn add_secret_files(node: &ImportedNode, files: &mut Vec<(String, String)>) -> V
 
 /// Returns `true` if the node needs a new public address, because peers on the internet dialled the old machine.
 pub(super) fn has_load_balancer(node: &ImportedNode) -> bool {
-    node.is_on_machine() && !node.network().is_private()
+    node.is_outside_kubernetes() && !node.network().is_private()
 }
 
 fn load_balancer(node: &ImportedNode) -> String {
@@ -170,8 +170,12 @@ fn load_balancer(node: &ImportedNode) -> String {
 }
 
 /// Returns the files in `move/`: a PVC template, a helper pod, and the script that moves the data.
+///
+/// A node from outside Kubernetes gets `copy.sh`, which uploads its files to a new volume. Any other node gets
+/// `rename.sh`, which arranges the files of its old PVCs on the volume that the new pod will mount.
 fn migration_files(node: &ImportedNode) -> Vec<(String, String)> {
-    let paths = if node.is_on_machine() {
+    // Each pair is an old path and its name on the new volume.
+    let paths = if node.is_outside_kubernetes() {
         &node.paths
     } else {
         &node.transfer.moves
@@ -184,7 +188,7 @@ fn migration_files(node: &ImportedNode) -> Vec<(String, String)> {
         templates.push(("claim.template", include_str!("templates/new-claim.template")));
     }
     if !paths.is_empty() {
-        if node.is_on_machine() {
+        if node.is_outside_kubernetes() {
             templates.push(("copy.sh", include_str!("templates/copy.sh")));
         } else {
             templates.push(("rename.sh", include_str!("templates/rename.sh")));
@@ -223,7 +227,7 @@ fn migration_files(node: &ImportedNode) -> Vec<(String, String)> {
 }
 
 fn helper_image(node: &ImportedNode) -> String {
-    if node.is_on_machine() {
+    if node.is_outside_kubernetes() {
         return SHELL_IMAGE.to_owned();
     }
 
@@ -233,7 +237,7 @@ fn helper_image(node: &ImportedNode) -> String {
     format!("{image}:{version}")
 }
 
-/// Returns shell lines that call the function named by `$1` with each old and new path.
+/// Returns the body of the scripts' `each` function: a line `"$1" OLD NEW` per path, where `$1` is a callback.
 fn script_calls(paths: &[(String, String)]) -> String {
     let lines = paths
         .iter()

@@ -3,6 +3,9 @@
 //! The command works on files and never contacts a cluster. Each volume, port, address, file and program of an old node
 //! is either carried over, or reported to the user before the step that stops the node.
 //!
+//! There are three sources: the `stellar-core.cfg` of a node outside Kubernetes, a *workload* (a StatefulSet or
+//! Deployment), and a StellarNode of Stellar-K8s, which is another operator with a resource of the same name.
+//!
 //! | module | purpose |
 //! |---|---|
 //! | `input`, `reader` | read a `stellar-core.cfg` or `stellar.toml`, also for `init --trust` |
@@ -91,7 +94,7 @@ pub(crate) enum ImportError {
     Input(#[from] InputError),
     #[error(
         "{0} has no stellar-core.cfg to apply to, and a node imported from manifests keeps its name and version: \
-             remove the flag"
+         remove the flag"
     )]
     UnusedFlag(&'static str),
     #[error("failed to serialise a manifest as YAML")]
@@ -151,7 +154,7 @@ impl ImportArgs {
             nodes.extend(self.import_manifests(input, &mut core_configs)?);
         }
 
-        // Each config that no workload has used describes a node on a machine.
+        // Each config that was not paired with a workload describes a node outside Kubernetes.
         if self.name.len() > core_configs.len() {
             return Err(ImportError::UnusedFlag("--name"));
         }
@@ -159,9 +162,10 @@ impl ImportArgs {
             return Err(ImportError::UnusedFlag("--core-version"));
         }
         for (index, file) in core_configs.into_iter().enumerate() {
-            nodes.push(self.import_machine(file, self.name.get(index), &configs)?);
+            nodes.push(self.import_standalone_config(file, self.name.get(index), &configs)?);
         }
 
+        // Any other kind of input has produced a node or an error by now, so only stellar.toml files can be left.
         if nodes.is_empty()
             && let Some(stellar_toml) = configs.first()
         {
@@ -173,7 +177,7 @@ impl ImportArgs {
     }
 
     /// Converts a node that runs outside Kubernetes. The other `configs` may list its name and address.
-    fn import_machine(
+    fn import_standalone_config(
         &self,
         file: &ConfigFile,
         name: Option<&String>,
@@ -183,7 +187,12 @@ impl ImportArgs {
         let name = name.cloned().unwrap_or_else(|| organisation::default_name(file, entry));
         let address = entry.and_then(|entry| Some(entry.get("ADDRESS")?.as_str()?.to_owned()));
 
-        let mut node = ImportedNode::new(&file.input, &name, &self.namespace, Origin::Machine { address });
+        let mut node = ImportedNode::new(
+            &file.input,
+            &name,
+            &self.namespace,
+            Origin::OutsideKubernetes { address },
+        );
         node.spec = json!({ "nodeType": "Validator", "version": self.core_version() });
         node.spec["storage"] = json!({ "size": "100Gi", "storageClass": FILL_IN });
         config::convert(file, &mut node)?;
@@ -206,6 +215,7 @@ impl ImportArgs {
         configs: &mut Vec<&ConfigFile>,
     ) -> Result<Vec<ImportedNode>, ImportError> {
         let documents = parse_documents(&input.name, &input.text).map_err(ImportError::Read)?;
+        // `without_additions` removes what this operator's webhook has injected into a user-managed StatefulSet.
         let objects: Vec<Value> = documents
             .into_iter()
             .flat_map(flatten_list)
@@ -230,10 +240,13 @@ impl ImportArgs {
                 without_config.push(workload);
             }
         }
+
+        // A sole workload is assumed to be the node. Among several, unrelated workloads such as nginx are ignored.
         if without_config.len() + nodes.len() > 1 {
             without_config.retain(Workload::seems_to_run_core);
         }
 
+        // If anything was converted, the skipped workloads are only mentioned, in the notes of the first node.
         if let Some(first) = nodes.first_mut() {
             for workload in &without_config {
                 first
@@ -243,6 +256,7 @@ impl ImportArgs {
             return Ok(nodes);
         }
 
+        // Otherwise the config has to come from a separate file, and the pairing must be unambiguous.
         match (&without_config[..], &configs[..]) {
             ([workload], [config]) => {
                 nodes.push(chart::convert(input, workload, config.input.clone())?);

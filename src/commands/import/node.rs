@@ -19,9 +19,9 @@ use crate::labels;
 #[derive(Debug)]
 pub(super) enum Origin {
     /// Outside Kubernetes. Only the config is known, and perhaps the address under which other configs list the node.
-    Machine { address: Option<String> },
+    OutsideKubernetes { address: Option<String> },
     /// In a StatefulSet or Deployment, such as that of SDF's Helm chart.
-    Chart(OldObjects),
+    Workload(OldObjects),
     /// Under the Stellar-K8s operator.
     StellarK8s,
 }
@@ -73,10 +73,13 @@ pub(super) struct ImportedNode {
     pub(super) labels: BTreeMap<String, Value>,
     pub(super) spec: Value,
     pub(super) public_key: Option<String>,
+    /// The keys and values of each Secret to generate.
     pub(super) secrets: BTreeMap<SecretKind, BTreeMap<String, String>>,
     /// Other manifests to write, such as a replacement Service.
     pub(super) objects: Vec<Value>,
+    /// The volumes of the old pod.
     pub(super) volumes: OldVolumes,
+    /// The plan for moving `paths` from the old pod's volumes to the new pod's volume.
     pub(super) transfer: Transfer,
     /// The old path of each file or directory to move, and its name on the new volume. The main database comes last.
     pub(super) paths: Vec<(String, String)>,
@@ -86,7 +89,7 @@ pub(super) struct ImportedNode {
     pub(super) dropped: BTreeMap<String, Vec<String>>,
     /// Warnings and advice to print for the user.
     pub(super) notes: Vec<String>,
-    /// The spec of the old pod as JSON. No new Secret may take a name that it uses.
+    /// The spec of the old pod as JSON. It is searched for names, so that a new Secret cannot replace an old Secret.
     pub(super) old_pod_json: String,
     /// The node's output subdirectory with a trailing `/`, or empty if only one node is imported.
     pub(super) directory: String,
@@ -131,8 +134,8 @@ impl ImportedNode {
         self.spec["nodeType"] == "Validator"
     }
 
-    pub(super) fn is_on_machine(&self) -> bool {
-        matches!(self.origin, Origin::Machine { .. })
+    pub(super) fn is_outside_kubernetes(&self) -> bool {
+        matches!(self.origin, Origin::OutsideKubernetes { .. })
     }
 
     pub(super) fn network(&self) -> Network {
@@ -219,7 +222,7 @@ impl ImportedNode {
     }
 
     /// Returns `true` if the new pod will find the same files at `path`. An `emptyDir` loses its content.
-    pub(super) fn keeps_path(&self, path: &str) -> bool {
+    pub(super) fn new_pod_has_path(&self, path: &str) -> bool {
         self.find_mounted_volume(path)
             .is_some_and(|(volume, _)| volume.get("emptyDir").is_none())
     }

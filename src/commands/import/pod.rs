@@ -23,19 +23,10 @@ pub(super) fn remove_unsupported_settings(node: &mut ImportedNode) {
     }
 
     for mount in array_items(&node.take_field("volumeMounts").unwrap_or_default()) {
-        let reason = if find_by_name(&node.spec["volumes"], &mount["name"]).is_none() {
-            "the mounted volume is not carried over"
-        } else if mount["mountPath"]
-            .as_str()
-            .and_then(overlapping_operator_mount)
-            .is_some()
-        {
-            "the operator mounts that path; if stellar-core needs these files, use another path in spec.volumeMounts"
-        } else {
-            node.add_to_list("volumeMounts", mount.clone());
-            continue;
-        };
-        node.record_dropped(format!("the mount at {}", mount["mountPath"]), reason);
+        match mount_drop_reason(mount, &node.spec["volumes"]) {
+            Some(reason) => node.record_dropped(format!("the mount at {}", mount["mountPath"]), reason),
+            None => node.add_to_list("volumeMounts", mount.clone()),
+        }
     }
 
     for name in RESERVED_NAMES {
@@ -51,6 +42,23 @@ pub(super) fn remove_unsupported_settings(node: &mut ImportedNode) {
     }
 
     passwords::hide_variables(node);
+}
+
+/// Returns the reason why a mount cannot be carried over, or `None` if the mount can stay.
+fn mount_drop_reason(mount: &Value, kept_volumes: &Value) -> Option<&'static str> {
+    if find_by_name(kept_volumes, &mount["name"]).is_none() {
+        return Some("the mounted volume is not carried over");
+    }
+    if mount["mountPath"]
+        .as_str()
+        .and_then(overlapping_operator_mount)
+        .is_some()
+    {
+        return Some(
+            "the operator mounts that path; if stellar-core needs these files, use another path in spec.volumeMounts",
+        );
+    }
+    None
 }
 
 /// Renames a volume whose name the operator reserves, along with its mounts. `parent` is the spec or a sidecar.

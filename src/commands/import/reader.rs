@@ -12,7 +12,7 @@ use crate::util::text::plain;
 
 /// Keys that only a stellar.toml has.
 const STELLAR_TOML_KEYS: [&str; 5] = ["DOCUMENTATION", "ACCOUNTS", "PRINCIPALS", "CURRENCIES", "VERSION"];
-/// Maps a validator's keys in a `stellar.toml` to those in a `stellar-core.cfg`. The first match for a key wins.
+/// Maps a validator's keys in a `stellar.toml` to those in a `stellar-core.cfg`. `ALIAS` wins over `DISPLAY_NAME`.
 const VALIDATOR_KEY_MAPPING: [(&str, &str); 5] = [
     ("ALIAS", "NAME"),
     ("DISPLAY_NAME", "NAME"),
@@ -34,7 +34,9 @@ pub(crate) struct ConfigFile {
 }
 
 impl ConfigFile {
+    /// Parses `input`, and checks each key against the stellar-core release that `version` identifies.
     pub(crate) fn read(input: Input, version: Keys) -> Result<Self, InputError> {
+        // A config that does not start at the top of its file is embedded in a manifest, such as a ConfigMap.
         let (subject, line) = match input.lines_before {
             0 => ("the file", None),
             _ => ("the config that begins here", Some(1)),

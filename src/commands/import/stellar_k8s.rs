@@ -31,7 +31,7 @@ pub(super) fn convert(input: &Input, object: &Value, namespace: &str) -> Result<
     }
     node.merge(&object["spec"]);
 
-    // Only this operator has these fields.
+    // Stellar-K8s has none of these fields, so a manifest that sets one is already written for stellar-operator.
     if ["coreConfig", "quorum", "history", "homeDomain"]
         .iter()
         .any(|field| is_set(node.validator_field(field)))
@@ -194,6 +194,7 @@ fn convert_validator(node: &mut ImportedNode) -> Result<(), InputError> {
         None => {}
     }
 
+    // With `vlSource`, the quorum set comes from a remote list, which an offline import cannot read.
     let has_remote_quorum_set = node.take_field("validatorConfig.vlSource").is_some();
     pod::remove_unsupported_settings(node);
     config::convert(&file, node)?;
@@ -246,6 +247,7 @@ fn take_embedded_config(field: &str, node: &mut ImportedNode) -> Result<ConfigFi
     ConfigFile::read(input, node.config_keys())
 }
 
+/// Converts the seed's source. If it has no equivalent, the seed stays unset and `config::convert` handles it later.
 fn convert_seed(node: &mut ImportedNode) {
     let source = node.take_field("validatorConfig.seedSecretSource").unwrap_or_default();
     let key_source = node.take_field("validatorConfig.keySource").unwrap_or_default();
@@ -327,6 +329,7 @@ fn convert_consumer(node: &mut ImportedNode) {
         "the pod has its own captive core",
     );
 
+    // Only testnet and private networks have default validators for a captive core to trust.
     let network = node.network();
     let captive_config = node.spec[block]["captiveCoreConfig"].as_str().unwrap_or_default();
     if !network.is_private() && !network.is_testnet() && !core_config::names_validators(captive_config) {

@@ -40,7 +40,11 @@ pub(super) fn render(root: &str, nodes: &[ImportedNode], files: &[(String, Strin
     let is_from_stellar_k8s = nodes.iter().any(|node| matches!(node.origin, Origin::StellarK8s));
     text += &format!(
         "\n{}\n",
-        section(if is_from_stellar_k8s { "retire" } else { "install" })
+        section(if is_from_stellar_k8s {
+            "replace old operator"
+        } else {
+            "install"
+        })
     );
 
     for node in nodes {
@@ -96,6 +100,8 @@ fn placeholders(root: &str, files: &[(String, String)]) -> Vec<String> {
 
 /// Returns the template section of each step in order, and whether the step applies to this node.
 fn sections(node: &ImportedNode, old_objects: &OldObjects) -> Vec<(&'static str, bool)> {
+    // The new pod either takes over the volume of an old PVC, or gets a new volume. Its PVC has a fixed name, so a
+    // reused volume whose PVC has another name must be bound to a new PVC.
     let reused_pvc = node.transfer.reused_pvc.as_ref();
     let has_moves = !node.transfer.moves.is_empty();
     let has_volume = reused_pvc.is_some() || has_moves;
@@ -103,45 +109,51 @@ fn sections(node: &ImportedNode, old_objects: &OldObjects) -> Vec<(&'static str,
 
     vec![
         ("check", true),
-        ("prepare", node.is_on_machine()),
-        ("copy", node.is_on_machine()),
-        ("ask helm", matches!(old_objects.helm, Some(HelmRelease::Unnamed))),
-        ("keep", !node.volumes.pvcs.is_empty()),
-        ("stop", !node.is_on_machine()),
-        ("bind", needs_rebinding),
-        ("create", reused_pvc.is_none() && has_moves),
-        ("rename", has_moves),
+        ("prepare", node.is_outside_kubernetes()),
+        ("copy", node.is_outside_kubernetes()),
+        (
+            "find helm release",
+            matches!(old_objects.helm, Some(HelmRelease::Unnamed)),
+        ),
+        ("protect volumes", !node.volumes.pvcs.is_empty()),
+        ("stop", !node.is_outside_kubernetes()),
+        ("rebind volume", needs_rebinding),
+        ("create volume", reused_pvc.is_none() && has_moves),
+        ("move files", has_moves),
         ("start", !has_volume),
         ("start on volume", has_volume),
-        ("address", has_load_balancer(node)),
-        ("expose", node.is_on_machine() && !has_load_balancer(node)),
-        ("router", old_objects.router.is_some()),
+        ("update dns", has_load_balancer(node)),
+        ("expose", node.is_outside_kubernetes() && !has_load_balancer(node)),
+        ("restart archive router", old_objects.router.is_some()),
         ("wait", node.is_validator()),
-        ("forget", old_objects.helm.is_some()),
-        ("old config", old_objects.config_map.is_some()),
+        ("delete helm record", old_objects.helm.is_some()),
+        ("delete old config", old_objects.config_map.is_some()),
     ]
 }
 
+/// Renders the migration steps of one node.
 fn steps(node: &ImportedNode, directory: &str) -> Vec<String> {
+    // Only an imported workload names its old objects. Stellar-K8s names them after the node: a StatefulSet for a
+    // validator, and otherwise a Deployment. The steps for a node outside Kubernetes do not use them.
     let default_objects = OldObjects::new(&node.name, node.is_validator().then(|| labels::pod_name(&node.name)));
     let old_objects = match &node.origin {
-        Origin::Chart(old_objects) => old_objects,
-        Origin::Machine { .. } | Origin::StellarK8s => &default_objects,
+        Origin::Workload(old_objects) => old_objects,
+        Origin::OutsideKubernetes { .. } | Origin::StellarK8s => &default_objects,
     };
 
     let mut values = substitutions(node, old_objects);
     values.push(("{directory}", directory.to_owned()));
 
     // These values are themselves built from template sections.
-    let forget = match old_objects.helm {
+    let helm_section = match old_objects.helm {
         Some(HelmRelease::Named { .. }) => "known release",
-        Some(HelmRelease::Unnamed) | None => "asked release",
+        Some(HelmRelease::Unnamed) | None => "looked-up release",
     };
     values.extend([
         ("{retain}", retain_commands(node, &values)),
         ("{delete}", delete_commands(node, old_objects, &values)),
         ("{resume}", fill_section("resume", &values)),
-        ("{forget}", fill_section(forget, &values)),
+        ("{delete_helm_record}", fill_section(helm_section, &values)),
     ]);
 
     fill_applicable_sections(sections(node, old_objects), &values)
@@ -156,13 +168,13 @@ fn substitutions(node: &ImportedNode, old_objects: &OldObjects) -> Vec<Substitut
         .pod
         .as_ref()
         .map_or_else(|| old_objects.workload.clone(), |pod| format!("pod/{pod}"));
-    let old: Vec<_> = [&pod]
+    let objects_to_delete: Vec<_> = [&pod]
         .into_iter()
         .chain(&old_objects.replaced)
         .map(|object| shell_word(object))
         .collect();
     let pvcs: Vec<_> = node.volumes.pvcs.iter().map(|pvc| shell_word(&pvc.name)).collect();
-    let loss = match &node.transfer.left_behind[..] {
+    let data_loss_warning = match &node.transfer.left_behind[..] {
         [] => String::new(),
         left => format!(
             ". NO STEP MOVES {}, so first save what you need",
@@ -177,9 +189,9 @@ fn substitutions(node: &ImportedNode, old_objects: &OldObjects) -> Vec<Substitut
         ("{namespace}", shell_word(&node.namespace)),
         ("{claim}", labels::pod_claim_name(&node.name)),
         ("{claims}", pvcs.join(", ")),
-        ("{old}", old.join(" ")),
+        ("{old}", objects_to_delete.join(" ")),
         ("{pod}", pod),
-        ("{loss}", loss),
+        ("{loss}", data_loss_warning),
     ];
 
     for (placeholder, name) in [
@@ -197,7 +209,7 @@ fn substitutions(node: &ImportedNode, old_objects: &OldObjects) -> Vec<Substitut
             ("{release_namespace}", shell_word(namespace)),
         ]);
     }
-    if let Origin::Machine { address } = &node.origin {
+    if let Origin::OutsideKubernetes { address } = &node.origin {
         values.push(("{address}", plain(address.as_deref().unwrap_or("its DNS name"))));
     }
 
@@ -211,12 +223,13 @@ fn retain_commands(node: &ImportedNode, values: &[Substitution]) -> String {
         let values = [values, &[("{each_claim}", shell_word(&pvc.name))]].concat();
         commands.push(fill_section("retain", &values));
         if pvc.is_ephemeral {
+            // The pod owns an ephemeral PVC, which would be deleted with the pod.
             commands.push(fill_section("disown", &values));
         }
     }
 
     if node.transfer.reused_pvc.is_some() {
-        commands.push(fill_section("reserve", values));
+        commands.push(fill_section("create new pvc", values));
     }
     commands.join(AND)
 }
@@ -227,9 +240,10 @@ fn retain_commands(node: &ImportedNode, values: &[Substitution]) -> String {
 fn delete_commands(node: &ImportedNode, old_objects: &OldObjects, values: &[Substitution]) -> String {
     let is_from_stellar_k8s = matches!(node.origin, Origin::StellarK8s);
     let parts = [
-        // A wrong namespace normally fails at the PVC commands. Without PVCs, this lookup fails instead.
+        // The deletions ignore missing objects, so an earlier command has to catch a wrong namespace. The commands
+        // that protect the PVCs normally do that. Without PVCs, the workload is looked up instead.
         ("find", node.volumes.pvcs.is_empty()),
-        ("retired", is_from_stellar_k8s),
+        ("confirm old node is deleted", is_from_stellar_k8s),
         ("orphan", old_objects.pod.is_some()),
         ("delete", true),
         ("delete leftovers", is_from_stellar_k8s),

@@ -69,6 +69,7 @@ impl Pvc {
             .flat_map(|other| array_items(&pod_spec(other)["volumes"]))
             .any(|other| pvc_name(other) == Some(name));
         let allows_many_writers = array_items(&spec["accessModes"]).contains(&json!("ReadWriteMany"));
+        // A pod that uses only subdirectories suggests that the rest of the volume belongs to someone else.
         let mounts_only_sub_paths = array_items(&core["volumeMounts"])
             .iter()
             .filter(|mount| mount["name"] == volume["name"])
@@ -81,9 +82,11 @@ impl Pvc {
     }
 }
 
+/// The storage of the old pod.
 #[derive(Debug, Default)]
 pub(super) struct OldVolumes {
     pub(super) pvcs: Vec<Pvc>,
+    /// The `volumes` list of the pod spec.
     volumes: Value,
     /// The container of stellar-core.
     core: Value,
@@ -111,6 +114,8 @@ struct Location<'a> {
 
 impl OldVolumes {
     /// Collects the PVCs of a workload. `pod_name` is `None` for a Deployment.
+    ///
+    /// `core` is the stellar-core container, and `neighbours` are the input's other objects in the same namespace.
     pub(super) fn new(workload: &Value, core: &Value, pod_name: Option<&str>, neighbours: &[&Value]) -> Self {
         let mut pvcs = Vec::new();
         for template in array_items(&workload["spec"]["volumeClaimTemplates"]) {
@@ -167,6 +172,7 @@ impl OldVolumes {
             return Err("is not on a volume, and will be lost with the old pod".to_owned());
         };
 
+        // Besides `name`, a volume has one field, which gives its type. Kubernetes defaults to `emptyDir`.
         let fields = find_by_name(&self.volumes, &mount["name"]).and_then(Value::as_object);
         let kind = fields.and_then(|fields| fields.keys().find(|key| *key != "name"));
         let kind = kind.map_or("emptyDir", String::as_str);
@@ -206,21 +212,24 @@ fn normalise(path: &Path) -> PathBuf {
 }
 
 /// Sets `node.transfer`, and adds a note for each path and PVC that stays behind.
+///
+/// The input is `node.paths`, which pairs each path in the old container with its name on the new volume.
 pub(super) fn plan_transfer(node: &mut ImportedNode) {
     let volumes = &node.volumes;
     let new_pvc_name = labels::pod_claim_name(&node.name);
 
     // The new pod refuses to start on a partial ledger, so nothing moves unless the whole ledger is on PVCs.
     let mut ledger_paths = node.paths.iter().filter(|(_, new)| new == BUCKETS || new == DATABASE);
-    let has_ledger = ledger_paths.all(|(old, _)| volumes.locate(old).is_ok());
+    let is_ledger_on_pvcs = ledger_paths.all(|(old, _)| volumes.locate(old).is_ok());
     let mut located = Vec::new();
     for (old, new) in &node.paths {
-        if has_ledger && let Ok(location) = volumes.locate(old) {
+        if is_ledger_on_pvcs && let Ok(location) = volumes.locate(old) {
             located.push((location, new.as_str()));
         }
     }
 
-    // If a PVC already has the new name, the new pod will mount it regardless of its content.
+    // Choose the PVC to reuse. A PVC that already has the new name wins, because the new pod will mount it regardless
+    // of its content. Otherwise the PVC with the buckets is reused, unless other pods may need it.
     let same_name_pvc = volumes.pvcs.iter().find(|pvc| pvc.name == new_pvc_name);
     let buckets_pvc = located
         .iter()
@@ -235,7 +244,7 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
             continue;
         }
         let reason = match volumes.locate(old) {
-            Ok(_) if has_ledger => continue,
+            Ok(_) if is_ledger_on_pvcs => continue,
             Ok(location) => format!("stays on the PVC {}", location.pvc.name),
             Err(reason) => reason,
         };
@@ -247,7 +256,7 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
         node.notes
             .extend(transfer.describe_leftover_pvc(&pvc.name, &new_pvc_name));
     }
-    if !has_ledger {
+    if !is_ledger_on_pvcs {
         node.notes.push(match target {
             Some(_) => format!(
                 "the new pod gets the PVC {new_pvc_name} as it is. The pod will not start if that PVC holds an \
@@ -258,7 +267,7 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
         });
     }
 
-    if matches!(node.origin, Origin::Chart(_)) {
+    if matches!(node.origin, Origin::Workload(_)) {
         let (storage, note) = storage_spec(target);
         node.merge(&json!({ "storage": storage }));
         node.notes.extend(note);
@@ -290,7 +299,8 @@ impl Transfer {
             ..Self::default()
         };
 
-        // Moving the volume's root takes everything with it, so files that already have the right name must move too.
+        // If the buckets, for example, are at the root of the reused volume, everything there moves into `buckets/`.
+        // A file that already has the right name then needs a move of its own, or it would be swept along.
         let moves_root = located
             .iter()
             .any(|(location, _)| transfer.reuses(location.pvc) && location.path.is_empty());

@@ -71,8 +71,10 @@ impl<'a> Workload<'a> {
 
         let core_index = match core_container::find_in_stateful_set(&json) {
             Ok(core) => Ok(core.index),
+            // The user has named a container in an annotation, so do not guess another.
             Err(error) if is_annotated => Err(error),
-            // The webhook would require the annotation here, but the image or the config may single out a container.
+            // The webhook would ask the user to name the container in an annotation. The import instead accepts the
+            // only container with the stellar-core image, or else the only container that mounts a config.
             Err(error) => unique_position(containers, has_core_image)
                 .or_else(|| {
                     unique_position(containers, |container| {
@@ -144,8 +146,9 @@ impl<'a> Workload<'a> {
     pub(super) fn missing_config_advice(&self) -> String {
         let kind = self.object["kind"].as_str().unwrap_or_default();
         format!(
-            "the {kind} {0:?} needs the config of its running pod: save that with `kubectl exec POD -- cat FILE >core.cfg`, \
-             and import core.cfg together with a file that has only this {kind}, its Services and its PVCs",
+            "the {kind} {0:?} needs the config of its running pod: save that with \
+             `kubectl exec POD -- cat FILE >core.cfg`, and import core.cfg together with a file that has only this \
+             {kind}, its Services and its PVCs",
             name_of(self.object)
         )
     }

@@ -59,7 +59,9 @@ struct Addition {
     kustomization: String,
     /// The new text of the Secrets' kustomization, if they have their own.
     secrets_kustomization: Option<String>,
+    /// The generator of an existing validator's seed Secret, on which the new Secret is modelled.
     generator: Generator,
+    /// Tells whether the existing secret files are safe to apply. An encrypted or outdated file would overwrite a seed.
     audit: SecretAudit,
 }
 
@@ -112,8 +114,8 @@ impl Addition {
         let numbered = validators
             .iter()
             .filter_map(|node| Some((number_and_stem(node)?, node)));
-        let ((number, stem), last) = numbered.max_by_key(|(name, _)| *name).ok_or(AddError::NoValidator)?;
-        let secret = &last["spec"]["validatorConfig"]["seedSecretRef"];
+        let ((number, stem), model) = numbered.max_by_key(|(name, _)| *name).ok_or(AddError::NoValidator)?;
+        let secret = &model["spec"]["validatorConfig"]["seedSecretRef"];
         let Some(generator) = Generator::find(directory, path, secret)? else {
             return Err(AddError::NoGenerator(format!("{stem}-{number}")));
         };
@@ -125,6 +127,7 @@ impl Addition {
             .ok_or(AddError::Full)?;
 
         let [manifest_file, _] = new_file_names(&name);
+        // Only a directory from `init --gitops` has its generators outside the main kustomization.
         let is_gitops = generator.path != path;
         let entry = generator_entry(&generator.entry, &name, is_gitops);
         let mut kustomization = add_list_item(&text, "resources", &manifest_file)?;
@@ -308,6 +311,7 @@ fn generator_entry(existing: &Value, name: &str, is_gitops: bool) -> String {
 /// Returns the new validator's YAML, with the settings that all existing validators share.
 fn manifest(validators: &[Value], name: &str, key: &str) -> Result<String, AddError> {
     let mut node = validators.iter().cloned().reduce(common_fields).unwrap_or_default();
+    // In a merge patch, null removes a field. The new validator must not inherit a suspension or another seed source.
     let overrides = json!({
         "metadata": { "name": name, "annotations": { labels::PUBLIC_KEY: key } },
         "spec": {

@@ -41,7 +41,7 @@ use trust::{Trust, TrustError};
 /// The passphrase of stellar/quickstart's local network, and of `stellar --network local`.
 const QUICKSTART: &str = "Standalone Network ; February 2017";
 const MAX_NAME_LENGTH: usize = MAX_NODE_NAME_LENGTH - "-validator-100".len();
-/// An account holds its home domain as a `string32`.
+/// The ledger stores an account's home domain in at most 32 bytes.
 const MAX_HOME_DOMAIN_LENGTH: usize = 32;
 /// The flags that describe a private network.
 const PRIVATE_NETWORK_FLAGS: [&str; 8] = [
@@ -163,10 +163,9 @@ impl InitArgs {
 
         let mut files = Vec::new();
         for path in &self.trust {
-            files.push(ConfigFile::read(
-                read_config(path).map_err(InitError::Read)?.into(),
-                Keys::PerhapsMore,
-            )?);
+            let input = read_config(path).map_err(InitError::Read)?.into();
+            // The file may be written for any stellar-core release, which may have more keys than the operator knows.
+            files.push(ConfigFile::read(input, Keys::PerhapsMore)?);
         }
 
         if !files.is_empty() {

@@ -14,13 +14,13 @@ use crate::core_config::{self, ConfigError, QuorumSet, Seed};
 use crate::crd::{StellarNodeSpec, default_peer_port};
 use crate::util::text::plain;
 
-/// SEP-1 allows an alias of 16 characters, and a validator's number takes two.
+/// SEP-1 limits a validator's alias in `stellar.toml` to 16 characters. Two are reserved for a suffix such as `-1`.
 const MAX_ALIAS_LENGTH: usize = 14;
 
 /// The values that go into the templates.
 #[derive(Debug)]
 pub(super) struct NewOrganisation {
-    /// A random ID, with which the cluster rejects another directory that uses the same object names.
+    /// A random ID that marks these objects, so that the output of another `init` cannot overwrite them in a cluster.
     pub(super) id: String,
     pub(super) namespace: String,
     pub(super) network: String,
@@ -40,13 +40,17 @@ impl NewOrganisation {
             return Err(TrustError::NoOthers);
         }
 
+        // A stellar.toml has no quorum settings that the user could correct, so that case gets different advice.
         let wrap_error = if trust.only_stellar_tomls {
             TrustError::OnlyStellarTomls
         } else {
             TrustError::Refused
         };
         self.trust = Some(trust);
-        core_config::base_config(&self.spec().ok_or(ConfigError::NoValidator)?).map_err(wrap_error)?;
+
+        // The config is built only to validate the quorum set.
+        let spec = self.spec().ok_or(ConfigError::NoValidator)?;
+        core_config::base_config(&spec).map_err(wrap_error)?;
         Ok(())
     }
 
@@ -192,6 +196,7 @@ impl NewOrganisation {
         self.fill_with_conditions(template, &[], extra_values)
     }
 
+    /// Renders a template. A line that ends with `#if NAME` is omitted if the condition `NAME` is false.
     fn fill_with_conditions(
         &self,
         template: &str,
@@ -218,7 +223,8 @@ impl NewOrganisation {
             ("{fill_in}", FILL_IN),
         ];
 
-        let is_rated = self
+        // Unless the `--trust` files assign a quality to this home domain, the template adds a `[[HOME_DOMAINS]]` entry.
+        let has_quality = self
             .trust
             .as_ref()
             .is_some_and(|trust| trust.has_quality_for(&self.home_domain));
@@ -231,7 +237,7 @@ impl NewOrganisation {
             ("mainnet", !is_testnet),
             ("testnet", is_testnet),
             ("peers", !self.peers().is_empty()),
-            ("unrated", !is_rated),
+            ("unrated", !has_quality),
         ];
 
         let values = Values {

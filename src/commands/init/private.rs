@@ -13,7 +13,8 @@ use crate::labels;
 /// The values that go into the templates.
 #[derive(Debug)]
 pub(super) struct NewNetwork {
-    /// A random ID, with which the cluster rejects another directory that has the same names or even the same passphrase.
+    /// A random ID that marks these objects, so that the output of another `init` cannot overwrite them in a cluster,
+    /// even if the passphrase is the same.
     pub(super) id: String,
     /// The start of each object's name: empty, or a name and `-`.
     pub(super) prefix: String,
@@ -27,6 +28,7 @@ pub(super) struct NewNetwork {
     /// The password of Horizon's database, or `None` if the network has no Horizon.
     pub(super) horizon_password: Option<String>,
     pub(super) backup: Option<BackupUrl>,
+    /// Whether this is a network for tests, whose volumes are deleted together with its nodes.
     pub(super) is_throwaway: bool,
     /// Whether the Secrets get a separate kustomization, which stays out of git.
     pub(super) is_gitops: bool,
@@ -96,6 +98,7 @@ impl NewNetwork {
         (1..=self.seeds.len()).map(|number| format!("{}validator-{number}", self.prefix))
     }
 
+    /// Renders a template. A line that ends with `#if NAME` is omitted if the condition `NAME` is false.
     fn fill(&self, template: &str, extra_values: &[(&str, &str)]) -> String {
         let protocol = self.protocol.map_or("Newest".to_owned(), |number| number.to_string());
         let placeholders: [(&str, &str); _] = [
@@ -128,6 +131,7 @@ impl NewNetwork {
                 ("backup", self.backup.is_some()),
                 ("history", self.backup.is_some() || self.is_throwaway),
                 ("lasting", !self.is_throwaway),
+                // Adds annotations that stop Argo CD and Flux from deleting the objects.
                 ("kept", self.is_gitops && !self.is_throwaway),
                 ("namespace", self.namespace != NAMESPACE),
                 ("gitops", self.is_gitops),

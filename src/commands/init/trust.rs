@@ -40,7 +40,9 @@ pub(crate) enum TrustError {
 /// The part of a quorum set that the user chose.
 #[derive(Debug, Default)]
 pub(super) struct Trust {
+    /// The merged quorum settings, under their `stellar-core.cfg` keys.
     pub(super) config: Table,
+    /// The addresses from `KNOWN_PEERS` and `PREFERRED_PEERS`.
     pub(super) peers: Vec<String>,
     /// Whether each file was a stellar.toml.
     pub(super) only_stellar_tomls: bool,
@@ -49,6 +51,7 @@ pub(super) struct Trust {
 }
 
 impl Trust {
+    /// Validates and merges the files. `home_domain` is the domain of the new organisation.
     pub(super) fn from_files(
         mut files: Vec<ConfigFile>,
         network: &Network,
@@ -100,6 +103,7 @@ impl Trust {
         for (key, value) in &file.table {
             let items = entries(&file.table, key).iter();
             match key.as_str() {
+                // `validate_file` has already compared the passphrase with the network.
                 "NETWORK_PASSPHRASE" => {}
                 "UNSAFE_QUORUM" | "FAILURE_SAFETY" => {
                     if self.config.entry(key).or_insert(value.clone()) != value {
@@ -132,7 +136,9 @@ impl Trust {
         Ok(())
     }
 
-    /// Adds the quality that was derived from a stellar.toml, unless the domain has a quality. Returns a note if added.
+    /// Adds the `HOME_DOMAINS` entry that was generated for a stellar.toml, which has no qualities of its own.
+    ///
+    /// Returns a note for the user. Does nothing if an earlier file has already assigned a quality to the domain.
     fn add_default_quality(&mut self, entry: &Value) -> Option<String> {
         let domain = domain_of(entry).filter(|domain| !self.has_quality_for(domain))?;
         add_entry(&mut self.config, "HOME_DOMAINS", entry.clone());
@@ -153,7 +159,7 @@ impl Trust {
         let validators = entries(&self.config, "VALIDATORS").to_vec();
         let mut domains = entries(&self.config, "HOME_DOMAINS").to_vec();
         domains.retain(|entry| domain_of(entry) != Some(home_domain));
-        // A higher quality needs three validators.
+        // stellar-core allows a quality above MEDIUM only for a domain with at least three validators.
         domains.push(toml::toml! { HOME_DOMAIN = home_domain QUALITY = "MEDIUM" }.into());
         toml::toml! { UNSAFE_QUORUM = true HOME_DOMAINS = domains VALIDATORS = validators }.to_string()
     }
@@ -220,7 +226,8 @@ fn entry_problem(entry: &Value, network: &Network, home_domain: &str) -> Option<
         return Some(format!("HISTORY: {problem}"));
     }
 
-    // The entry is formatted on one line, where a `#` in a name would be mistaken for a comment.
+    // Look for SDF's entries for another network. That check skips TOML comments, and the entry is formatted on one
+    // line, so a `#` in a name would hide the rest of the entry.
     sdf::wrong_network_problem(&entry.to_string().replace('#', ""), network)
 }
 

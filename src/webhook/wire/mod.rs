@@ -1,4 +1,4 @@
-//! Parses and writes `AdmissionReview`, and JSON without duplicate keys.
+//! The webhook's wire format: parses `AdmissionReview` requests, and serialises the responses.
 
 pub mod response;
 pub mod review;

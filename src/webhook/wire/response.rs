@@ -12,7 +12,7 @@ use crate::kubernetes::names::SUBDOMAIN_LIMIT;
 use crate::util::text::{plain, truncate};
 
 const ATTRIBUTION: &str = "(refused by the admission webhook of stellar-operator)";
-/// Status code of a denial, the API server's own for an invalid object.
+/// The status code of a denial. The API server uses the same code when its own validation rejects an object.
 pub const UNPROCESSABLE: u16 = 422;
 /// The maximum number of errors, and of warnings, in a response. The API server shows about twenty warnings.
 pub(crate) const MAX_MESSAGES: usize = 50;
@@ -21,6 +21,7 @@ const ENVELOPE_CAPACITY: usize = 256;
 /// The initial buffer size for a patch, which is enough for most patches.
 const PATCH_CAPACITY: usize = 512;
 
+/// The `response` field of an `AdmissionReview`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Response {
@@ -37,6 +38,7 @@ pub struct Response {
     status: Option<Status>,
 }
 
+/// The Kubernetes `Status` object that explains a denial.
 #[derive(Debug, Serialize)]
 struct Status {
     status: &'static str,
@@ -66,14 +68,14 @@ impl Response {
         }
     }
 
-    /// Allows the request with a change. An empty patch is no change.
+    /// Allows the request, and tells the API server to apply `patch` to the object. An empty patch is omitted.
     pub fn patched(uid: &str, patch: &Patch, warnings: Vec<String>) -> Result<Self, serde_json::Error> {
         let mut response = Self::allow(uid, warnings);
         if !patch.0.is_empty() {
             let mut json = Vec::with_capacity(PATCH_CAPACITY);
             serde_json::to_writer(&mut json, patch)?;
 
-            // The capacity is exact, because `RawValue` reallocates a string that has spare capacity.
+            // `RawValue` reallocates a string that has spare capacity, so reserve exactly the base64 and two quotes.
             let mut quoted = String::with_capacity(json.len().div_ceil(3) * 4 + 2);
             quoted.push('"');
             STANDARD.encode_string(json, &mut quoted);
@@ -85,9 +87,11 @@ impl Response {
         Ok(response)
     }
 
-    /// Denies the request. Each problem is both in the message and a cause: `kubectl` prints only the causes, client
-    /// libraries only the message. The API server prefixes the message with the webhook's name; a cause must name the
-    /// webhook itself.
+    /// Denies the request for the object called `name`.
+    ///
+    /// Each error appears twice, because kubectl prints only `status.details.causes`, while client libraries show only
+    /// `status.message`. The API server adds the webhook's name to the message but not to the causes, so each cause
+    /// gets a suffix that names the webhook.
     pub fn deny(request: &Request<'_>, name: &str, errors: Vec<FieldError>, warnings: Vec<String>) -> Self {
         let errors = bounded_errors(errors);
         let name = truncate(plain(name), SUBDOMAIN_LIMIT);
@@ -126,7 +130,7 @@ impl Response {
         self.allowed
     }
 
-    /// `status.code` of a denial.
+    /// Returns the status code of a denial, or `None` if the request is allowed.
     pub fn code(&self) -> Option<u16> {
         self.status.as_ref().map(|status| status.code)
     }
@@ -141,8 +145,8 @@ impl Response {
             response: &'a Response,
         }
 
-        let patch = self.patch.as_ref().map_or(0, |patch| patch.get().len());
-        let mut json = Vec::with_capacity(ENVELOPE_CAPACITY + patch);
+        let patch_length = self.patch.as_ref().map_or(0, |patch| patch.get().len());
+        let mut json = Vec::with_capacity(ENVELOPE_CAPACITY + patch_length);
         let envelope = Envelope {
             api_version: API_VERSION,
             kind: KIND,
@@ -172,19 +176,18 @@ pub(crate) fn bounded_warnings(mut warnings: Vec<String>) -> Vec<String> {
         warnings.push(format!("there are {omitted} more warnings"));
     }
 
-    // Truncating first bounds the work. Escaping can lengthen the text, so it is truncated again.
     warnings
         .into_iter()
         .map(|warning| {
-            truncate(
-                plain(&one_line(truncate(warning, MAX_MESSAGE_CHARS))),
-                MAX_MESSAGE_CHARS,
-            )
+            // Truncating first bounds the work. `plain` redacts seeds and escapes invisible characters, which can
+            // lengthen the text again.
+            let line = one_line(truncate(warning, MAX_MESSAGE_CHARS));
+            truncate(plain(&line), MAX_MESSAGE_CHARS)
         })
         .collect()
 }
 
-/// Replaces control characters: the API server silently drops a warning with a newline or tab.
+/// Replaces control characters with spaces, because the API server silently drops a warning with a newline or tab.
 pub(crate) fn one_line(warning: String) -> String {
     if warning.contains(char::is_control) {
         warning

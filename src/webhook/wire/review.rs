@@ -1,7 +1,11 @@
 //! Parses an `AdmissionReview` of `admission.k8s.io/v1`.
 //!
-//! Everything borrows from the body. The object stays untyped JSON, so fields of newer API versions pass through
-//! unchanged. This module has no rules about StellarNodes.
+//! A review has three layers: the *envelope* with `apiVersion` and `kind`, the `request` inside it, and the request's
+//! `object` and `oldObject`. A valid review is parsed in a single pass. If that fails, the layers are parsed one by
+//! one, which gives a precise error.
+//!
+//! Strings borrow from the request body where possible. The objects stay untyped JSON, so fields of newer API versions
+//! pass through unchanged. They are read as `StrictObject`, which rejects duplicate keys and skips `managedFields`.
 
 use std::borrow::Cow;
 use std::marker::PhantomData;
@@ -21,7 +25,7 @@ pub(crate) const KIND: &str = "AdmissionReview";
 /// The length limit for the message about an invalid review, which may quote the body.
 const MAX_ERROR_LENGTH: usize = 500;
 
-/// The body is not a valid review; each message is one sentence.
+/// The reason why a request body is not a valid review.
 #[derive(Debug, thiserror::Error)]
 pub enum BadReview {
     #[error("the body is not UTF-8: send an AdmissionReview as JSON")]
@@ -37,7 +41,7 @@ pub enum BadReview {
     Version(String),
     #[error("the review has no request")]
     NoRequest,
-    /// Without a uid, the API server cannot match the answer.
+    /// Without a UID, the API server cannot match the response to its request.
     #[error("request.uid is empty")]
     NoUid,
     #[error("request.{0} is absent, which {1} needs")]
@@ -48,7 +52,9 @@ pub enum BadReview {
     #[error("request.{field} is of kind {found:?}, and request.kind says {said:?}")]
     ObjectKind {
         field: &'static str,
+        /// The kind in the object itself.
         found: String,
+        /// The kind in `request.kind`.
         said: String,
     },
     /// The object cannot be parsed, for example nested too deeply or with a duplicate key.
@@ -118,6 +124,7 @@ pub enum Operation {
     Connect,
 }
 
+/// The outer layer of a review. `R` is either the parsed request or its raw JSON.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", bound(deserialize = "'de: 'a, R: Deserialize<'de>"))]
 struct Envelope<'a, R> {
@@ -150,7 +157,9 @@ struct WireRequest<'a, O> {
     old_object: Option<O>,
 }
 
-/// A request with its objects parsed. serde would also accept a list for this struct, so it is read as a map only.
+/// A request whose objects are parsed immediately.
+///
+/// `Deserialize` is implemented manually to accept only a JSON object. The derived code would also accept an array.
 struct ParsedRequest<'a>(WireRequest<'a, StrictObject<'a>>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for ParsedRequest<'a> {
@@ -173,7 +182,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for ParsedRequest<'a> {
     }
 }
 
-/// Parses the envelope of a review.
+/// Parses a review. An error inside one of its objects is reported later, when the caller takes that object.
 pub fn parse(body: &[u8]) -> Result<Review<'_>, BadReview> {
     let text = std::str::from_utf8(body)?;
     match parse_in_one_pass(text) {
@@ -182,7 +191,7 @@ pub fn parse(body: &[u8]) -> Result<Review<'_>, BadReview> {
     }
 }
 
-/// Parses a valid review in one pass, the fast path; `None` if anything is wrong with it.
+/// Parses a review and its objects in one pass. This is the fast path, and returns `None` on any error.
 pub(crate) fn parse_in_one_pass(text: &str) -> Option<Review<'_>> {
     let envelope: Envelope<'_, ParsedRequest<'_>> = serde_json::from_str(text).ok()?;
     let is_valid_envelope =
@@ -197,11 +206,13 @@ pub(crate) fn parse_in_one_pass(text: &str) -> Option<Review<'_>> {
     })
 }
 
-/// Parses a review step by step, the inner part only after the outer part is valid. Otherwise a wrong kind would be
-/// reported as a wrong shape, and an unused object could fail the review.
+/// Validates the envelope, then parses the request, and leaves the objects as raw JSON.
+///
+/// In this order, a document of another kind is reported as such, rather than as a malformed request. An invalid object
+/// fails the review only if the caller needs that object.
 pub(crate) fn parse_in_steps(text: &str) -> Result<Review<'_>, BadReview> {
     let envelope: Envelope<'_, &RawValue> = serde_json::from_str(text).map_err(BadReview::Json)?;
-    // serde also accepts a list for a struct.
+    // serde also deserialises a struct from a JSON array.
     if !text.trim_start().starts_with('{') {
         return Err(BadReview::NotObject);
     }
@@ -241,33 +252,35 @@ impl<'a, O> WireRequest<'a, O> {
 }
 
 impl<'a> Request<'a> {
-    /// Takes the object to be stored, without managedFields. A second call finds no object.
+    /// Takes the new object out of the request, without its `managedFields`. A second call fails.
     pub fn take_object(&mut self) -> Result<Json<'a>, BadReview> {
         let object = self.object.take();
-        self.read("object", object)
+        self.parse_object("object", object)
     }
 
-    /// Takes the stored object, on an update or a delete. A second call finds no object.
+    /// Takes the old object out of an update or delete request; a second call fails. Other operations return `None`.
     pub fn take_old_object(&mut self) -> Result<Option<Json<'a>>, BadReview> {
         if matches!(self.operation, Operation::Update | Operation::Delete) {
             let object = self.old_object.take();
-            self.read("oldObject", object).map(Some)
+            self.parse_object("oldObject", object).map(Some)
         } else {
             Ok(None)
         }
     }
 
-    /// Whether the request is for the object itself, not for a subresource such as `status` or `scale`.
+    /// Returns `true` if the request is for the object itself, not for a subresource such as `status` or `scale`.
     pub fn is_whole_object(&self) -> bool {
         self.sub_resource.as_deref().is_none_or(str::is_empty)
     }
 
-    fn read(&self, field: &'static str, object: Option<Object<'a>>) -> Result<Json<'a>, BadReview> {
+    /// Parses the object if it is still raw, and checks its kind. `field` names the object in errors.
+    fn parse_object(&self, field: &'static str, object: Option<Object<'a>>) -> Result<Json<'a>, BadReview> {
         let object = match object.ok_or(BadReview::NoObject(field, self.operation))? {
             Object::Parsed(object) => object,
             Object::Raw(raw) => {
-                let read = serde_json::from_str(raw.get()).map(|StrictObject(object)| object);
-                read.map_err(|error| BadReview::Object(field, error))?
+                let StrictObject(parsed) =
+                    serde_json::from_str(raw.get()).map_err(|error| BadReview::Object(field, error))?;
+                parsed
             }
         };
 

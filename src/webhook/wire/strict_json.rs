@@ -1,7 +1,10 @@
 //! A JSON deserialiser that rejects duplicate keys and limits the number of values.
 //!
-//! Of two values for one key, `serde_json` keeps the last and another reader might keep the first, so neither can be
-//! checked. The limit bounds memory: a few bytes of text become dozens in memory, since `{"":0}` is a map of its own.
+//! If a key appears twice, `serde_json` keeps the last value, while another parser might keep the first. The webhook
+//! could then validate a different value from the value that takes effect.
+//!
+//! A limit on the size of the text does not bound memory well enough. For example, the six bytes `{"":0}` allocate a
+//! whole map. The number of values is therefore limited too.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -12,10 +15,10 @@ use serde_json::Number;
 
 use crate::util::json::{Field, Fields, Json};
 
-/// The limit on list elements and map fields per object. Real objects have a few hundred. Each value takes at most
-/// some 200 bytes beside its texts.
+/// The limit on the total number of list elements and map fields in a document. Real Kubernetes objects have a few
+/// hundred. Each value takes at most about 200 bytes, not counting the content of its strings.
 pub(crate) const MAX_VALUES: usize = 20_000;
-/// Room for the fields of all unfinished maps in most objects.
+/// The initial capacity of `ParseState::pending_fields`, which is enough for most documents.
 const INITIAL_FIELD_CAPACITY: usize = 32;
 
 /// JSON without duplicate keys.
@@ -27,8 +30,9 @@ impl<'de: 'a, 'a> Deserialize<'de> for Strict<'a> {
     }
 }
 
-/// A [`Strict`] Kubernetes object without its `metadata.managedFields`. No rule reads managedFields, and they are often
-/// the larger half of an object. They must be valid JSON, nothing more.
+/// Like [`Strict`], but skips the `metadata.managedFields` of a Kubernetes object, and checks only their syntax.
+///
+/// No admission rule reads `managedFields`, and they often make up more than half of an object.
 pub(crate) struct StrictObject<'a>(pub(crate) Json<'a>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for StrictObject<'a> {
@@ -37,8 +41,10 @@ impl<'de: 'a, 'a> Deserialize<'de> for StrictObject<'a> {
     }
 }
 
-/// A string that borrows from the body unless it has an escape. A bare `Cow` is always a copy, and so is one in an
-/// `Option`.
+/// A string that borrows from the input, unless it contains an escape sequence.
+///
+/// The wrapper is needed because serde borrows a `Cow` only if it is directly a field marked `#[serde(borrow)]`. As a
+/// map key or inside an `Option`, a `Cow` is always copied.
 #[derive(Deserialize)]
 #[serde(transparent)]
 pub(super) struct Text<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
@@ -54,6 +60,7 @@ fn read<'de, D: Deserializer<'de>>(position: Position, deserializer: D) -> Resul
 /// Where a value is within a Kubernetes object. This is tracked only to skip `metadata.managedFields`.
 #[derive(Clone, Copy)]
 enum Position {
+    /// The top level of the object.
     Object,
     Metadata,
     Other,
@@ -63,7 +70,8 @@ enum Position {
 struct ParseState<'de> {
     /// The number of values still allowed.
     remaining_values: usize,
-    /// The fields of all unfinished maps, the innermost last. A finished map then needs one allocation of its own size.
+    /// A stack with the fields of the maps that are still being parsed, innermost map last. When a map ends, its fields
+    /// move off the stack into a single allocation of exactly the right size.
     pending_fields: Vec<Field<'de>>,
 }
 
@@ -137,7 +145,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_, 'de> {
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<Json<'de>, A::Error> {
-        let first = self.state.pending_fields.len();
+        let first_field_index = self.state.pending_fields.len();
         let mut saw_managed_fields = false;
 
         while let Some(Text(key)) = fields.next_key()? {
@@ -157,8 +165,8 @@ impl<'de> Visitor<'de> for ValueSeed<'_, 'de> {
             self.state.pending_fields.push((key, value));
         }
 
-        let read = self.state.pending_fields.split_off(first);
-        Fields::new(read)
+        let map_fields = self.state.pending_fields.split_off(first_field_index);
+        Fields::new(map_fields)
             .map(Json::Object)
             .map_err(|key| duplicate_key_error(&key))
     }
