@@ -26,7 +26,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) enum HandshakeError {
     #[error("no connection")]
     Connect(#[source] io::Error),
-    #[error("no answer within {} s", HANDSHAKE_TIMEOUT.as_secs())]
+    #[error("the peer did not respond within {} s", HANDSHAKE_TIMEOUT.as_secs())]
     Timeout,
     /// stellar-core closes the connection if the HELLO is signed for another network.
     #[error("the peer closed the connection: it is not on {0}, or it has reached its connection limit")]

@@ -122,7 +122,7 @@ pub(crate) enum AwaitError {
     Backup(#[from] BackupError),
     #[error("the operator requested a restore, but this pod has no backup to restore from: delete this pod")]
     NoBackup,
-    #[error("the results of container new-db are missing or damaged: delete this pod")]
+    #[error("the file in which container new-db describes the volume is missing or damaged: delete this pod")]
     NoHandover,
     #[error("failed to install the SIGTERM handler")]
     Signal(#[source] io::Error),
@@ -419,7 +419,7 @@ impl AwaitLedger {
             }
             Role::Follow(source) => {
                 println!(
-                    "{}: trusting only {} until this validator has caught up",
+                    "{}: using a temporary quorum set that contains only {} until this validator has caught up",
                     self.node, source.node
                 );
                 config.trust_only(&source.key);

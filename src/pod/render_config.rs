@@ -49,17 +49,16 @@ pub struct RenderConfig {
     /// The pod's own IP, to keep the validator out of its own list of peers.
     #[arg(long, env = pod_paths::POD_IP_ENV)]
     pod_ip: Option<IpAddr>,
-    /// The pod's own name. All pods of a StatefulSet have the same seed, so only the first one may start. Without a
-    /// name, nothing is checked.
+    /// The name of this pod. If set, only pod 0 of a StatefulSet may start, because all its pods have the same seed.
     #[arg(long, env = pod_paths::POD_NAME_ENV)]
     pod_name: Option<String>,
     /// Whether stellar-core's config lists the peers as Known or Preferred.
     #[arg(long, env = "PEERS_AS", value_parser = parse_peers_as, default_value = "Known")]
     peers_as: PeersAs,
-    /// The version of the stellar-core that reads the file. A newer one may know keys that this program does not know.
+    /// The version of stellar-core that will read the config. It determines which config keys are accepted.
     #[arg(long, env = "CORE_VERSION")]
     core_version: Option<String>,
-    /// Directory of the archive on the validator's own volume. With it, the config contains the archives of the group.
+    /// Directory of the archive on the validator's own volume. If set, the config also lists the group's archives.
     #[arg(long, env = "HISTORY_DIR", requires = "cluster_domain")]
     history_dir: Option<String>,
     /// The cluster domain of the other members' archives.
@@ -74,7 +73,7 @@ pub struct RenderConfig {
     /// Exit with code 0 instead of 75, for pods in which the next container blocks the start.
     #[arg(long, requires = "only_report_key")]
     succeed: bool,
-    /// Fail unless the base config has this quorum set: the kubelet may mount an older one for some seconds.
+    /// Fail unless the base config's quorum set has this fingerprint. The kubelet may briefly mount an outdated config.
     #[arg(long)]
     quorum_set: Option<String>,
     /// The config file to write, with mode 0600.
@@ -118,7 +117,10 @@ pub enum RenderError {
     NoSeed,
     #[error(transparent)]
     Seed(ConfigError),
-    #[error("the environment variable {} is not UTF-8", pod_paths::DATABASE_ENV)]
+    #[error(
+        "the environment variable {} is not UTF-8: correct the database connection string",
+        pod_paths::DATABASE_ENV
+    )]
     Database,
     /// The kubelet has mounted an outdated version of the ConfigMap.
     #[error(

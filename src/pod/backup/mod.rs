@@ -60,7 +60,7 @@ pub(crate) enum BackupError {
     UnknownAuthority,
     #[error(transparent)]
     Setting(#[from] SettingError),
-    #[error("the object store did not respond in time")]
+    #[error("the object store did not respond in time: check that the store is reachable")]
     Timeout,
     #[error("{0} is missing or damaged")]
     Damaged(String),
@@ -68,16 +68,19 @@ pub(crate) enum BackupError {
     Unreplayable(String),
     #[error("the backup contains a different ledger history than this volume")]
     Foreign,
-    #[error("this volume has no checkpoint that connects to the end of the backup")]
+    #[error(
+        "this validator cannot continue the backup, because the history on its volume and the history in the backup \
+         have a gap between them"
+    )]
     Gap,
     #[error(
         "the backup has changed since the restore was planned: stop whatever writes to the backup, and delete this \
          pod"
     )]
     Changed,
-    #[error("the backup holds no checkpoint: check its prefix")]
+    #[error("the backup holds no checkpoint: check its prefix (the path in s3://BUCKET/PREFIX)")]
     Empty,
-    #[error("the backup holds no checkpoint that ends at or before ledger {0}")]
+    #[error("the backup holds no checkpoint that ends at or before ledger {0}: choose a later ledger")]
     BeginsAfter(u32),
     #[error("the new prefix holds another backup: choose a prefix that is not in use")]
     Occupied,

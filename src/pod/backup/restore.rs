@@ -212,7 +212,10 @@ impl Backup {
                     break result;
                 }
 
-                println!("{:.1} MB fetched", self.remote.bytes_read() as f64 / 1e6);
+                println!(
+                    "{:.1} MB fetched from the backup so far",
+                    self.remote.bytes_read() as f64 / 1e6
+                );
                 self.report_bytes_fetched(progress);
                 // The attempt may run for a long time, so stop reporting the damage as soon as the file has arrived.
                 if let Some(file) = &damaged_file

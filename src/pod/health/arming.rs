@@ -201,8 +201,9 @@ pub(super) fn due_parameters(
             "this stellar-core supports protocol {supported}: raise spec.version to a release with protocol {protocol}"
         ))
     } else if lacks_settings {
-        let message = "the ledger has no valid Soroban settings under upgrades.sorobanSettingsKey: submit the \
-                       transactions that upload the settings, or remove the key if it has expired";
+        let message = "the ledger has no valid Soroban settings under upgrades.sorobanSettingsKey: upload the \
+                       settings by submitting the transactions that `stellar-core get-settings-upgrade-txs` prints, \
+                       or remove that field if the upgrade is no longer needed";
         Progress::Refused(message.to_owned())
     } else if due.is_empty() {
         Progress::Applied

@@ -79,10 +79,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long open connections may continue at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Report over HTTP whether the stellar-core in the same pod takes part in consensus, GET /voting (200 or 503), and
-/// whether it accepts its peers, GET /listening; and GET /ledger, GET /checkup, GET /maintenance,
-/// GET /introduction, GET /hearing, GET /metrics, GET /alive.
-/// Tell it of peers that join or move.
+/// Report over HTTP whether the pod's stellar-core takes part in consensus, and pass peers and upgrades to it.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Health {
     /// Address to listen on.
@@ -94,7 +91,7 @@ pub struct Health {
     /// The port on which stellar-core accepts its peers.
     #[arg(long, env = "HEALTH_PEER_PORT", default_value_t = default_peer_port())]
     peer_port: u16,
-    /// The validator is its own quorum and needs no peer.
+    /// Count the validator as voting even without a connected peer, because it forms a quorum by itself.
     #[arg(long, env = "HEALTH_ALONE")]
     alone: bool,
     /// A file with the upgrades that stellar-core should vote for.

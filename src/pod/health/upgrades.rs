@@ -103,7 +103,8 @@ impl UpgradeVoter {
     async fn arm(&self, due: &Parameters, ledger_info: &LedgerInfo) -> Result<Option<String>, CommandError> {
         let Some(armed) = self.fetch_armed().await? else {
             return Ok(Some(
-                "stellar-core did not report which upgrades it is voting for".to_owned(),
+                "stellar-core did not report which upgrades it is voting for; check the log of container stellar-core"
+                    .to_owned(),
             ));
         };
         let Some(command) = arming::update_command(due, &armed, ledger_info) else {

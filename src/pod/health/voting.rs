@@ -170,7 +170,7 @@ impl<'a> Info<'a> {
 
         let info = response
             .get("info")
-            .ok_or("stellar-core is booting: /info holds no info yet")?;
+            .ok_or("stellar-core is booting and does not report its state yet")?;
         let ledger = &info["ledger"];
         // `/info` describes the consensus round before the last decided ledger (`ApplicationImpl::getJsonInfo`).
         let described_round = info["quorum"]["qset"]["ledger"].as_u64();
@@ -274,7 +274,8 @@ impl Process {
         }
         if !self.is_voting {
             return Some(format!(
-                "no ledger has closed yet in real time with the network; the last ledger is {number}"
+                "no ledger has closed yet at the network's normal pace, so stellar-core may still be catching up; the \
+                 last ledger is {number}"
             ));
         }
 

@@ -86,7 +86,7 @@ pub enum HistoryError {
         #[source]
         source: std::io::Error,
     },
-    #[error("cannot serve the archive")]
+    #[error("failed to serve the history archive")]
     Serve(#[from] std::io::Error),
 }
 
@@ -156,7 +156,7 @@ async fn set_content_type(request: Request, next: Next) -> Response {
     let method = request.method().clone();
     let path = request.uri().path().to_owned();
     let mut response = next.run(request).await;
-    debug!(%method, path, status = response.status().as_u16(), "answered");
+    debug!(%method, path, status = response.status().as_u16(), "answered a request for the history archive");
 
     if response.status().is_success() && path != "/alive" {
         let content_type = if path.ends_with(".json") {

@@ -32,7 +32,7 @@ pub(super) fn parse_state(bytes: &[u8]) -> Observation<State> {
     match State::parse(bare_value(&text).as_bytes()) {
         Some(state) => Observation::Present(state),
         None if text.contains("currentLedger") => {
-            Observation::Unknown(format!("{ROOT_STATE} is damaged: restore that file"))
+            Observation::Unknown(format!("the archive's file {ROOT_STATE} is damaged: restore that file"))
         }
         None => Observation::Absent,
     }

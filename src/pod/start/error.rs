@@ -42,7 +42,7 @@ pub(super) enum StartError {
          validatorConfig.database, or use an empty volume"
     )]
     PostgresEmpty(String),
-    #[error("{reason}. To empty the database and delete any ledger in it: {command}")]
+    #[error("{reason}. To empty the database and delete any ledger in it, run: {command}")]
     Unconfirmed {
         reason: ConfirmationReason,
         command: String,
@@ -54,12 +54,13 @@ pub(super) enum StartError {
     )]
     ForeignVolumeArchive,
     #[error(
-        "archive {name} has the passphrase of another network, and nothing was published. Set a new path in {field}"
+        "history archive {name} has the passphrase of another network, and nothing was published to it. Set a new, \
+         unused archive path in {field}"
     )]
     ForeignArchive { name: String, field: &'static str },
     #[error(
-        "archive {name} goes up to ledger {checkpoint}, but the volume only to {volume_ledger}, so another validator \
-         wrote the archive. Set a new path in {field}"
+        "history archive {name} goes up to ledger {checkpoint}, but the volume only to {volume_ledger}, so another \
+         validator wrote the archive. Set a new, unused archive path in {field}"
     )]
     ArchiveAhead {
         name: String,
@@ -67,7 +68,7 @@ pub(super) enum StartError {
         checkpoint: u32,
         volume_ledger: u32,
     },
-    #[error("archive {name} is not initialised: {cause}")]
+    #[error("history archive {name} is not initialised or cannot be checked: {cause}")]
     ArchiveUnreadable { name: String, cause: String },
     #[error("stellar-core cannot read the ledger on the volume: see the log of container new-db")]
     VolumeUnreadable,
@@ -95,8 +96,8 @@ pub(super) enum ConfirmationReason {
     #[error("the stellar-core image has no psql to check that the PostgreSQL database is empty")]
     NoPsql,
     #[error(
-        "the volume is empty, but the PostgreSQL database has {0} tables with no record of this StellarNode. Use the \
-         volume that belongs to that database, or an empty database"
+        "the volume is empty, but the PostgreSQL database has {0} tables with no record of this StellarNode. The \
+         tables may belong to another node: use the volume that goes with that database, or an empty database"
     )]
     ForeignTables(u32),
 }

@@ -79,7 +79,10 @@ pub(super) fn prepare(
                 break Some(checkpoint);
             }
             Action::Skip { cause } => {
-                eprintln!("archive {} cannot be read: {cause}", archive.name);
+                eprintln!(
+                    "history archive {} cannot be read, so its check is skipped: {cause}",
+                    archive.name
+                );
                 break None;
             }
         }
