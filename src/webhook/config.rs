@@ -37,23 +37,23 @@ pub struct WebhookConfig {
     /// File with an externally renewed certificate chain, used instead of the Secret.
     #[arg(long, env = "TLS_CERT_FILE", requires = "tls_key_file")]
     pub tls_cert_file: Option<PathBuf>,
-    /// File with the private key of that certificate.
+    /// File with the private key for --tls-cert-file.
     #[arg(long, env = "TLS_KEY_FILE", requires = "tls_cert_file")]
     pub tls_key_file: Option<PathBuf>,
-    /// File with the CA certificates for caBundle; without it, the operator leaves caBundle alone if the certificate
-    /// comes from files.
+    /// File with the CA certificates to write to caBundle. If --tls-cert-file is set without this flag, the operator
+    /// does not change caBundle.
     #[arg(long, env = "TLS_CA_FILE", requires = "tls_cert_file")]
     pub tls_ca_file: Option<PathBuf>,
-    /// Lifetime of the certificate; the operator renews it after two thirds of that.
+    /// Lifetime of the webhook's certificate, which is renewed after two thirds of this time.
     #[arg(long, env = "CERTIFICATE_LIFETIME", default_value = "90d", value_parser = lifetime)]
     pub certificate_lifetime: SignedDuration,
-    /// Lifetime of the CA that signs it; the operator creates the next CA after two thirds of that.
+    /// Lifetime of the webhook's CA; the operator creates the next CA after two thirds of this time.
     #[arg(long, env = "CA_LIFETIME", default_value = "730d", value_parser = lifetime)]
     pub ca_lifetime: SignedDuration,
     /// Address of /healthz and /readyz; port 0 picks a free port.
     #[arg(long, env = "PROBE_LISTEN", default_value = "[::]:8080")]
     pub probe_listen: SocketAddr,
-    /// Time to continue serving after a shutdown signal, until no API server sends further requests.
+    /// How long the webhook keeps serving after a shutdown signal, so that API servers can switch to another replica.
     #[arg(long, env = "DRAIN_TIME", default_value = "10s", value_parser = duration)]
     pub drain_time: Duration,
 }
@@ -112,9 +112,9 @@ impl WebhookConfig {
 fn url(text: &str) -> Result<Uri, String> {
     let url: Uri = text
         .parse()
-        .map_err(|error| format!("{error}; write https://HOST[:PORT]"))?;
+        .map_err(|error| format!("{error}: use the form https://HOST[:PORT]"))?;
     if url.scheme_str() != Some("https") || url.host().is_none_or(str::is_empty) {
-        return Err("write https://HOST[:PORT]: API servers call webhooks over HTTPS only".to_owned());
+        return Err("use the form https://HOST[:PORT], because API servers call webhooks over HTTPS only".to_owned());
     }
     Ok(url)
 }

@@ -66,11 +66,18 @@ pub fn router(
 }
 
 async fn wrong_method(State(app): State<Arc<App>>) -> Response {
-    app.finish(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "send a review with POST"))
+    app.finish(Refusal::new(
+        StatusCode::METHOD_NOT_ALLOWED,
+        "this method is not allowed: send an AdmissionReview \
+     with POST",
+    ))
 }
 
 async fn wrong_path(State(app): State<Arc<App>>) -> Response {
-    app.finish(Refusal::new(StatusCode::NOT_FOUND, "only /mutate and /validate exist"))
+    app.finish(Refusal::new(
+        StatusCode::NOT_FOUND,
+        "unknown path: the webhook serves only /mutate and /validate",
+    ))
 }
 
 async fn mutate(State(app): State<Arc<App>>, request: Request) -> Response {
@@ -99,7 +106,12 @@ impl App {
             }
             Err(refusal) => {
                 metrics.reviewed(path, Outcome::Undecided, started_at.elapsed());
-                info!(path, status = refusal.status.as_u16(), "refused: {}", refusal.sentence);
+                info!(
+                    path,
+                    status = refusal.status.as_u16(),
+                    "failed to handle an admission request: {}",
+                    refusal.sentence
+                );
                 refusal.into_response()
             }
         };
@@ -142,7 +154,7 @@ impl App {
         if reviewer.is_quick(&body) {
             // Catch a panic, so that it fails only this review.
             let decided = catch_unwind(AssertUnwindSafe(|| decide(&*reviewer, &body)));
-            let answer = decided.map_err(|_| internal_error(path, &"it panicked"))?;
+            let answer = decided.map_err(|_| internal_error(path, &"an admission rule panicked"))?;
             return reserve_for_response(answer, reservation);
         }
 
@@ -150,7 +162,7 @@ impl App {
         let Ok(Ok(permit)) = permit else {
             return Err(Refusal::new(
                 StatusCode::SERVICE_UNAVAILABLE,
-                "too many reviews at once, try again",
+                "the webhook is handling too many requests: try again",
             ));
         };
 
@@ -188,8 +200,11 @@ impl AsRef<[u8]> for ReservedBody {
 }
 
 fn internal_error(path: &'static str, error: &dyn fmt::Display) -> Refusal {
-    error!(path, %error, "the review could not be decided");
-    Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "the review could not be decided")
+    error!(path, %error, "internal error while evaluating an admission request");
+    Refusal::new(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        "internal error in the webhook: check the operator's log",
+    )
 }
 
 /// Checks the content type and the declared size of the body. Returns the `Content-Length`, if present.
@@ -207,7 +222,7 @@ fn check_headers(headers: &HeaderMap, limits: &Limits) -> Result<Option<u64>, Re
 
     let length: Option<u64> = header_text(headers, &header::CONTENT_LENGTH).and_then(|text| text.parse().ok());
     if length.is_some_and(|length| length > limits.body as u64) {
-        let sentence = format!("the body is larger than {} bytes", limits.body);
+        let sentence = format!("the request body is larger than the limit of {} bytes", limits.body);
         return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, sentence));
     }
     Ok(length)
@@ -239,7 +254,7 @@ fn log(path: &'static str, answer: &Answer) {
         allowed = facts.allowed,
         code = facts.code,
         status,
-        "answered"
+        "responded to an admission request"
     );
 }
 

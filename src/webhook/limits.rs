@@ -99,16 +99,25 @@ pub async fn read_body(body: Body, limits: &Limits, reservation: &Reservation) -
 
     loop {
         let frame = timeout_at(deadline, frames.next()).await.map_err(|_| {
-            let sentence = format!("the body did not arrive within {} s", limits.body_time.as_secs_f32());
+            let sentence = format!(
+                "the request body did not arrive within {} s",
+                limits.body_time.as_secs_f32()
+            );
             Refusal::new(StatusCode::REQUEST_TIMEOUT, sentence)
         })?;
         let Some(frame) = frame else {
             return Ok(buffer);
         };
 
-        let bytes: Bytes = frame.map_err(|_| Refusal::new(StatusCode::BAD_REQUEST, "the body broke off"))?;
+        let bytes: Bytes = frame.map_err(|_| {
+            Refusal::new(
+                StatusCode::BAD_REQUEST,
+                "failed to read the complete \
+     request body",
+            )
+        })?;
         if buffer.len() + bytes.len() > limits.body {
-            let sentence = format!("the body is larger than {} bytes", limits.body);
+            let sentence = format!("the request body is larger than the limit of {} bytes", limits.body);
             return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, sentence));
         }
         if !reservation.grow(bytes.len()) {
@@ -122,6 +131,6 @@ pub async fn read_body(body: Body, limits: &Limits, reservation: &Reservation) -
 pub(crate) fn over_budget() -> Refusal {
     Refusal::new(
         StatusCode::SERVICE_UNAVAILABLE,
-        "too many large requests at once, try again",
+        "the webhook has reached its memory limit for pending requests: try again",
     )
 }

@@ -73,8 +73,12 @@ impl Webhook {
         let probes = listen(config.probe_listen)?;
 
         // A replica without readiness conditions counts as ready, so these must exist before the probes are served.
-        readiness.require(CERTIFICATE, "no certificate yet");
-        readiness.require(CA_BUNDLE, "not known to be in place yet");
+        readiness.require(CERTIFICATE, "the webhook has no certificate yet");
+        readiness.require(
+            CA_BUNDLE,
+            "waiting to confirm that the webhook configurations trust the webhook's \
+     certificate",
+        );
 
         let keeper = Keeper {
             source,
@@ -174,14 +178,18 @@ impl HttpsServer {
             .handle(handle.clone())
             .first_request_timeout(self.limits.first_request)
             .accept_error_handler(|client, error| {
-                debug!(?client, %error, "connection refused");
+                debug!(?client, %error, "failed to accept a connection to the webhook");
             })
             .http1_only();
         server.http_builder().http1().header_read_timeout(self.limits.idle);
 
         let drain = async {
             shutdown.await;
-            info!(seconds = self.drain.as_secs_f32(), "draining");
+            info!(
+                seconds = self.drain.as_secs_f32(),
+                "shutting down: the webhook keeps serving until --drain-time \
+     has passed"
+            );
             readiness.unmet(SERVING, "shutting down");
             draining.store(true, Ordering::Relaxed);
             tokio::time::sleep(self.drain).await;

@@ -24,7 +24,11 @@ pub(super) fn check_kind(object: &Value) -> Option<FieldError> {
 
     let is_operator_group = group.as_deref() == Some(labels::GROUP);
     if is_operator_group && kind != labels::KIND {
-        let message = format!("{} has no kind {kind:?}: use {}", labels::GROUP, labels::KIND);
+        let message = format!(
+            "the API group {} has no kind {kind:?}: use {}",
+            labels::GROUP,
+            labels::KIND
+        );
         return Some(FieldError::invalid("kind", message));
     }
 
@@ -34,7 +38,10 @@ pub(super) fn check_kind(object: &Value) -> Option<FieldError> {
         return None;
     }
 
-    let message = format!("{version:?} has no kind {kind}: use {}", labels::API_VERSION);
+    let message = format!(
+        "the API version {version:?} has no kind {kind}: use {}",
+        labels::API_VERSION
+    );
     Some(FieldError::invalid("apiVersion", message))
 }
 

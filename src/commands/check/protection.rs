@@ -77,8 +77,8 @@ fn budget_warnings(stateful_set: &Value, budgets: &[Budget<'_>]) -> Vec<String> 
     for budget in budgets {
         if budget.may_share_namespace(stateful_set) && pods.iter().any(|pod| budget.selector.matches(pod)) {
             warnings.push(format!(
-                "{}: PodDisruptionBudget {} selects these pods, and the operator adds its own for validators. \
-                 Kubernetes cannot evict a pod that has two budgets, so drains fail: remove your budget \
+                "{}: PodDisruptionBudget {} selects these pods, and the operator adds a second budget for \
+                 validators. Kubernetes cannot evict a pod that has two budgets, so drains fail: remove your budget \
                  (core.podDisruptionBudget in SDF's chart)",
                 labels::PROTECT,
                 budget.metadata["name"]

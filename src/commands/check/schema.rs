@@ -17,8 +17,8 @@ use crate::kubernetes::names::edit_distance;
 /// Fields that the API server validates in its own way, or not at all on a create.
 const SKIPPED_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
 
-const UNKNOWN_FIELD: &str = "unknown field: kubectl rejects the field, and with other clients it is dropped; correct \
-     its spelling or remove it";
+const UNKNOWN_FIELD: &str = "unknown field: correct its spelling or remove it. kubectl rejects an unknown field, and \
+     with other clients it is dropped";
 /// The largest edit distance at which a known field is suggested for an unknown field.
 const MAX_EDIT_DISTANCE: usize = 2;
 /// Two names count as similar if one starts with the other, and the shorter name has at least this length.

@@ -261,7 +261,7 @@ fn check_dns_name(
     if *old_service == new_service || find_object(neighbours, "Service", &new_service).is_some() {
         old_objects.replaced.push(format!("service/{new_service}"));
         node.add_note(format!(
-            "the operator replaces the Service {new_service} by one that selects only the new pod"
+            "the operator replaces the Service {new_service} with a Service that selects only the new pod"
         ));
     }
 

@@ -153,7 +153,10 @@ impl Workload<'_> {
                 let is_operator_label =
                     [labels::NAME, labels::INSTANCE, labels::COMPONENT, labels::MANAGED_BY].contains(&key.as_str());
                 if is_operator_label || key.starts_with("stellar.org/") || key.starts_with("checksum/") {
-                    node.record_dropped(key, "the operator builds the pod");
+                    node.record_dropped(
+                        key,
+                        "the operator generates the new pod, and does not copy these settings",
+                    );
                 } else {
                     node.merge(&json!({ to: { key: value } }));
                 }
@@ -191,7 +194,7 @@ impl Workload<'_> {
                 {
                     node.record_dropped(
                         format!("the mount at {}", mount["mountPath"]),
-                        "the operator builds the pod",
+                        "the operator generates the new pod, and does not copy these settings",
                     );
                 } else {
                     node.add_to_list("volumeMounts", mount.clone());
@@ -273,6 +276,6 @@ fn drop_reason(field: &str) -> &'static str {
         "hostAliases" | "dnsConfig" => {
             "the new pod uses only the cluster's DNS, so check that every host in the config resolves there"
         }
-        _ => "the operator builds the pod",
+        _ => "the operator generates the new pod, and does not copy these settings",
     }
 }

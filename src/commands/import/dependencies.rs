@@ -46,7 +46,8 @@ pub(super) fn check_config(config: &Table, node: &mut ImportedNode) {
             ("NTP_DRIFT_CHECK_SERVER", Value::String(name)) => check_address(key, name, node),
             ("HTTP_QUERY_PORT", Value::Integer(port @ 1..)) => {
                 node.add_note(format!(
-                    "{key} {port} listens on localhost of the new pod, which only a sidecar reaches"
+                    "{key} {port} listens on localhost in the new pod, so only a sidecar in that pod can connect to \
+                     the port"
                 ));
             }
             (_, Value::String(path)) if key.ends_with("_FILE") && !path.is_empty() => check_file(key, path, node),
@@ -67,7 +68,8 @@ pub(super) fn check_command(location: &str, command: &str, node: &mut ImportedNo
         // runs in a pod keeps its image, so it can lose only a script or binary that was mounted.
         if node.is_outside_kubernetes() && !PROGRAMS_IN_IMAGE.contains(&name) {
             node.add_note(format!(
-                "an archive needs {program} and its credentials in the pod: see docs/archives.md"
+                "an archive needs {program}, which the stellar-core image may lack: make the program and its \
+                 credentials available in the new pod (docs/archives.md)"
             ));
         } else if name.contains(['/', '.']) {
             check_file(location, program, node);
@@ -166,7 +168,7 @@ pub(super) fn check_connection<'a>(value: impl Fn(&str) -> Option<&'a str>, node
         .any(|keyword| value(keyword).is_some());
     if node.is_outside_kubernetes() && !has_credentials {
         node.add_note(
-            "DATABASE has no password: if that comes from ~/.pgpass or PGPASSWORD, add it to \
+            "DATABASE has no password: if the password comes from ~/.pgpass or PGPASSWORD, add it to \
              secrets/database.env",
         );
     }

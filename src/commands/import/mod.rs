@@ -93,8 +93,8 @@ pub(crate) enum ImportError {
     #[error("nothing was written")]
     Input(#[from] InputError),
     #[error(
-        "{0} has no stellar-core.cfg to apply to, and a node imported from manifests keeps its name and version: \
-         remove the flag"
+        "{0} has no matching stellar-core.cfg among the input files: remove the flag. A node imported from \
+         Kubernetes manifests keeps its name and version"
     )]
     UnusedFlag(&'static str),
     #[error("failed to serialise a manifest as YAML")]

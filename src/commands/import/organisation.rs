@@ -90,7 +90,10 @@ pub(super) fn share_quorum_set(nodes: &mut [ImportedNode]) {
         if is_equivalent {
             node.set_validator_field("quorumSet", core_config::write(&shared).trim_start());
         } else {
-            node.add_note("the quorum sets differ, or a seed is not known, so each overlay has its own quorumSet");
+            node.add_note(
+                "each validator keeps its own quorumSet instead of sharing a set in base/, because the \
+     quorum sets differ or the input lacks a validator's seed",
+            );
         }
     }
 }

@@ -184,7 +184,7 @@ impl ConfigFile {
                     key,
                     entry,
                     "an archive URL cannot be converted to a download command: replace the URL with a command that \
-                     copies {0} to {1}",
+                     downloads the archive's file {0} to the local path {1}",
                 ));
             }
 

@@ -157,7 +157,7 @@ fn convert_storage(node: &mut ImportedNode) {
         );
     }
     if node.spec["nodeType"] == "SorobanRpc" && node.spec["replicas"].as_u64().is_some_and(|replicas| replicas > 1) {
-        drop_field(node, "storage", "several pods of RPC cannot share a volume");
+        drop_field(node, "storage", "the replicas of an RPC node cannot share a volume");
     }
 }
 

@@ -177,7 +177,7 @@ impl OldVolumes {
         let kind = fields.and_then(|fields| fields.keys().find(|key| *key != "name"));
         let kind = kind.map_or("emptyDir", String::as_str);
         Err(format!(
-            "is on the {kind} volume {}, and the steps move only what is on a PVC",
+            "is on the {kind} volume {}, and the migration steps move only what is on a PVC",
             mount["name"]
         ))
     }
@@ -332,7 +332,8 @@ impl Transfer {
             None
         } else if self.source_pvcs.contains(pvc) {
             Some(format!(
-                "the PVC {pvc} stays. A step copies its files to the volume of {target}, which needs room for them"
+                "the PVC {pvc} stays. A migration step copies the node's files from that PVC to the volume of the \
+                 PVC {target}, which needs room for them"
             ))
         } else {
             Some(format!("the PVC {pvc} stays, and the new pod does not mount it"))

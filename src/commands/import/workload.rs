@@ -146,7 +146,7 @@ impl<'a> Workload<'a> {
     pub(super) fn missing_config_advice(&self) -> String {
         let kind = self.object["kind"].as_str().unwrap_or_default();
         format!(
-            "the {kind} {0:?} needs the config of its running pod: save that with \
+            "no usable stellar-core config was found for the {kind} {0:?}: save the config of its running pod with \
              `kubectl exec POD -- cat FILE >core.cfg`, and import core.cfg together with a file that has only this \
              {kind}, its Services and its PVCs",
             name_of(self.object)

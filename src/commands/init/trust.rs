@@ -80,7 +80,8 @@ impl Trust {
         for domain in entries(&trust.config, "HOME_DOMAINS").iter().filter_map(domain_of) {
             if domain != home_domain && !validators.iter().any(|entry| domain_of(entry) == Some(domain)) {
                 trust.notes.push(format!(
-                    "{domain} has a quality but no validator, so it is not in the quorum set"
+                    "{domain} has a quality but no validator, so the domain is not in the quorum set: to trust the \
+                     domain, add its [[VALIDATORS]] entries"
                 ));
             }
         }
@@ -182,7 +183,7 @@ fn validate_file(file: &ConfigFile, network: &Network, home_domain: &str) -> Res
     if file.table.contains_key("QUORUM_SET") {
         let message = "a [QUORUM_SET] does not say which validators belong to one organisation: replace it by \
                        [[HOME_DOMAINS]] and [[VALIDATORS]], or pass the organisations' stellar.toml files. \
-                       `stellar-operator import` moves a validator with such a set";
+                       To migrate an existing validator that has a [QUORUM_SET], use `stellar-operator import`";
         return Err(file.error("QUORUM_SET", None, message));
     }
 

@@ -28,28 +28,28 @@ const MAX_ERROR_LENGTH: usize = 500;
 /// The reason why a request body is not a valid review.
 #[derive(Debug, thiserror::Error)]
 pub enum BadReview {
-    #[error("the body is not UTF-8: send an AdmissionReview as JSON")]
+    #[error("the request body is not UTF-8: send an AdmissionReview as JSON")]
     Utf8(#[from] std::str::Utf8Error),
     /// The body is not JSON, or not shaped like a review.
-    #[error("the body is not an AdmissionReview: {0}")]
+    #[error("the request body is not an AdmissionReview: {0}")]
     Json(#[source] serde_json::Error),
-    #[error("the body is not a JSON object: send an {KIND}")]
+    #[error("the request body is not a JSON object: send an {KIND}")]
     NotObject,
-    #[error("the kind is {0:?}: send an {KIND}")]
+    #[error("the request body's kind is {0:?}: send an {KIND}")]
     Kind(String),
-    #[error("the apiVersion is {0:?}: this webhook speaks {API_VERSION}")]
+    #[error("the {KIND} has the unsupported apiVersion {0:?}: use {API_VERSION}")]
     Version(String),
-    #[error("the review has no request")]
+    #[error("the {KIND} has no request object")]
     NoRequest,
     /// Without a UID, the API server cannot match the response to its request.
     #[error("request.uid is empty")]
     NoUid,
-    #[error("request.{0} is absent, which {1} needs")]
+    #[error("request.{0} is absent, but is required for the operation {1}")]
     NoObject(&'static str, Operation),
     #[error("request.{0} is not a JSON object")]
     ObjectForm(&'static str),
     /// The kind of the object differs from that in the request, so it is unclear which rules apply.
-    #[error("request.{field} is of kind {found:?}, and request.kind says {said:?}")]
+    #[error("request.{field} is of kind {found:?}, but request.kind is {said:?}")]
     ObjectKind {
         field: &'static str,
         /// The kind in the object itself.

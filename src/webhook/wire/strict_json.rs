@@ -88,7 +88,7 @@ impl<'de> ValueSeed<'_, 'de> {
         state.remaining_values = state
             .remaining_values
             .checked_sub(1)
-            .ok_or_else(|| E::custom(format_args!("it holds more than {MAX_VALUES} values")))?;
+            .ok_or_else(|| E::custom(format_args!("the JSON document has more than {MAX_VALUES} values")))?;
         Ok(ValueSeed { position, state })
     }
 }
