@@ -3,6 +3,8 @@
 //! No single validator can be relied on for this. A validator with a wiped volume reports protocol 0 while it catches
 //! up, a restored validator has no stored status, and a NetworkPolicy may block every report.
 
+use jiff::Timestamp;
+
 use crate::controller::model::roster::{Details, Roster};
 use crate::controller::model::snapshot::Validator;
 use crate::ledger::start::Role;
@@ -20,7 +22,11 @@ pub(super) enum Baseline {
 }
 
 impl Baseline {
-    pub(super) fn new<'a>(validators: impl Iterator<Item = &'a Validator> + Clone, roster: &Roster) -> Self {
+    pub(super) fn new<'a>(
+        validators: impl Iterator<Item = &'a Validator> + Clone,
+        roster: &Roster,
+        now: Timestamp,
+    ) -> Self {
         let mut highest = 0;
         let mut highest_vote = 0;
         let mut has_voter_report = false;
@@ -34,12 +40,12 @@ impl Baseline {
             if let Some(stored) = &details.upgrades.stored_status.ledger {
                 highest = highest.max(stored.protocol_version);
             }
-            highest_vote = highest_vote.max(annotated_protocol(details).unwrap_or(0));
+            highest_vote = highest_vote.max(started_vote(details, now).unwrap_or(0));
         }
 
-        // Without a report, assume that an earlier vote has passed. That vote met the preconditions when it began.
-        if !has_voter_report {
-            highest = highest.max(highest_vote);
+        // If the ledger's protocol has never been reported, assume that a vote which has already started has passed.
+        if highest == 0 && !has_voter_report {
+            highest = highest_vote;
         }
 
         if highest > 0 {
@@ -61,9 +67,13 @@ impl Baseline {
     }
 }
 
-/// Returns the protocol that the operator has told the validator's current pod to vote for.
-fn annotated_protocol(details: &Details) -> Option<u32> {
+/// Returns the protocol that the operator has told the validator's current pod to vote for, unless the vote
+/// is scheduled for later.
+fn started_vote(details: &Details, now: Timestamp) -> Option<u32> {
     let parameters: Parameters = from_text(details.upgrades.parameters.as_deref()?)?;
+    if parameters.time > now.as_second() {
+        return None;
+    }
     parameters.protocol_version
 }
 

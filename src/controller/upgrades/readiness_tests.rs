@@ -6,6 +6,7 @@ use super::*;
 use crate::controller::model::roster::Details;
 use crate::controller::model::snapshot::{Cause, Slot};
 use crate::controller::model::starts::StartState;
+use crate::controller::model::upgrade_votes::UpgradedReason;
 use crate::controller::samples::{member, snapshot};
 use crate::crd::Network;
 use crate::crd::upgrades::LedgerStatus;
@@ -92,6 +93,7 @@ impl Cluster {
             .slots
             .entry(holder.network.short_hash().to_owned())
             .or_default();
+        lease.readable = true;
         lease.slots = vec![Slot {
             node: NodeId::new(namespace, "b"),
             uid: holder.uid.clone(),
@@ -215,4 +217,56 @@ fn with_a_blocked_port_the_vote_waits_only_until_all_nodes_are_ready() {
 
     cluster.versions[RPC].lacks_ready_pods = false;
     assert_eq!(cluster.vote(), Some(28));
+}
+
+#[test]
+fn a_pending_change_or_an_unreadable_lease_blocks_the_vote() {
+    let mut cluster = Cluster::new(28);
+    cluster.versions[RPC].lacks_ready_pods = false;
+    cluster.report(0, 27);
+    cluster
+        .details(0)
+        .polled
+        .ledger_report
+        .as_mut()
+        .unwrap()
+        .upgrades
+        .supported = Some(28);
+    cluster.versions[0].has_outdated_pod = true;
+    assert_eq!(cluster.vote(), None);
+
+    cluster.versions[0].has_outdated_pod = false;
+    cluster.hold_slot("another-tenant");
+    assert_eq!(cluster.vote(), Some(28));
+
+    cluster.snapshot.slots.values_mut().next().unwrap().readable = false;
+    assert_eq!(cluster.vote(), None);
+}
+
+#[test]
+fn missing_reports_do_not_keep_a_vote_that_has_not_passed() {
+    for (stored_protocol, time) in [(Some(27), 0), (None, i64::MAX)] {
+        let mut cluster = Cluster::new(28);
+        let state = &mut cluster.details(0).upgrades;
+        state.parameters = Some(json!({ "protocolVersion": 28, "time": time }).to_string());
+        state.stored_status.ledger = stored_protocol.map(|protocol_version| LedgerStatus {
+            protocol_version,
+            armed: None,
+        });
+
+        assert_eq!(cluster.vote(), None, "{stored_protocol:?}");
+    }
+}
+
+#[test]
+fn with_a_blocked_port_the_reason_outlasts_the_last_annotated_pod() {
+    let mut cluster = Cluster::new(28);
+    let id = cluster.versions[0].node.clone();
+    cluster.versions[RPC].lacks_ready_pods = false;
+    cluster.details(0).upgrades.stored_status = cluster.plan().statuses[&id].clone();
+
+    cluster.hold_slot("stellar");
+    assert_eq!(cluster.vote(), None);
+    let condition = cluster.plan().statuses[&id].condition.clone().unwrap();
+    assert_eq!(condition.reason, UpgradedReason::NotReported);
 }

@@ -5,7 +5,8 @@
 //!
 //! 1. Every node's release supports the protocol. stellar-core, Horizon and RPC all use the newest protocol that they
 //!    support as their major version. Suspended nodes count too, because they may be resumed.
-//! 2. The release has been seen to work: every node that should run is Ready, and no validator is restarting.
+//! 2. The release has been seen to work: every node that should run is Ready with its current spec, and no validator is
+//!    restarting.
 //!
 //! The second precondition applies only to a protocol above the [`Baseline`], so ordinary restarts change no vote.
 
@@ -25,6 +26,9 @@ const MAX_NAMED_NODES: usize = 5;
 const MAX_QUOTED_TAG_LENGTH: usize = 40;
 
 const NOT_READY: &str = "which is not Ready: repair or suspend that node, or revert the version change";
+const OUTDATED: &str = "whose pods have yet to be replaced: if the rollout does not complete, fix or revert its spec";
+const SLOTS_UNREADABLE: &str =
+    "which may be restarting: the restart slots cannot be read, see its RolloutStalled condition";
 const RESTARTING: &str = "which is still restarting: if the restart does not complete, fix or revert its spec";
 
 /// The protocols that the nodes of one network can run. A public network has no known nodes, and so no limits.
@@ -60,6 +64,8 @@ impl ProtocolSupport {
 
             if version.lacks_ready_pods {
                 unproven.insert(version.node.clone(), NOT_READY);
+            } else if version.has_outdated_pod {
+                unproven.insert(version.node.clone(), OUTDATED);
             }
             if let Some(Ok(upgrades)) = &details.upgrades.desired {
                 is_protocol_requested |= upgrades.protocol_version.is_some();
@@ -71,12 +77,16 @@ impl ProtocolSupport {
             for slot in lease.slots.iter().filter(|slot| supported.contains_key(&slot.node)) {
                 unproven.entry(slot.node.clone()).or_insert(RESTARTING);
             }
+            if !lease.readable && voter.network.is_private() {
+                unproven.entry(voter.id.clone()).or_insert(SLOTS_UNREADABLE);
+            }
         }
 
         let validators = snapshot.validators.iter().map(|validator| &**validator);
         let baseline = Baseline::new(
             validators.filter(|validator| supported.contains_key(&validator.id)),
             roster,
+            snapshot.now,
         );
 
         Self {
@@ -125,6 +135,10 @@ impl ProtocolSupport {
         }
     }
 
+    pub(super) fn is_ledger_protocol_unknown(&self) -> bool {
+        self.baseline == Baseline::Unknown
+    }
+
     /// Resolves `desired` to a protocol that every node's release supports.
     fn supported_by_all(&self, desired: Protocol) -> Option<u32> {
         let mut protocols = self.supported.values().map(|protocol| protocol.as_ref().ok().copied());
@@ -168,9 +182,7 @@ impl ProtocolSupport {
 fn supported_protocol(node: &NodeVersion, reported: Option<u32>) -> Result<u32, String> {
     match (core_config::supported_protocol(&node.version), reported) {
         (Some(tagged), Some(reported)) => Ok(tagged.min(reported)),
-        _ if node.has_outdated_pod => {
-            Err("whose pods are being replaced: if the rollout does not complete, fix or revert its spec".to_owned())
-        }
+        _ if node.has_outdated_pod => Err(OUTDATED.to_owned()),
         (Some(protocol), None) | (None, Some(protocol)) => Ok(protocol),
         (None, None) => {
             let tag = truncate(node.version.clone(), MAX_QUOTED_TAG_LENGTH);

@@ -153,7 +153,13 @@ impl Voter<'_> {
         let protocol_wait = upgrades
             .protocol_version
             .and_then(|desired| self.support.describe_wait(desired, ledger_protocol));
+
+        // With a blocked port, a lone validator's restart erases every trace of its vote. The vote then waits again,
+        // but may well have passed, so the reason stays the same.
+        let may_have_passed =
+            self.support.is_ledger_protocol_unknown() && self.stored_condition(UpgradedReason::NotReported).is_some();
         if parameters.protocol_version.is_none()
+            && !may_have_passed
             && let Some(message) = protocol_wait
         {
             return (UpgradedReason::Waiting, message);
@@ -180,7 +186,7 @@ impl Voter<'_> {
 
     /// The sidecar no longer reports on an expired vote, so the outcome comes from the stored condition or the ledger.
     fn describe_expired_vote(&self, upgrades: &Upgrades, ledger_protocol: Option<u32>) -> (UpgradedReason, String) {
-        if let Some(stored) = self.stored_applied_condition() {
+        if let Some(stored) = self.stored_condition(UpgradedReason::Applied) {
             return (UpgradedReason::Applied, stored.message.clone());
         }
 
@@ -200,7 +206,7 @@ impl Voter<'_> {
     }
 
     fn describe_unreported_vote(&self, protocol_wait: Option<String>) -> (UpgradedReason, String) {
-        if self.stored_applied_condition().is_some() {
+        if self.stored_condition(UpgradedReason::Applied).is_some() {
             return (UpgradedReason::Applied, with_wait(APPLIED_MESSAGE, protocol_wait));
         }
 
@@ -209,12 +215,13 @@ impl Voter<'_> {
         (UpgradedReason::NotReported, with_wait(message, protocol_wait))
     }
 
-    /// Returns the stored condition if it says that the upgrades of the current spec were applied. That remains true
-    /// after the pod restarts or the vote expires.
-    fn stored_applied_condition(&self) -> Option<&UpgradedCondition> {
-        self.state.stored_status.condition.as_ref().filter(|stored| {
-            stored.reason == UpgradedReason::Applied && stored.generation == self.validator.verdict.generation
-        })
+    /// Returns the stored condition if it has this reason and describes the current spec.
+    fn stored_condition(&self, reason: UpgradedReason) -> Option<&UpgradedCondition> {
+        self.state
+            .stored_status
+            .condition
+            .as_ref()
+            .filter(|stored| stored.reason == reason && stored.generation == self.validator.verdict.generation)
     }
 }
 
