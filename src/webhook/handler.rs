@@ -68,8 +68,7 @@ pub fn router(
 async fn wrong_method(State(app): State<Arc<App>>) -> Response {
     app.finish(Refusal::new(
         StatusCode::METHOD_NOT_ALLOWED,
-        "this method is not allowed: send an AdmissionReview \
-     with POST",
+        "this method is not allowed: send an AdmissionReview with POST",
     ))
 }
 

@@ -109,13 +109,8 @@ pub async fn read_body(body: Body, limits: &Limits, reservation: &Reservation) -
             return Ok(buffer);
         };
 
-        let bytes: Bytes = frame.map_err(|_| {
-            Refusal::new(
-                StatusCode::BAD_REQUEST,
-                "failed to read the complete \
-     request body",
-            )
-        })?;
+        let bytes: Bytes =
+            frame.map_err(|_| Refusal::new(StatusCode::BAD_REQUEST, "failed to read the complete request body"))?;
         if buffer.len() + bytes.len() > limits.body {
             let sentence = format!("the request body is larger than the limit of {} bytes", limits.body);
             return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, sentence));

@@ -76,8 +76,7 @@ impl Webhook {
         readiness.require(CERTIFICATE, "the webhook has no certificate yet");
         readiness.require(
             CA_BUNDLE,
-            "waiting to confirm that the webhook configurations trust the webhook's \
-     certificate",
+            "waiting to confirm that the webhook configurations trust the webhook's certificate",
         );
 
         let keeper = Keeper {
@@ -187,8 +186,7 @@ impl HttpsServer {
             shutdown.await;
             info!(
                 seconds = self.drain.as_secs_f32(),
-                "shutting down: the webhook keeps serving until --drain-time \
-     has passed"
+                "shutting down: the webhook keeps serving until --drain-time has passed"
             );
             readiness.unmet(SERVING, "shutting down");
             draining.store(true, Ordering::Relaxed);

@@ -91,8 +91,8 @@ pub(super) fn share_quorum_set(nodes: &mut [ImportedNode]) {
             node.set_validator_field("quorumSet", core_config::write(&shared).trim_start());
         } else {
             node.add_note(
-                "each validator keeps its own quorumSet instead of sharing a set in base/, because the \
-     quorum sets differ or the input lacks a validator's seed",
+                "each validator keeps its own quorumSet instead of sharing a set in base/, because the quorum sets \
+                 differ or the input lacks a validator's seed",
             );
         }
     }
