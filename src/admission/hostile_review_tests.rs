@@ -32,7 +32,7 @@ fn a_body_that_is_no_review_is_answered_in_one_sentence() {
         (edit("/kind", json!("x".repeat(100_000))), "kind is \"xxx"),
         (
             edit("/request/object", Value::Null),
-            "request.object is absent, which CREATE needs",
+            "request.object is absent, but is required for the operation CREATE",
         ),
         (
             edit("/request/operation", json!("UPDATE")),
@@ -52,11 +52,11 @@ fn a_body_that_is_no_review_is_answered_in_one_sentence() {
         ),
         (
             edit("/request/object/kind", json!("Pod")),
-            "request.object is of kind \"Pod\", and request.kind says \"StellarNode\"",
+            "request.object is of kind \"Pod\", but request.kind is \"StellarNode\"",
         ),
         (
             request("UPDATE", &validator("v1"), &json!({})).to_string(),
-            "request.oldObject is of kind \"\", and",
+            "request.oldObject is of kind \"\", but",
         ),
         (
             text.replacen('{', "{\"kind\":\"AdmissionReview\",", 1),

@@ -399,7 +399,7 @@ mod tests {
             ),
             (
                 json!({ "needsReset": ["stellar/rpc"] }),
-                "These need a reset afterwards: stellar/rpc.",
+                "These Horizon or RPC nodes need a data reset afterwards: stellar/rpc.",
             ),
             (json!({}), "The operator stops any Horizon and RPC"),
             (json!({ "notCompared": ["b\u{1b}[2J"] }), "Not compared: b"),
@@ -409,7 +409,7 @@ mod tests {
             let (rows, mut out) = ([planned("NeedsConfirmation", &plan)], Vec::new());
             show_plan(&rows, rows[0].status.plan.as_ref().unwrap(), &mut out).unwrap();
             let printed = String::from_utf8(out).unwrap();
-            let first = "The plan:\n  a: its volume holds ledger 338 (hash ab); it goes on from there\n";
+            let first = "The plan:\n  a: its volume holds ledger 338 (hash ab); it resumes from that ledger\n";
             assert!(printed.starts_with(first) && printed.contains(expected), "{printed}");
             assert_eq!(printed.contains("No ledger is lost"), facts["lossless"] == true);
             assert!(!printed.contains('\u{1b}'));

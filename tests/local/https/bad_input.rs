@@ -42,7 +42,7 @@ async fn each_bad_request_gets_its_status_and_a_message() {
             "panic",
             post("/mutate", b"panic"),
             500,
-            "the review could not be decided\n",
+            "internal error in the webhook: check the operator's log\n",
         ),
         (
             "no content type",

@@ -61,7 +61,7 @@ async fn lose_and_restore(network: &Network, store: &Store) -> u32 {
     let last = before.last_checkpoint("own");
     network.directory("apply");
     let (has_recovered, said) = network.run("recover");
-    assert!(!has_recovered && said.contains("must run nowhere") && said.contains("Not confirmed"));
+    assert!(!has_recovered && said.contains("never start them again") && said.contains("Not confirmed"));
     assert_eq!(said.matches(&format!("restores ledger {last} from")).count(), 4);
     assert!(store.files() == before, "an answer of no has changed the bucket");
 

@@ -67,7 +67,7 @@ async fn a_lost_network_is_restored_from_its_longest_archives() {
         let before = store.files();
         network.directory("apply");
         let (has_recovered, said) = network.run("recover");
-        assert!(!has_recovered && said.contains("must run nowhere"));
+        assert!(!has_recovered && said.contains("never start them again"));
         assert_eq!(said.matches(&format!("restores ledger {last} from")).count(), longest);
         assert!(store.files() == before, "an answer of no has changed the bucket");
 

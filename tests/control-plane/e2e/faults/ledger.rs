@@ -426,8 +426,12 @@ async fn a_lost_volume_among_three_heals_and_a_deletion_names_its_cure() {
     env.kubectl(&["delete", "pvc", "data-validator-1-0", "--wait=false"])
         .ok("lose it");
     env.kubectl(&["delete", "pod", "validator-1-0"]).ok("and its pod");
-    env.wait_for_event("validator-1", "Recovering", "its volume is empty; it follows")
-        .await;
+    env.wait_for_event(
+        "validator-1",
+        "Recovering",
+        "the validator's volume is empty; it follows",
+    )
+    .await;
     go_on_beyond(&env, &THREE, before).await;
 
     env.kubectl(&["delete", "stellarnode", "validator-3"]).ok("delete");

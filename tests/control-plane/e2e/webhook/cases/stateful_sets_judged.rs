@@ -58,7 +58,7 @@ fn created() -> Vec<Case> {
             "annotation and port differ",
             annotated("differ", "21625", &[peer(11625)]),
         )
-        .invalid(DECLARED, "11625 is not the 21625 of the annotation"),
+        .invalid(DECLARED, "11625 differs from port 21625 in the annotation"),
         Case::create("annotation and port agree", annotated("agree", "21625", &[peer(21625)])),
         Case::create(
             "the port of another container",
@@ -133,7 +133,7 @@ fn changed() -> Vec<Case> {
             stateful_set("other", &[peer(11625)]),
             port_annotation("21625"),
         )
-        .invalid(DECLARED, "11625 is not the 21625 of the annotation"),
+        .invalid(DECLARED, "11625 differs from port 21625 in the annotation"),
         Case::patch(
             "the port is changed without the annotation",
             stateful_set("alone", &[peer(11625)]),
