@@ -246,7 +246,9 @@ fn health(validator: &Validator, conditions: &[Condition<'_>]) -> Health {
 
 /// Returns the status word and the message for a StellarNode's row.
 fn summarise<'a>(validator: &Validator, conditions: &'a [Condition<'a>], is_invalid: bool) -> (&'a str, &'a str) {
-    if validator.deleting {
+    // A deletion cannot complete while the pod is on a lost machine.
+    let is_machine_lost = conditions.iter().any(|condition| condition.r#type == problems::MACHINE);
+    if validator.deleting && !is_machine_lost {
         return ("Deleting", "the StellarNode is being deleted");
     }
     if is_invalid {

@@ -75,7 +75,8 @@ impl LostMachines {
         for node in nodes.filter(|node| node.spec.node_type != NodeType::Validator) {
             let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
             let mut pods = pods_by_node.remove(&id).unwrap_or_default();
-            if !lacks_ready_pods(node, pods.iter().copied()) {
+            let should_run = !node.spec.suspended && node.spec.replicas > 0;
+            if should_run && !lacks_ready_pods(node, pods.iter().copied()) {
                 continue;
             }
 

@@ -45,10 +45,14 @@ fn pod(name: &str, state: State, grace_ends: Option<i64>) -> Arc<Pod> {
 }
 
 fn observe(pods: Vec<Arc<Pod>>) -> Observed {
+    observe_rpc(false, pods)
+}
+
+fn observe_rpc(suspended: bool, pods: Vec<Arc<Pod>>) -> Observed {
     let node = json!({
         "apiVersion": labels::API_VERSION, "kind": labels::KIND,
         "metadata": { "name": "rpc", "namespace": "stellar" },
-        "spec": { "nodeType": "SorobanRpc", "network": "testnet", "version": "27.0.0" },
+        "spec": { "nodeType": "SorobanRpc", "network": "testnet", "version": "27.0.0", "suspended": suspended },
     });
     let objects = Objects {
         nodes: vec![Arc::new(serde_json::from_value(node).unwrap())],
@@ -100,4 +104,10 @@ fn a_stuck_pod_no_longer_matters_once_its_replacement_is_ready() {
         ]);
         assert_eq!(observed.lost_machines.problems.len(), expected);
     }
+}
+
+#[test]
+fn suspending_a_node_does_not_hide_its_stuck_pod() {
+    let observed = observe_rpc(true, vec![pod("rpc-a", State::MarkedUnready, Some(0))]);
+    assert_eq!(observed.lost_machines.problems.len(), 1);
 }

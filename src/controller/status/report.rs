@@ -134,9 +134,10 @@ impl Report {
     }
 
     fn stalls_node(&self, condition: &Condition<'_>) -> bool {
-        condition.severity == Severity::NeedsUser
-            && !self.is_pod_being_replaced
-            && !is_one_of(condition.r#type, &JUDGED_BY_READINESS)
+        // A new pod may fix most problems, but a pod on a lost machine cannot be replaced.
+        let may_be_fixed = self.is_pod_being_replaced && condition.r#type != problems::MACHINE;
+
+        condition.severity == Severity::NeedsUser && !may_be_fixed && !is_one_of(condition.r#type, &JUDGED_BY_READINESS)
     }
 
     /// Returns the value for `status.peers`, which only validators have.
@@ -267,10 +268,11 @@ mod tests {
     #[test]
     fn each_trouble_stalls_a_validator_unless_its_pod_is_being_replaced() {
         for reason in <problems::ProblemReason as strum::VariantArray>::VARIANTS {
-            for (is_replaced, expected) in [
-                (false, ("Stalled", reason.condition_type())),
-                (true, ("Reconciling", "Progressing")),
-            ] {
+            let while_replaced = match reason {
+                problems::ProblemReason::MachineUnreachable => ("Stalled", problems::MACHINE),
+                _ => ("Reconciling", "Progressing"),
+            };
+            for (is_replaced, expected) in [(false, ("Stalled", reason.condition_type())), (true, while_replaced)] {
                 let report = Report {
                     problems: vec![Problem::new(*reason, "")],
                     is_pod_being_replaced: is_replaced,

@@ -71,12 +71,10 @@ pub(super) fn evaluate(
 ) -> (ConnectedCondition, Option<Timestamp>) {
     let snapshot = &observed.snapshot;
 
-    // If the pod's machine is unreachable, nothing else that is known about the pod is current.
+    // The status of a pod on an unreachable machine is stale. A key that runs twice is still more urgent.
     if let Some(problem) = observed.lost_machines.problems.get(&validator.id) {
-        return (
-            ConnectedCondition::new(NeedsUser, problem.reason.as_str(), &problem.message),
-            None,
-        );
+        let lost_machine = ConnectedCondition::new(NeedsUser, problem.reason.as_str(), &problem.message);
+        return (check_shared_key(observed, validator).unwrap_or(lost_machine), None);
     }
     if let Some(condition) = check_stateful_set(validator, node) {
         return (condition, None);
