@@ -572,15 +572,17 @@ pub(super) fn node_versions(observed: &Observed) -> Vec<NodeVersion> {
             && let Some(protocol) = node.identity().and_then(|identity| identity.protocol)
             && validator.network.is_private()
         {
-            // The user's probes may pass while stellar-core is out of sync.
-            let is_down = matches!(node.availability(validator.pod.as_ref()), Availability::Down);
-            let is_ready = node.ready_since.is_some() && !is_down;
+            // The user's probes may pass while stellar-core is out of sync. Until a new pod has been polled,
+            // `protocol` is that of its predecessor.
+            let availability = node.availability(validator.pod.as_ref());
+            let is_ready =
+                node.ready_since.is_some() && !matches!(availability, Availability::Down | Availability::NotPolled);
             versions.push(NodeVersion {
                 // Only the supported protocol is known, which corresponds to the major version.
                 version: format!("{protocol}.0.0"),
                 node: validator.id.clone(),
                 network: validator.network.clone(),
-                has_outdated_pod: false,
+                has_outdated_pod: validator.is_outdated(),
                 lacks_ready_pods: node.is_active && !is_ready,
             });
         }
