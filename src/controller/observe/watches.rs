@@ -229,7 +229,7 @@ impl Outage {
     /// An expired resource version (410 Gone) is routine, and is never logged as an error.
     fn log(&mut self, kind: &str, error: &watcher::Error) {
         let expired = matches!(error, watcher::Error::WatchError(status) if status.code == 410);
-        if self.record_failure(Instant::now()) && !expired {
+        if !expired && self.record_failure(Instant::now()) {
             tracing::error!(kind, %error, "a watch failed; retrying, and using the cached objects in the meantime");
         } else {
             tracing::debug!(kind, %error, "a watch failed; retrying");
@@ -293,6 +293,16 @@ mod tests {
                 "{status}"
             );
         }
+    }
+
+    #[test]
+    fn an_expired_version_does_not_hide_the_next_outage() {
+        let gone = serde_json::from_value(json!({ "status": "Failure", "code": 410 })).unwrap();
+        let mut outage = Outage::default();
+
+        outage.log("Pod", &watcher::Error::WatchError(gone));
+
+        assert!(outage.record_failure(Instant::now()));
     }
 
     #[test]
