@@ -202,7 +202,7 @@ pub const ANNOTATIONS: [&str; 17] = [
 ];
 
 /// Returns `true` if the operator's decisions depend on this annotation.
-pub(crate) fn is_annotation(name: &str) -> bool {
+pub(crate) fn is_operator_annotation(name: &str) -> bool {
     ANNOTATIONS.contains(&name)
         || JOIN_ANNOTATIONS.contains(&name)
         || [

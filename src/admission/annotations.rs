@@ -57,7 +57,7 @@ fn unknown_annotation_warning(name: &str) -> Option<String> {
 
 /// Returns `true` for the operator's annotations, including those that it writes once per pod, as `NAME.ORDINAL`.
 fn is_known_annotation(name: &str) -> bool {
-    labels::is_annotation(name) || ordinal_of_record(name).is_some()
+    labels::is_operator_annotation(name) || ordinal_of_record(name).is_some()
 }
 
 fn closest_annotation(name: &str) -> Option<&'static str> {

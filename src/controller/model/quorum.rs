@@ -48,7 +48,7 @@ pub(crate) fn declared_key(node: &StellarNode) -> Option<&str> {
 /// Returns `true` if a suspended validator must keep running, because a generated quorum set may still need its vote.
 ///
 /// Discovery decides when the validator may stop, and signals that by withdrawing its `Joined` condition.
-pub(crate) fn awaits_release(node: &StellarNode) -> bool {
+pub(crate) fn is_suspended_but_needed(node: &StellarNode) -> bool {
     node.spec.suspended && MadeQuorum::of(node).is_some_and(|quorum| quorum.present.is_some()) && is_joined(node)
 }
 

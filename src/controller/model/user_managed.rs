@@ -105,7 +105,7 @@ pub(crate) enum Availability {
     Down,
     /// The node's state is uncertain, for example because its sidecar does not respond. The node may be voting, but
     /// other restarts must not rely on that.
-    Unverified,
+    Uncertain,
     /// The sidecar has not been polled yet.
     NotPolled,
 }
@@ -114,7 +114,7 @@ impl Availability {
     pub(crate) fn up_since(self) -> Option<Timestamp> {
         match self {
             Self::Up(since) => Some(since),
-            Self::Down | Self::Unverified | Self::NotPolled => None,
+            Self::Down | Self::Uncertain | Self::NotPolled => None,
         }
     }
 
@@ -215,7 +215,7 @@ impl UserManagedNode {
             return Availability::Down;
         }
         if !self.is_sidecar_running {
-            return Availability::Unverified;
+            return Availability::Uncertain;
         }
         let Some(status) = self.recorded_status_for(pod) else {
             return Availability::NotPolled;
@@ -226,7 +226,7 @@ impl UserManagedNode {
             State::InSync if is_role_known && self.changed_role(pod).is_none() => Availability::Up(status.since),
             // In both states, stellar-core responds but closes no ledgers.
             State::Behind | State::Undelivered => Availability::Down,
-            _ => Availability::Unverified,
+            _ => Availability::Uncertain,
         }
     }
 

@@ -24,7 +24,7 @@ use super::write::{Write, ensure};
 use super::{drift, horizon_rpc, ledger};
 use crate::controller::model::conditions::{ConditionType, Degraded, Finding, Ready, Reason};
 use crate::controller::model::node::Node;
-use crate::controller::model::quorum::{awaits_release, declared_key};
+use crate::controller::model::quorum::{declared_key, is_suspended_but_needed};
 use crate::controller::model::template;
 use crate::controller::model::upstream::Upstream;
 use crate::controller::resources::horizon_rpc::HorizonRpcObjects;
@@ -310,7 +310,7 @@ fn add_validator_writes(
             return Ok(());
         }
         // A suspended validator keeps running while a generated quorum set may still need its vote.
-        let should_stop = objects.replicas == 0 && !awaits_release(node);
+        let should_stop = objects.replicas == 0 && !is_suspended_but_needed(node);
         if should_stop {
             // Scale down before any write that can fail, so that the user can always stop a validator.
             decision.writes.extend(scale(stateful_set, 0));

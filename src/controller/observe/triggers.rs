@@ -18,7 +18,7 @@ use tokio::sync::broadcast::{self, error::RecvError};
 use super::cached_node::CachedNode;
 use super::consumer_pods::stored_fault;
 use crate::controller::model::problems::ProblemReason;
-use crate::controller::model::quorum::awaits_release;
+use crate::controller::model::quorum::is_suspended_but_needed;
 use crate::controller::model::upstream::{is_consumer, public_key};
 use crate::crd::GuardedNode;
 use crate::kubernetes::watched::StatefulSet;
@@ -147,7 +147,7 @@ pub(super) fn node_digest(node: &GuardedNode) -> u64 {
     let parsed = node.0.as_ref().ok();
     let quorum_state = parsed.map(|node| {
         let generated_quorum = node.made_quorum();
-        let must_keep_running = awaits_release(node);
+        let must_keep_running = is_suspended_but_needed(node);
         (generated_quorum, public_key(node), must_keep_running)
     });
     let blocking_problem = parsed.and_then(ProblemReason::find_blocking);

@@ -80,7 +80,7 @@ fn template(validator: &ValidatorInput<'_>) -> Value {
 fn pod_annotations(validator: &ValidatorInput<'_>) -> BTreeMap<String, String> {
     let mut annotations = validator.spec.pod.pod_annotations.clone().unwrap_or_default();
     // The operator bases decisions on its own annotations, so the spec must not set them.
-    annotations.retain(|name, _| !labels::is_annotation(name) && name != labels::START_PEERS);
+    annotations.retain(|name, _| !labels::is_operator_annotation(name) && name != labels::START_PEERS);
 
     annotations.insert(labels::SPEC_HASH.to_owned(), hash_spec(validator.spec, validator.added));
     annotations.insert(

@@ -66,7 +66,7 @@ impl UserManagedPod<'_> {
         match self.availability {
             Availability::Up(_) | Availability::NotPolled => false,
             // The operator cannot confirm whether this pod is voting, so only the strongest sign of a failure counts.
-            Availability::Unverified => self.runs_unproven_revision(),
+            Availability::Uncertain => self.runs_unproven_revision(),
             Availability::Down => self.runs_unproven_revision() || self.was_rolled_back() || self.never_came_up(),
         }
     }

@@ -9,7 +9,7 @@ use kube::ResourceExt as _;
 use super::node::NodeReport;
 use crate::controller::model::conditions::{Degraded, Finding, Progressing, Ready};
 use crate::controller::model::problems::ProblemReason;
-use crate::controller::model::quorum::awaits_release;
+use crate::controller::model::quorum::is_suspended_but_needed;
 use crate::controller::observe::convert;
 use crate::crd::{Network, Publish, StellarNode};
 use crate::kubernetes::stored::{built_from, runs};
@@ -74,7 +74,7 @@ impl Running<'_> {
     fn ready(&self) -> Finding {
         let is_rolled_out = self.progressing().reason == Progressing::RolloutComplete.into();
 
-        let is_suspension_delayed = awaits_release(self.node);
+        let is_suspension_delayed = is_suspended_but_needed(self.node);
         if is_suspension_delayed {
             let message = "the validator is suspended, and will stop once its group can keep a quorum without it";
             Finding::new(Ready::Suspended, false, message)

@@ -116,7 +116,7 @@ fn is_selected(pod: &UserManagedPod<'_>, list: &UserManagedList<'_>) -> bool {
     match pod.availability {
         Availability::Up(_) => true,
         // It is not known whether the pod is voting, so its label stays as it is.
-        Availability::Unverified | Availability::NotPolled => has_label,
+        Availability::Uncertain | Availability::NotPolled => has_label,
         // A pod that is not voting must not block the drain of its machine. During a halt, however, no pod is voting,
         // and they all keep their label.
         Availability::Down => has_label && !list.has_voter(),

@@ -136,7 +136,8 @@ fn drop_unused_metadata(metadata: &mut ObjectMeta) {
     metadata.managed_fields = None;
     metadata.finalizers = None;
     if let Some(annotations) = &mut metadata.annotations {
-        annotations.retain(|name, _| labels::is_annotation(name) || extra_fields::is_synthetic_annotation(name));
+        annotations
+            .retain(|name, _| labels::is_operator_annotation(name) || extra_fields::is_synthetic_annotation(name));
     }
 }
 

@@ -73,8 +73,8 @@ impl World {
         }
 
         // A suspended validator with a generated set keeps running until it is no longer a member.
-        let awaits_release = node.quorum.is_some() && node.is_joined && node.replicas > 0;
-        node.replicas = i32::from(!node.suspended || awaits_release);
+        let is_suspended_but_needed = node.quorum.is_some() && node.is_joined && node.replicas > 0;
+        node.replicas = i32::from(!node.suspended || is_suspended_but_needed);
 
         // Record on the PVC that the validator has voted with it.
         let pod = node.pod.as_ref();

@@ -70,7 +70,7 @@ fn has_unconfirmed_voter(stop: &Stop<'_, '_>, group: &Group<'_>) -> bool {
             return false;
         };
         let availability = node.availability(validator.pod.as_ref());
-        matches!(availability, Availability::Unverified | Availability::NotPolled)
+        matches!(availability, Availability::Uncertain | Availability::NotPolled)
     })
 }
 
