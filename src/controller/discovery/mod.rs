@@ -370,8 +370,8 @@ fn log_observed(snapshot: &Snapshot, logged: &mut Logged) {
     for lease in unreadable_leases.difference(&logged.unreadable_leases) {
         tracing::warn!(
             lease,
-            "the Lease that stores the restart slots cannot be parsed, which blocks restarts; delete the Lease to \
-             resume them"
+            "the Lease that stores the restart slots cannot be parsed, which blocks restarts; delete the Lease \
+             once no validator is down"
         );
     }
     logged.unreadable_leases = unreadable_leases;

@@ -239,7 +239,7 @@ impl Reporter<'_> {
             let lease = labels::slots_lease_name(self.validator.network.short_hash());
             let message = format!(
                 "the Lease {lease} cannot be read, which blocks all validator restarts on this network: delete the \
-                 Lease"
+                 Lease once no validator is down"
             );
             return Some(Finding::new(RolloutStalled::TurnsUnreadable, true, message).warning());
         }
