@@ -7,7 +7,7 @@ use crate::controller::model::roster::Details;
 use crate::controller::model::snapshot::{Cause, Slot};
 use crate::controller::model::starts::StartState;
 use crate::controller::model::upgrade_votes::UpgradedReason;
-use crate::controller::samples::{member, snapshot};
+use crate::controller::samples::{at, member, snapshot};
 use crate::crd::Network;
 use crate::crd::upgrades::LedgerStatus;
 use crate::ledger::live::{Report, UpgradeReport};
@@ -36,6 +36,7 @@ impl Cluster {
         let mut roster = Roster::default();
         for validator in &mut validators {
             validator.network = network.clone();
+            validator.pod.as_mut().unwrap().voting_since = Some(at(0));
             let state = &mut roster.get_mut(&validator.id).upgrades;
             state.can_arm = true;
             state.desired = Some(Ok(serde_json::from_value(upgrades.clone()).unwrap()));
