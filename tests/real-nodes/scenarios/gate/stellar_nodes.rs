@@ -10,7 +10,10 @@ use super::{HOLD_SECONDS, closes_ledgers};
 use crate::network::{LONG, Network, version};
 use crate::{NAMESPACE, install};
 
-const NO_SUCH_VERSION: &str = "27.99.0";
+/// A tag without an image. It keeps the running release, because the webhook refuses one below the ledger's protocol.
+fn missing_version() -> String {
+    format!("{}-missing", version("core").unwrap())
+}
 
 /// A network of `init` that is at rest.
 async fn generated(flags: &str, count: usize) -> (Network, Guests) {
@@ -76,14 +79,14 @@ fn good_change() -> Value {
 fn with_bad_image(guests: &Guests) -> Vec<String> {
     let images = "get statefulsets -o custom-columns=:.metadata.name,:.spec.template.spec.containers[0].image";
     let images = guests.kubectl(images, "").ok("the images");
-    let bad = images.lines().filter(|line| line.contains(NO_SUCH_VERSION));
+    let bad = images.lines().filter(|line| line.contains(&missing_version()));
     bad.map(|line| line.split(' ').next().unwrap().to_owned()).collect()
 }
 
 /// Gives all that image, and removes the one that gets stuck. Returns the approval for which the others then wait.
 async fn remove_the_stuck_one(guests: &Guests, remove: impl Fn(&str)) -> String {
     let pods = guests.pods();
-    patch_all(guests, &json!({ "version": NO_SUCH_VERSION }));
+    patch_all(guests, &json!({ "version": missing_version() }));
     let pod = wait_for("a slot", SOON, async || guests.replaced(&pods).pop()).await;
     let stuck = pod.strip_suffix("-0").unwrap();
     let other = if stuck == "validator-1" {
