@@ -70,7 +70,7 @@ async fn on_the_public_networks() {
         env.apply(&secret.to_string());
         for sample in [sample, "horizon", "soroban-rpc"] {
             let file = format!("{}/manifests/samples/{sample}.yaml", root().display());
-            assert!(!run(&env, &["check", &file]).contains("too old"));
+            assert!(!run(&env, &["check", &file]).contains("cannot follow the network"));
             env.kubectl(&["apply", "-f", &file]).ok(sample);
         }
         env.settled(&[name]).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use test_kit::{Fate, Operator, Options, Proxy, SOON, TWO, TestEnv, Validators, wait_for};
 
 /// The log line of a new leader whose cache is old.
-const WAITS: &str = "lags; the new leader waits";
+const WAITS: &str = "lags behind the API server; the new leader waits";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_that_ends_continues_without_a_failure() {
