@@ -132,6 +132,22 @@ func TestSourceTellsConstantsOfOneNameApart(t *testing.T) {
 	expect(t, all, facts{"route GET /a (on 1 of the servers)": "", "route GET /b (on 1 of the servers)": ""})
 }
 
+func TestSourceReadsARouteWhoseHandlerIsAVariable(t *testing.T) {
+	dir := t.TempDir()
+	code := `let direct = get(a); let built = build(); one.route("/a", direct).route("/b", built);
+fn build() -> MethodRouter {
+    post(b)
+}`
+	if err := os.WriteFile(filepath.Join(dir, "a.rs"), []byte(code), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	all := facts{}
+	if err := source(all, dir+"/"); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, all, facts{"route GET /a (on 1 of the servers)": "", "route POST /b (on 1 of the servers)": ""})
+}
+
 func TestReasonTablesReadNoReasonFromAMeaning(t *testing.T) {
 	all := facts{}
 	reasonTables(all, strings.ReplaceAll(`| condition | reason | meaning |

@@ -123,7 +123,7 @@ func schema(all facts, text string) {
 
 var (
 	constant = regexp.MustCompile(`const (\w+): &str = "([^"]*)";`)
-	route    = regexp.MustCompile(`\.route\(\s*(?:"([^"]*)"|(?:\w+::)*?((?:\w+::)?\w+)),\s*(\w+)\(`)
+	route    = regexp.MustCompile(`\.route\(\s*(?:"([^"]*)"|(?:\w+::)*?((?:\w+::)?\w+)),\s*(\w+)(\(?)`)
 	variable = regexp.MustCompile(`env::var(?:_os)?\((?:"([^"]*)"|(?:\w+::)*?((?:\w+::)?\w+))\)`)
 	// In a file that reads the whole environment into a map.
 	lookup = regexp.MustCompile(`\.get\(([A-Z_]+)\)`)
@@ -160,8 +160,14 @@ func source(all facts, dir string) error {
 	}
 	servers := map[string]int{}
 	for _, found := range route.FindAllStringSubmatch(code.String(), -1) {
+		method := found[3]
+		if found[4] == "" {
+			if method = handlerMethod(code.String(), found[3]); method == "" {
+				continue
+			}
+		}
 		// Several servers have /metrics and /alive. Each must keep its own.
-		name := strings.ToUpper(found[3]) + " " + value(found[1], found[2])
+		name := strings.ToUpper(method) + " " + value(found[1], found[2])
 		servers[name]++
 		all[fmt.Sprintf("route %s (on %d of the servers)", name, servers[name])] = ""
 	}
@@ -181,4 +187,20 @@ func metrics(all facts, file string) error {
 		all["metric "+found[1]] = found[2]
 	}
 	return err
+}
+
+// handlerMethod returns the HTTP method of the handler in a variable, or "" if it is unknown. The variable is bound to
+// a call such as `get(...)`, or to a call of a top-level function that returns one.
+func handlerMethod(code, name string) string {
+	const methods = `(get|head|post|put|patch|delete|any)`
+	for _, binding := range regexp.MustCompile(`let `+name+` =\s*(?:`+methods+`|(\w+))\(`).FindAllStringSubmatch(code, -1) {
+		if binding[1] != "" {
+			return binding[1]
+		}
+		body := regexp.MustCompile(`(?s)\nfn ` + binding[2] + `\(.*?\n}`).FindString(code)
+		if returned := regexp.MustCompile(`\n    ` + methods + `\(`).FindStringSubmatch(body); returned != nil {
+			return returned[1]
+		}
+	}
+	return ""
 }
