@@ -206,7 +206,7 @@ fn what_cannot_work_is_refused_with_the_fix() {
         (
             config("seedSecretRef", &json!("My_Seed")),
             "spec.validatorConfig.seedSecretRef",
-            "a-z",
+            "lowercase letters",
         ),
         (
             config("seedSecretKey", &json!("my/seed")),

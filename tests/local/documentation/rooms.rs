@@ -177,7 +177,7 @@ fn names_client_finds_each_use_of_a_client() {
 
 #[test]
 fn only_modules_that_do_io_name_a_client() {
-    let is_program = |file: &String| file.ends_with(".rs") && !is_test(file) && !file.ends_with("/played.rs");
+    let is_program = |file: &String| file.ends_with(".rs") && !is_test(file) && !file.ends_with("/mock.rs");
     let with: Vec<String> = files("src")
         .into_iter()
         .filter(is_program)
