@@ -126,6 +126,7 @@ pub fn problems_as_listed(config: &ValidatorConfig, network: &str, version: &str
     };
     let document = document::parse("the base config", &base).unwrap_or_default();
 
+    // Peers do not affect the quorum set, so the node's name and addresses are left empty.
     let sources = Sources {
         base: &base,
         node: &NodeId::new("", ""),
@@ -207,8 +208,8 @@ fn compose(
     Ok(config)
 }
 
-fn validate(config: &Table, own_key: Option<&str>, keys: Keys) -> Result<(), ConfigError> {
-    let mut problems = check_document(config, own_key, keys).into_vec();
+fn validate(config: &Table, own_key: Option<&str>, core_version: Keys) -> Result<(), ConfigError> {
+    let mut problems = check_document(config, own_key, core_version).into_vec();
     problems.extend(archives::no_readable_archive_problem(config).map(str::to_owned));
     if problems.is_empty() {
         Ok(())

@@ -73,8 +73,8 @@ const GAUGES: [GroupGauge; 10] = [
 
 /// Labels of a group.
 type Labels = [(&'static str, String); 2];
-/// Labels of a group and a cause or a reason.
-type LabelsWith = (Labels, [(&'static str, &'static str); 1]);
+/// Labels of a group, plus a `cause` or `reason` label.
+type ExtendedLabels = (Labels, [(&'static str, &'static str); 1]);
 
 fn labels(namespace: &str, config_map: &str) -> Labels {
     [("namespace", plain(namespace)), ("configmap", plain(config_map))]
@@ -85,7 +85,7 @@ impl GroupMetrics {
         labels(&self.namespace, &self.config_map)
     }
 
-    fn labels_with(&self, name: &'static str, value: &'static str) -> LabelsWith {
+    fn labels_with(&self, name: &'static str, value: &'static str) -> ExtendedLabels {
         (self.labels(), [(name, value)])
     }
 }
@@ -95,7 +95,7 @@ pub(super) struct Groups {
     /// The result of the last planning cycle. `None` on a non-leader, so that a cycle that finishes late is ignored.
     last: Mutex<Option<CycleResult>>,
     /// Unlike the gauges, these counters outlive their group.
-    restarts: Family<LabelsWith, Counter>,
+    restarts: Family<ExtendedLabels, Counter>,
 }
 
 /// The values that a planning cycle leaves for later scrapes.
@@ -104,9 +104,11 @@ struct CycleResult {
     groups: Vec<GroupMetrics>,
     /// The number of restart slots in use.
     slots: usize,
+    /// The number of nodes with each condition. Like `pvcs`, it is computed only when a scrape needs it.
     nodes: Option<LazyCounts>,
     /// The namespaces in which the leader writes nothing yet, because its caches are not up to date.
     awaited: Vec<String>,
+    /// The namespace and name of each StellarNode's PVC.
     pvcs: Option<LazyPvcs>,
 }
 

@@ -370,7 +370,7 @@ fn check_core_settings(node: &Json<'_>, context: &dyn Context, verdict: &mut Ver
         ));
     }
 
-    // `readable` reports a config that fails to deserialise.
+    // `readable::check` reports a config that fails to deserialise.
     let Some(config) = parse_validator_config(spec) else {
         return;
     };

@@ -62,7 +62,8 @@ impl Pods {
         } else {
             all_pods.iter().map(|(component, _)| component.clone()).collect()
         };
-        let network = selector.select(&components, namespace, "RPC, Horizon or friendbot pod")?;
+        let kind_for_errors = "RPC, Horizon or friendbot pod";
+        let network = selector.select(&components, namespace, kind_for_errors)?;
 
         let selected = network.filter(all_pods);
         let pods = Self {

@@ -122,6 +122,7 @@ impl ImportArgs {
         Ok(ExitCode::SUCCESS)
     }
 
+    /// Returns `--core-version`, or a placeholder that the user must replace in the written manifest.
     fn core_version(&self) -> &str {
         self.core_version.as_deref().unwrap_or(FILL_IN)
     }

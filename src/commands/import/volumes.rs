@@ -32,18 +32,18 @@ pub(super) struct Pvc {
     /// Whether other pods may use the PVC, in which case the new pod should not take its volume.
     is_shared: bool,
     /// The name of the volume in the pod spec.
-    volume: Value,
+    volume_name: Value,
     /// The PVC's spec, or null if the input does not include it.
     spec: Value,
 }
 
 impl Pvc {
-    fn new(name: String, volume: &Value, spec: &Value) -> Self {
+    fn new(name: String, volume_name: &Value, spec: &Value) -> Self {
         Self {
             name,
             is_ephemeral: false,
             is_shared: false,
-            volume: volume.clone(),
+            volume_name: volume_name.clone(),
             spec: spec.clone(),
         }
     }
@@ -135,8 +135,8 @@ impl OldVolumes {
         }
     }
 
-    pub(super) fn pvc_for_volume(&self, volume: &Value) -> Option<&Pvc> {
-        self.pvcs.iter().find(|pvc| pvc.volume == *volume)
+    pub(super) fn pvc_for_volume(&self, volume_name: &Value) -> Option<&Pvc> {
+        self.pvcs.iter().find(|pvc| pvc.volume_name == *volume_name)
     }
 
     /// Traces a path in the old container to a PVC. An error is a message that continues a sentence about the path.

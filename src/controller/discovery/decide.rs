@@ -494,8 +494,8 @@ fn report_quorum(
     let mut blockers = QuorumBlockers::new();
 
     for validator in group.validators.iter().chain(&group.other_network) {
-        // `made_quorum` is `None` unless the spec requests a generated set.
-        let Some(current_set) = validator.made_quorum.as_ref().map(|quorum| &quorum.present) else {
+        // Only a validator whose spec requests a generated set takes part.
+        let Some(quorum_request) = &validator.made_quorum else {
             continue;
         };
         let Some(report) = reports.get_mut(&validator.id) else {
@@ -503,6 +503,7 @@ fn report_quorum(
         };
 
         // The validator keeps its current set unless a new one is assigned below.
+        let current_set = &quorum_request.present;
         report.peers.quorum.clone_from(current_set);
         if validator.network != group.network {
             continue;

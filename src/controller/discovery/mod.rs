@@ -102,6 +102,7 @@ struct Background {
 /// What earlier cycles have already reported, so that it is not repeated in every cycle.
 #[derive(Debug, Default)]
 struct Logged {
+    /// The failed writes, which also determine how soon the next cycle starts.
     failures: Failures,
     unreadable_nodes: BTreeSet<NodeId>,
     unreadable_leases: BTreeSet<String>,
@@ -300,6 +301,7 @@ fn observe(executor: &Executor, now: Timestamp, volume_reader: &mut VolumeReader
     }
     background.ledgers.set_targets(ledger_reports::targets(&observed));
 
+    // `follow` polls the PVCs of these namespaces in the background, and returns those that are known so far.
     let volumes = volume_reader.follow(&pvc_namespaces(&observed, options), &executor.client, caches);
     Observed { volumes, ..observed }
 }

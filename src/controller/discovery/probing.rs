@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::decide::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, Joined, Reachable, Reason};
-use crate::controller::model::snapshot::{Snapshot, Validator};
+use crate::controller::model::snapshot::{Pod, Snapshot, Validator};
 use crate::crd::{GuardedNode, Network};
 use crate::overlay::{HandshakeError, handshake};
 use crate::peers::NodeId;
@@ -39,11 +39,16 @@ pub(super) struct Target {
     key: Option<String>,
 }
 
+/// Returns the validator's pod if stellar-core has opened its peer port. The pod need not be Ready.
+fn serving_pod(validator: &Validator) -> Option<&Pod> {
+    validator.pod.as_ref().filter(|pod| pod.ready)
+}
+
 impl Target {
     /// Returns `None` unless the validator's pod is serving its peer port.
     fn for_validator(validator: &Validator) -> Option<Self> {
-        let pod = validator.pod.as_ref().filter(|pod| pod.ready)?;
-        let (address, _) = pod.address(validator.spec_port)?;
+        let pod = serving_pod(validator)?;
+        let (address, _port) = pod.address(validator.spec_port)?;
 
         Some(Self {
             pod_uid: pod.uid.clone(),
@@ -99,7 +104,8 @@ impl ProbeState {
 
 /// Returns the `Reachable` condition from the node's stored status.
 fn stored_finding(node: &GuardedNode) -> Option<Finding> {
-    let conditions = &node.0.as_ref().ok()?.status.as_ref()?.conditions;
+    let parsed_node = node.0.as_ref().ok()?;
+    let conditions = &parsed_node.status.as_ref()?.conditions;
     let stored = conditions
         .iter()
         .find(|condition| condition.r#type == ConditionType::Reachable.as_str())?;
@@ -147,7 +153,7 @@ impl ProbeResults {
     ) -> BTreeMap<NodeId, Finding> {
         let states = self.lock();
         let findings = snapshot.validators.iter().filter_map(|validator| {
-            let pod = validator.pod.as_ref().filter(|pod| pod.ready)?;
+            let pod = serving_pod(validator)?;
             let finding = match states.get(&pod.uid).and_then(ProbeState::finding) {
                 Some(finding) => finding,
                 None => stored_finding(&*get_node(&validator.id)?)?,
@@ -216,8 +222,7 @@ pub(super) fn report(findings: &BTreeMap<NodeId, Finding>, snapshot: &Snapshot, 
     let mut unreachable_by_list: HashMap<(&String, &String), usize> = HashMap::new();
 
     for validator in &snapshot.validators {
-        let serves_peer_port = validator.pod.as_ref().is_some_and(|pod| pod.ready);
-        if !serves_peer_port {
+        if serving_pod(validator).is_none() {
             continue;
         }
         let Some(report) = plan.reports.get_mut(&validator.id) else {

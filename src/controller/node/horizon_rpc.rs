@@ -43,7 +43,8 @@ pub(super) fn decide(
         Err(conflict) => {
             let mut report = with_rollout_stopped(name_conflict(objects.replicas, &conflict));
             report.endpoint = Some(objects.endpoint.clone());
-            decision.blocked(report, settings.look_again)
+            let retry_interval = settings.look_again;
+            decision.blocked(report, retry_interval)
         }
     }
 }
@@ -64,6 +65,7 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
         && let Ok(without_template) = horizon_rpc::kept(node)
     {
         decision.writes.extend(repair_deployment(deployment, &without_template));
+        // Reconcile again after a write, so that the status reflects the updated Deployment.
         decision.again = !decision.writes.is_empty();
     }
 
@@ -93,6 +95,7 @@ pub(crate) fn report_missing_upstream(node: Node<'_>, cause: &NoUpstream, stored
     let serving = Serving {
         suspended: node.base.spec.suspended,
         replicas: report.replicas,
+        // Only the conditions are used, and they do not mention the endpoint.
         endpoint: "",
         deployment,
     };

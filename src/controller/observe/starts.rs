@@ -28,7 +28,7 @@ pub(super) fn init_container_statuses(pod: &Pod) -> impl Iterator<Item = &Contai
         .flatten()
 }
 
-/// Returns `true` if the pod has a `health` sidecar, as every pod does that has run the operator's `render-config`.
+/// Returns `true` if the pod has a `health` sidecar, which is inferred from a finished `render-config` init container.
 pub(super) fn has_sidecar(pod: &Pod) -> bool {
     init_container_statuses(pod).any(|status| status.name == labels::RENDER_CONTAINER && termination(status).is_some())
 }

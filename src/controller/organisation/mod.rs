@@ -195,7 +195,7 @@ struct Organisation<'a> {
 }
 
 impl Organisation<'_> {
-    /// Returns `true` if either the pod's status or its report shows it voting. An unready pod can still vote.
+    /// Returns `true` if the pod is Ready, or is unready but still voting according to its maintenance report.
     fn is_validator_voting(&self) -> bool {
         let reports_ledger = self.poll.report().is_some_and(|report| report.ledger.is_some());
         self.validator.pod.is_some() && (self.validator.is_voting() || reports_ledger)

@@ -57,8 +57,10 @@ pub(super) fn wait_for_window(
         }
     }
 
+    // Windows are assigned in the order of the public keys. `org_members` does not include the validator itself.
     let rank = org_members.iter().filter(|member| member.key < key).count();
-    let window = window::next(earliest, rank, org_members.len() + 1, spacing);
+    let member_count = org_members.len() + 1;
+    let window = window::next(earliest, rank, member_count, spacing);
     let first = u64::from(earliest).max(*window.start());
     let ledgers_to_wait = first - u64::from(ledger);
     if ledgers_to_wait == 0 {

@@ -148,6 +148,8 @@ fn is_foreign(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
     }
 
     let network_is_behind = network_ledger(group).is_some_and(|ledger| ledger < checkpoint);
+    // A ledger number that predates the pod's report proves nothing, so a voter must have advanced since the pod began
+    // to wait.
     network_is_behind
         && group
             .voting()

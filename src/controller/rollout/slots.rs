@@ -47,7 +47,8 @@ const UNUSED_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Plans the slots of one network.
 ///
-/// `network` is the network's short hash. `groups` and `needs` may also cover other networks.
+/// `network` is the network's short hash. `groups` and `needs` may also cover other networks. `_guard` is unused, and
+/// remains because this signature has been released.
 pub fn plan(
     snapshot: &Snapshot,
     options: &Options,
@@ -59,7 +60,8 @@ pub fn plan(
 ) -> SlotPlan {
     let mut observed = Observed::from(snapshot.clone());
     observed.snapshot.slots.insert(network.to_owned(), lease.clone());
-    // The caller may not manage budgets, so restarts must not wait for a budget to close.
+    // The gate can delay a restart until a PodDisruptionBudget allows no evictions. The caller may never update those
+    // budgets, so hide them from the gate.
     observed.snapshot.budgets.clear();
 
     let gate = Gate::new(&observed, &observed.snapshot, options, groups);
@@ -99,7 +101,7 @@ pub(crate) fn plan_with_gate(
     let mut slots: Vec<Slot> = Vec::new();
     for stored in &lease.slots {
         let Some(slot) = planner.advance(stored, &lease.slots) else {
-            planner.record_served(&stored.node);
+            planner.move_to_back_of_queue(&stored.node);
             continue;
         };
         if let Some(warning) = gate.halt_warning(&slot, &lease.slots) {
@@ -161,8 +163,8 @@ struct Planner<'a, 'b> {
 }
 
 impl<'a> Planner<'a, '_> {
-    /// Moves the node's namespace to the back of the queue for slots.
-    fn record_served(&mut self, node: &NodeId) {
+    /// Records that the node's namespace has just had a slot, so that other namespaces go first.
+    fn move_to_back_of_queue(&mut self, node: &NodeId) {
         self.served.insert(node.namespace.clone(), self.snapshot.now);
     }
 
@@ -201,7 +203,7 @@ impl<'a> Planner<'a, '_> {
             self.watch_deadline(slot);
             return Some(slot.clone());
         };
-        // An unused slot ends once the mark that `Step::GiveBack` wrote has been read back.
+        // `Step::GiveBack` records the slot's start time as `given_back`. The slot ends once that write is visible.
         if workload.given_back == Some(slot.since) {
             return None;
         }
@@ -265,7 +267,7 @@ impl<'a> Planner<'a, '_> {
         let voting_since = pod.and_then(|pod| pod.voting_since);
         if (voting_since.is_none() || self.are_votes_missing(validator))
             && let Some(need) = self.ready_need(validator, Cause::SpecChanged)
-            && self.may_take_template(slot, validator, need)
+            && self.may_renew_for_template(slot, validator, need)
         {
             return Some(self.renewed(slot, validator, need));
         }
@@ -307,7 +309,7 @@ impl<'a> Planner<'a, '_> {
     ///
     /// A renewal is meant for a broken pod, but no pod votes straight after a restart. A voter that restarted only for
     /// its peers therefore first gets time to reconnect. A template that is blocked by a failed change stays blocked.
-    fn may_take_template(&mut self, slot: &Slot, holder: &Validator, need: &Need) -> bool {
+    fn may_renew_for_template(&mut self, slot: &Slot, holder: &Validator, need: &Need) -> bool {
         if slot.voting && slot.cause != Cause::SpecChanged {
             self.wake_at(later(slot.since, self.options.propagation));
             if !is_past(slot.since, self.options.propagation, self.snapshot.now) {
@@ -382,10 +384,11 @@ impl<'a> Planner<'a, '_> {
         }
 
         // If this slot is the holder's first attempt at a change, that change is the likely cause of the halt.
-        let holder_is_suspect = slot.began.is_none()
+        let is_first_attempt = slot.began.is_none();
+        let holder_is_suspect = is_first_attempt
             && record::changed_validators(self.gate).any(|changed| record::was_changed_in(&changed, &[slot]));
-        // The record misses templates applied during a suspension, so after the deadline any validator may be the
-        // cause.
+        // The rollout record omits templates applied during a suspension, so after the deadline any validator may be
+        // the cause.
         let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
 
         let another_needs_slot = validators.any(|other| {
@@ -453,7 +456,7 @@ impl<'a> Planner<'a, '_> {
             }
             let others: Vec<&Slot> = slots.iter().collect();
             if let Some(need) = self.first_allowed_need(validator, &others) {
-                self.record_served(&validator.id);
+                self.move_to_back_of_queue(&validator.id);
                 slots.push(self.new_slot(validator, validator.list.clone(), need));
             }
         }

@@ -162,7 +162,7 @@ struct Reporter<'a> {
     reconnection: Option<&'a str>,
     /// The time by which a validator that is catching up should have started voting.
     catch_up_deadline: Option<Timestamp>,
-    /// Whether the validator accepts peers, but has not voted for longer than it takes to reach the next checkpoint.
+    /// Whether the validator accepts peers, but has not voted for twice `--catch-up`.
     is_left_behind: bool,
     needs: &'a [Need],
     slot: SlotState<'a>,
@@ -281,7 +281,7 @@ impl Reporter<'_> {
         self.validator.pod.as_ref()?.report.as_ref()
     }
 
-    /// Returns `true` if the validator's pod is not yet ready and its membership has not been recorded anywhere.
+    /// Returns `true` if the validator's peer port is not open and its membership has not been recorded anywhere.
     ///
     /// Such a validator can already be on the peer list under its DNS name, but must not be reported as `Joined`. When
     /// a StatefulSet has no membership record, the operator rebuilds the record from the `Joined` condition (`mirror`),
@@ -290,9 +290,9 @@ impl Reporter<'_> {
         let workload = self.validator.workload.as_ref();
         let is_missing_from_stateful_set = workload.is_some_and(|workload| workload.ours && workload.member.is_none());
         let is_missing_from_status = self.validator.mirror.is_none();
-        let is_pod_ready = self.validator.pod.as_ref().is_some_and(|pod| pod.ready);
+        let accepts_peers = self.validator.pod.as_ref().is_some_and(|pod| pod.ready);
 
-        is_missing_from_stateful_set && is_missing_from_status && !is_pod_ready
+        is_missing_from_stateful_set && is_missing_from_status && !accepts_peers
     }
 
     fn joined(&self, member: Option<&Member<'_>>) -> Finding {

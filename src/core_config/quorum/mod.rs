@@ -218,7 +218,7 @@ impl Names {
         self.by_name.get(name).map(String::as_str)
     }
 
-    /// Names a key, as `addValidatorName` does. Fails if the name or the key is already in use.
+    /// Names a key, as stellar-core's `addValidatorName` does. Fails if the name or the key is already in use.
     fn add(&mut self, key: &str, name: &str) -> Result<(), String> {
         if self.key_of(name).is_some() {
             return Err(format!(
@@ -377,8 +377,8 @@ impl<'a> Parser<'a> {
         items.into_iter().flatten().filter_map(Value::as_str).collect()
     }
 
-    /// Resolves `G…`, `G… name` or `$name` to a public key, as `parseNodeID` does. The second form also defines the
-    /// name.
+    /// Resolves `G…`, `G… name` or `$name` to a public key, as stellar-core's `parseNodeID` does. The second form also
+    /// defines the name.
     fn parse_node_id(&mut self, location: &str, text: &str) -> Option<String> {
         if let Some(name) = text.strip_prefix('$') {
             if name == "self" {
@@ -425,7 +425,7 @@ impl<'a> Parser<'a> {
         });
     }
 
-    /// Returns the entries of `[[key]]`, and reports a value of any other type.
+    /// Like `tables`, but reports a problem if `key` is set to anything other than a non-empty array of tables.
     fn table_array(&mut self, key: &str) -> Vec<&'a Table> {
         match self.document.get(key) {
             None => Vec::new(),

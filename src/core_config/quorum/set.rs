@@ -148,7 +148,8 @@ impl Parser<'_> {
             }
         }
 
-        if let Some(problem) = set.sanity_problem(!self.allows_unsafe_quorum()) {
+        let require_majority = !self.allows_unsafe_quorum();
+        if let Some(problem) = set.sanity_problem(require_majority) {
             self.problems.push(problem);
         }
     }

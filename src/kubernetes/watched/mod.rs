@@ -3,6 +3,8 @@
 //! The operator selects pods by a label that most Helm charts also set, so it may receive every pod in the cluster.
 //! k8s-openapi stores all fields inline, and even an empty container takes 2 KiB. These types use the same names, but
 //! have only the fields that the watches need. A reconcile fetches its complete StatefulSet separately.
+//!
+//! Both are deserialised through the `Wide*` types in `extra_fields`, which keep a few more fields as annotations.
 
 pub(crate) mod extra_fields;
 

@@ -27,8 +27,9 @@ impl Execution<'_> {
             Change::Restart => {
                 let reason = EventReason::Restarting.as_str();
                 let message = "a restart was requested; a watcher does not vote, so it restarts without waiting";
+                let action = "RestartForSpec";
                 self.events
-                    .report(&write.node, EventType::Normal, reason, "RestartForSpec", message);
+                    .report(&write.node, EventType::Normal, reason, action, message);
             }
             Change::Release => {
                 tracing::info!(

@@ -73,7 +73,7 @@ impl Keys {
         (self.0 & present.0).count_ones() as usize >= self.threshold()
     }
 
-    /// Returns `true` if this quorum set cannot be satisfied without any of `others`.
+    /// Returns `true` if the keys outside `others` are too few to reach this quorum set's threshold.
     pub(super) fn is_blocked_by(self, others: Self) -> bool {
         !self.is_met_by(Self(!others.0))
     }

@@ -12,7 +12,7 @@ pub(super) type LedgerId = usize;
 
 pub(super) const GENESIS: LedgerId = 0;
 
-/// The kinds of restore that the operator cannot detect. docs/snapshots.md has the same list.
+/// The causes of a fork that the operator cannot detect. docs/snapshots.md has the same list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
 pub(super) enum Unseen {
     /// A volume is rolled back within the same PVC, and neither a recorded ledger nor a user's request reveals it.

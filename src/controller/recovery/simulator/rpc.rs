@@ -70,7 +70,8 @@ impl World {
         let mut pods = Vec::new();
         let mut polled_ledger = None;
         if rpc.is_running {
-            pods.push(("rpc".to_owned(), None));
+            let pod_ip = None;
+            pods.push(("rpc".to_owned(), pod_ip));
             if !self.faults.is_port_blocked {
                 polled_ledger = Some(self.oracle.ledger(rpc.tip));
             }

@@ -20,6 +20,10 @@ const TERMINATION_GRACE_SECONDS: i64 = 60;
 const STARTUP_SECONDS: i64 = 3600;
 const STARTUP_PERIOD_SECONDS: i64 = 2;
 
+/// The container is restarted once its API port has been closed for about two minutes.
+const LIVENESS_PERIOD_SECONDS: i64 = 20;
+const LIVENESS_FAILURE_THRESHOLD: i64 = 6;
+
 /// How long a rollout may go without progress before it counts as stuck. This must exceed the time that a start takes.
 const PROGRESS_DEADLINE_SECONDS: i64 = 2 * STARTUP_SECONDS;
 
@@ -126,6 +130,7 @@ fn container(consumer: &ConsumerInput<'_>) -> Result<Value, BuildError> {
 
     let user_probes = pod_settings::user_probes(&consumer.spec.pod);
     let default_startup = listening_probe(STARTUP_PERIOD_SECONDS, STARTUP_SECONDS / STARTUP_PERIOD_SECONDS);
+    let default_liveness = || listening_probe(LIVENESS_PERIOD_SECONDS, LIVENESS_FAILURE_THRESHOLD);
 
     Ok(without_empty(json!({
         "name": name,
@@ -134,7 +139,7 @@ fn container(consumer: &ConsumerInput<'_>) -> Result<Value, BuildError> {
         "env": env,
         "ports": ports,
         "readinessProbe": user_probes.readiness.unwrap_or(default_readiness),
-        "livenessProbe": user_probes.liveness.unwrap_or_else(|| listening_probe(20, 6)),
+        "livenessProbe": user_probes.liveness.unwrap_or_else(default_liveness),
         "startupProbe": user_probes.startup.unwrap_or(default_startup),
         "volumeMounts": mounts,
         "resources": consumer.spec.resources,

@@ -60,7 +60,7 @@ fn gets_a_changed_template(stop: &Stop<'_, '_>) -> bool {
         // This is an eviction. The evicted pod returns with the newest template of its StatefulSet.
         None => stop.user_managed.is_some() && stop.validator.is_outdated(),
         Some(Change::Peers | Change::GeneratedQuorumSet) => false,
-        // A halted group may be unable to vote until every validator has its new quorum set.
+        // Exempt unless the validator is voting: a halted group may need the new set everywhere before it can vote.
         Some(Change::WrittenQuorumSet) => stop.validator.is_voting(),
         Some(Change::QuorumSetOrMore | Change::Template) => true,
     }
@@ -69,7 +69,7 @@ fn gets_a_changed_template(stop: &Stop<'_, '_>) -> bool {
 /// Returns `true` if the validator is going back to the template that it had before this rollout.
 fn is_revert(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
     let validator = stop.validator;
-    let Some(earlier) = entry.earlier.as_deref() else {
+    let Some(original_template) = entry.earlier.as_deref() else {
         return false;
     };
 
@@ -78,15 +78,15 @@ fn is_revert(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
             .workload
             .as_ref()
             .and_then(|workload| workload.update_revision.as_deref());
-        return validator.is_outdated() && desired_revision == Some(earlier);
+        return validator.is_outdated() && desired_revision == Some(original_template);
     }
 
     let Some(update) = &stop.gate.details(validator).pending_update else {
         return false;
     };
-    // `earlier` is a spec hash without the peers and the quorum set, like `update.to`. Templates from older releases
-    // have no such hash, so the full spec hash was recorded for them.
-    update.to == earlier || validator.spec_hash.as_deref().map(spec_hash_part) == Some(earlier)
+    // A StellarNode's template is recorded as a spec hash that omits the peers and the quorum set, as `update.to` does.
+    // Templates from older releases have no such hash, so the full spec hash was recorded for them.
+    update.to == original_template || validator.spec_hash.as_deref().map(spec_hash_part) == Some(original_template)
 }
 
 /// Explains why `changed` blocks the rest of its group. Returns `None` if its change has succeeded.
