@@ -55,6 +55,7 @@ pub(crate) struct Context {
     pub(crate) claims: Claims,
     /// Recently written statuses, which the watch may not have delivered yet.
     pub(crate) statuses: StatusCache,
+    /// What earlier reconciles of each node have seen: its spec, and the failures that determine its backoff.
     pub(crate) memos: Memos,
 }
 
@@ -117,7 +118,7 @@ async fn reconcile_node(
 
     // The upstream is the set of validators that the operator chooses for a Horizon or RPC node to follow.
     let upstream = context.reader.upstream(node);
-    let built = match &upstream {
+    let desired = match &upstream {
         Some(Ok(upstream)) => {
             let deployment = context.reader.deployment(node).await?;
             Built::for_consumer(complete, upstream, deployment.as_ref(), &context.build)
@@ -127,9 +128,9 @@ async fn reconcile_node(
 
     let mut pass = 1;
     loop {
-        let (stored, start_guard) = context.reader.read(node, &built, &context.claims).await?;
+        let (stored, start_guard) = context.reader.read(node, &desired, &context.claims).await?;
 
-        let mut decision = decide(node, &built, &stored, &context.settings);
+        let mut decision = decide(node, &desired, &stored, &context.settings);
         if let Some(report) = &mut decision.report {
             if let Some(Err(cause)) = &upstream {
                 report_missing_upstream(complete, cause, &stored, report);
@@ -149,7 +150,8 @@ async fn reconcile_node(
         let outcome = context.writer.apply(&id, &decision.writes).await?;
         drop(start_guard);
 
-        if decision.again && outcome.refused.is_none() && pass < MAX_PASSES {
+        let needs_another_pass = decision.again && outcome.refused.is_none();
+        if needs_another_pass && pass < MAX_PASSES {
             pass += 1;
             continue;
         }
@@ -248,11 +250,11 @@ async fn retain_pvc(
     };
 
     let pvc = context.reader.pvc(&id.namespace, &retention).await?;
-    let Some(release) = retention.release(pvc.as_ref(), uid) else {
+    let Some(remove_owner) = retention.release(pvc.as_ref(), uid) else {
         return Ok(retention.effective_status(pvc.as_ref(), uid));
     };
 
-    context.writer.apply(id, &[release]).await?;
+    context.writer.apply(id, &[remove_owner]).await?;
     let pvc = context.reader.pvc(&id.namespace, &retention).await?;
     Ok(retention.effective_status(pvc.as_ref(), uid))
 }

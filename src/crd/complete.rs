@@ -4,7 +4,8 @@
 //! into the `Added*` struct that mirrors its parent instead. [`CompleteNode`] parses both halves from one JSON object and
 //! merges them when it is serialised. The CRD's schema is merged in the same way.
 //!
-//! Fields that are deserialised with `readable` fall back to their default if their value is invalid.
+//! An invalid value must not keep the rest of the node from parsing. Most fields are therefore deserialised with
+//! `readable`, which falls back to the default. A `Lenient` field keeps the value, so that its error can be reported.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;

@@ -56,7 +56,7 @@ impl Marker {
         }
     }
 
-    /// Returns the updated marker if the pod may start without a permit.
+    /// Checks whether the pod may start without a permit. If so, returns the marker with `after` cleared.
     ///
     /// `volume` is the name in the pod template. `ledger` is the last ledger on the volume, if it has been read.
     pub(crate) fn admit(&self, volume: &str, ledger: Option<Ledger>) -> Option<Self> {
@@ -78,9 +78,9 @@ impl Marker {
 
     /// Records that `key` is now using the volume. Returns `true` if the previous pod used a different key.
     pub(crate) fn record_key(&mut self, key: &str) -> bool {
-        let is_new = self.keys.first().is_some_and(|last| last != key);
+        let key_has_changed = self.keys.first().is_some_and(|previous| previous != key);
         self.keys = std::iter::once(key.to_owned()).chain(self.earlier_keys(key)).collect();
-        is_new
+        key_has_changed
     }
 
     /// Returns the most recent keys, other than `key`, that have used the volume.

@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | `render-config` | init container | writes `stellar-core.cfg`, and copies this program into the pod |
 //! | `start prepare` | init container | creates or checks the database and the history archives |
-//! | `await-ledger` | two init containers | reports an unverified volume, and waits for a start permit |
+//! | `await-ledger` | init containers | awaits the first quorum set, reports an unverified volume, awaits a permit |
 //! | `start exec` | main container | carries out the start permit, and runs stellar-core |
 //! | `health` | sidecar | reports whether stellar-core is voting, and passes it new peers and upgrades |
 //! | `history` | sidecar | serves and backs up the archive on the volume, and proxies the other members' archives |

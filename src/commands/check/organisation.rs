@@ -227,7 +227,7 @@ impl<'a> Validator<'a> {
     }
 
     /// Returns the public keys that this validator regards as its organisation, including its own key if known.
-    fn members(&self) -> BTreeSet<&str> {
+    fn org_keys(&self) -> BTreeSet<&str> {
         let org_members = self.org_members.iter().map(|member| member.public_key.as_str());
         org_members.chain(self.key.as_deref()).collect()
     }
@@ -239,7 +239,7 @@ impl<'a> Validator<'a> {
             return None;
         }
 
-        let missing: Vec<&str> = other.members().difference(&self.members()).copied().collect();
+        let missing: Vec<&str> = other.org_keys().difference(&self.org_keys()).copied().collect();
         // A quorum set need not list its own validator. So if this validator's key is unknown, one of the keys that
         // seem to be missing may be its own.
         let allowed_missing = usize::from(self.key.is_none());

@@ -19,7 +19,8 @@ use super::routes::{self, Advertisement, Server};
 use super::tunnels::{ConnectError, Servers, Tunnels};
 use crate::util::error_chain::on_one_line;
 
-/// The size limit for requests, and for responses that are rewritten. quickstart accepts requests of up to 1 MiB.
+/// The size limit for requests, and for responses that are rewritten. For comparison, the `stellar/quickstart` image
+/// accepts requests of up to 1 MiB.
 pub(super) const MAX_BODY_BYTES: usize = 4 << 20;
 
 /// The hop-by-hop headers (RFC 9110, 7.6.1), and `Expect`, because the proxy has already read the body.

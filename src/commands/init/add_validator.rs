@@ -78,6 +78,7 @@ pub(super) fn add(directory: &Path, display_path: &str) -> Result<String, InitEr
 
     let name = &addition.name;
     let [manifest_file, seed_file] = new_file_names(name);
+    // The `.gitignore` comes first, so that git never sees the new seed.
     write::ignore_here(&directory.join(SECRETS))?;
     write::new_file(directory, &seed_file, &write::seed_file(&seed))?;
     write::new_file(directory, &manifest_file, &addition.manifest)?;
@@ -120,10 +121,10 @@ impl Addition {
             return Err(AddError::NoGenerator(format!("{stem}-{number}")));
         };
 
-        let generators = fs::read_to_string(&generator.path)?;
+        let generators_text = fs::read_to_string(&generator.path)?;
         let name = (u32::from(number) + 1..)
             .map(|number| format!("{stem}-{number}"))
-            .find(|name| is_name_free(name, directory, &generators))
+            .find(|name| is_name_free(name, directory, &generators_text))
             .ok_or(AddError::Full)?;
 
         let [manifest_file, _] = new_file_names(&name);
@@ -133,7 +134,7 @@ impl Addition {
         let mut kustomization = add_list_item(&text, "resources", &manifest_file)?;
         let mut secrets_kustomization = None;
         if is_gitops {
-            secrets_kustomization = Some(add_list_item(&generators, "secretGenerator", &entry)?);
+            secrets_kustomization = Some(add_list_item(&generators_text, "secretGenerator", &entry)?);
         } else {
             kustomization = add_list_item(&kustomization, "secretGenerator", &entry)?;
         }
@@ -236,11 +237,11 @@ impl Generator {
 /// Returns `true` if no file or generator uses the name.
 ///
 /// A leftover file may hold the seed of a removed validator, whose volume may still exist.
-fn is_name_free(name: &str, directory: &Path, generators: &str) -> bool {
+fn is_name_free(name: &str, directory: &Path, generators_text: &str) -> bool {
     let has_file = new_file_names(name)
         .iter()
         .any(|file| directory.join(file).symlink_metadata().is_ok());
-    !has_file && !generators.contains(&format!("{name}-seed"))
+    !has_file && !generators_text.contains(&format!("{name}-seed"))
 }
 
 fn add_list_item(text: &str, key: &'static str, item: &str) -> Result<String, AddError> {

@@ -86,7 +86,8 @@ impl SecretAudit {
         for name in strings(&generator["envs"]).chain(generator["env"].as_str()) {
             let file = kustomization.with_file_name(name);
             let text = self.read_file(&file)?;
-            // Blank lines and comments become entries too, so that an empty file can be named in a report.
+            // Blank lines and comments become entries too. Even an empty file then has an entry, from which
+            // `verify_seed` takes the file's name to report a missing seed.
             let lines = text.trim_start_matches('\u{feff}').split('\n');
             entries.extend(lines.map(|line| Entry::from_line(line, &file)));
         }

@@ -7,6 +7,7 @@ use super::decide::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, Voting};
 use crate::controller::observe::machines::LostMachines;
 
+/// Makes the lost machine each affected node's only problem, and sets the node's `Voting` condition to false.
 pub(super) fn report(lost_machines: &LostMachines, plan: &mut Plan) {
     if let Some(time) = lost_machines.next_check {
         plan.wake_no_later_than(time);

@@ -31,7 +31,9 @@ struct CompleteSettings<'a> {
     spacing: Spacing,
 }
 
-/// Reads the rollout spacing from the annotation. Older operators publish none, and do not space their rollouts.
+/// Reads the *spacing* from the annotation: how many ledgers a rollout waits between the validators of an organisation.
+///
+/// Older operators publish none, and do not wait.
 pub(crate) fn parse_spacing(text: &str) -> Spacing {
     serde_json::from_str(text).unwrap_or(Spacing::NONE)
 }

@@ -1,8 +1,8 @@
 //! A compact in-memory encoding for objects that are rarely read.
 //!
-//! An object's JSON is split into a *skeleton* and the values that fill it. For example, `{"name":"a","port":80}` has
-//! the skeleton `{"name":"\0","port":\0}` and the values `a\080\0`. Similar objects, such as the pods of a Deployment,
-//! have the same skeleton and can share a single copy of it.
+//! An object's JSON is split into a *skeleton* and the values that fill it. With `_` for a zero byte,
+//! `{"name":"a","port":80}` has the skeleton `{"name":"_","port":_}` and the values `a_80_`. Similar objects, such as
+//! the pods of a Deployment, have the same skeleton and can share a single copy of it.
 
 use std::fmt::Display;
 use std::io::{self, Write};

@@ -134,7 +134,7 @@ fn node_version(cached: &CachedNode, pods_by_node: &PodsByNode<'_>) -> Option<No
 
 /// Makes a pod template count as outdated if the spec requests an upgrade that its sidecar cannot arm.
 ///
-/// A validator from an earlier release therefore restarts once, in its slot, and only when it first needs to vote.
+/// A validator from an earlier release therefore restarts once, in its slot, when it first has an upgrade to vote for.
 pub(super) fn mark_outdated_if_unable_to_vote(
     validator: &mut Validator,
     upgrades: &UpgradeState,

@@ -31,7 +31,7 @@ pub enum BudgetStep {
 /// Returns the changes to all budgets, and the peer lists whose budgets should be strict.
 ///
 /// - `organisations` are the peer lists that contain validators of an organisation.
-/// - `stored_strict_limits` is the number of evictions that each existing strict budget allows.
+/// - `stored_strict_limits` has the number of evictions that each existing strict budget allows.
 /// - `has_user_managed` selects the peer lists with user-managed nodes, whose budgets are not planned here.
 /// - `allowed_evictions` takes a peer list and its usual limit, and returns how many evictions are safe right now.
 pub(crate) fn plan_with(

@@ -94,11 +94,10 @@ fn is_candidate(validator: &Validator) -> bool {
         return false;
     }
 
-    // When the operator lets a validator stop, it clears the `member` record on the StatefulSet (`workload`), so the
-    // validator does not become a candidate again. `ours` means that the operator manages the StatefulSet.
-    let workload = validator.workload.as_ref();
-    let is_member =
-        workload.is_some_and(|workload| workload.ours && workload.replicas > 0 && workload.member.is_some());
+    // When the operator lets a validator stop, it clears the `member` record on the StatefulSet, so the validator does
+    // not become a candidate again.
+    let managed_stateful_set = validator.workload.as_ref().filter(|workload| workload.ours);
+    let is_member = managed_stateful_set.is_some_and(|workload| workload.replicas > 0 && workload.member.is_some());
     let has_lasting_problem = validator.blocked().is_some_and(|blocked| !blocked.passes);
     is_member && !has_lasting_problem && recorded_set(validator).is_some_and(|set| is_in_set(validator, set))
 }

@@ -15,11 +15,10 @@ pub(crate) fn newest_set<'a>(validators: &[&'a Validator]) -> Option<&'a QuorumS
     sets.max_by_key(|set| (set.since.0, &set.validators))
 }
 
-/// Returns the generated set in the validator's status.
-///
-/// `made_quorum` is `None` if the spec has a written set, and `present` is `None` until a set has been generated.
+/// Returns the generated set in the validator's status, or `None` if its set is written or has yet to be generated.
 pub(crate) fn recorded_set(validator: &Validator) -> Option<&QuorumStatus> {
-    validator.made_quorum.as_ref()?.present.as_ref()
+    let generated_quorum = validator.made_quorum.as_ref()?;
+    generated_quorum.present.as_ref()
 }
 
 /// Returns how many of the set's validators must agree.
@@ -47,7 +46,8 @@ pub(crate) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, predicate
 
 /// Returns `true` if the validator uses no generated set other than `set`, either now or when its next pod starts.
 pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
-    let runs_with_other_set = validator.made_quorum.is_some()
+    let has_generated_set = validator.made_quorum.is_some();
+    let runs_with_other_set = has_generated_set
         && validator.workload.is_some()
         && validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
 

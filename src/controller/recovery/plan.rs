@@ -65,9 +65,10 @@ impl<'a, 'b> Plan<'a, 'b> {
             return Some(from_volumes);
         }
 
-        // The user has to confirm, so build the most thorough plan instead. It uses the backup, and drops the saved votes
-        // in case they are causing the halt.
-        let mut plan = Self::build(group, volumes, true, backup)?;
+        // Either the first plan or the restore from the backup needs the user's confirmation, so build the most
+        // thorough plan. It uses the backup, and drops the saved votes in case they are causing the halt.
+        let drops_votes = true;
+        let mut plan = Self::build(group, volumes, drops_votes, backup)?;
         plan.needs_confirmation = true;
         Some(plan)
     }
@@ -276,7 +277,8 @@ fn can_bypass_saved_votes(set: &QuorumSet, starting: &BTreeSet<&str>, intact: &B
         .filter(|inner| can_bypass_saved_votes(inner, starting, intact))
         .count();
 
-    // The old and the new slice each need `threshold` entries, and may overlap only in forgetful ones.
+    // The old and the new slice each need `threshold` entries, and may overlap only in forgetful ones. Two such slices
+    // exist if the set has enough entries for both, counting the shared entries twice.
     let max_overlap = (forgetful_validators + forgetful_inner_sets).min(set.threshold);
     is_satisfied(set, |key| starting.contains(key)) && 2 * set.threshold <= set.entry_count() + max_overlap
 }

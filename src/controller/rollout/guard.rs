@@ -66,8 +66,8 @@ impl<'a> Guard<'a> {
         Self { volumes, ..self }
     }
 
-    /// Checks whether a voting validator may stop while the holders of the slots in `others` are down.
-    pub(crate) fn check_restart(&self, validator: &Validator, cause: Cause, others: &[&Slot]) -> Verdict {
+    /// Checks whether a voting validator may stop while the holders of `other_slots` are down.
+    pub(crate) fn check_restart(&self, validator: &Validator, cause: Cause, other_slots: &[&Slot]) -> Verdict {
         let is_enforced = self.options.quorum_guard == QuorumGuard::Hold;
         if !is_enforced || !validator.is_voting() {
             return Verdict::Unknown;
@@ -76,7 +76,7 @@ impl<'a> Guard<'a> {
             return Verdict::Unknown;
         };
 
-        let in_group = self.quorums(Scope::Group(&group.id), group, others);
+        let in_group = self.quorums(Scope::Group(&group.id), group, other_slots);
         match in_group.and_then(|quorums| quorums.effect(validator)) {
             None => return Verdict::Unknown,
             Some(Effect::Waits(reason)) => return Verdict::Wait(reason),
@@ -87,7 +87,7 @@ impl<'a> Guard<'a> {
         let Some(end) = self.other_groups_block_until(group, validator, cause) else {
             return Verdict::Allow;
         };
-        let in_network = self.quorums(Scope::Network(&group.network), group, others);
+        let in_network = self.quorums(Scope::Network(&group.network), group, other_slots);
         match in_network.and_then(|quorums| quorums.effect(validator)) {
             Some(Effect::Waits(reason)) => Verdict::Wait(format!("{reason}; waiting until {end} at the latest")),
             _ => Verdict::Allow,
@@ -103,7 +103,7 @@ impl<'a> Guard<'a> {
 
         let group = self.group(&slot.group)?;
         let holder = group.validators.iter().find(|holder| holder.uid == slot.uid)?;
-        let others: Vec<&Slot> = all_slots.iter().filter(|other| other.uid != slot.uid).collect();
+        let other_slots: Vec<&Slot> = all_slots.iter().filter(|other| other.uid != slot.uid).collect();
 
         // While a new quorum set is rolling out, either the new sets or those that the pods still run can cause a halt.
         let is_changing_sets = group
@@ -112,12 +112,12 @@ impl<'a> Guard<'a> {
             .any(|validator| has_older_set(self.snapshot, self.options, validator));
         let warning = if is_changing_sets {
             let groups = std::slice::from_ref(group);
-            let new_sets = Quorums::from_specs(self.snapshot, self.options, groups, &group.network, &others)?;
+            let new_sets = Quorums::from_specs(self.snapshot, self.options, groups, &group.network, &other_slots)?;
             new_sets
                 .halt_warning(holder)
                 .or_else(|| self.halt_warning_for_loaded_sets(group, all_slots))?
         } else {
-            self.quorums(Scope::Group(&group.id), group, &others)?
+            self.quorums(Scope::Group(&group.id), group, &other_slots)?
                 .halt_warning(holder)?
         };
 
@@ -159,16 +159,16 @@ impl<'a> Guard<'a> {
         pending_until(requested_at, self.options.rollout_deadline, self.snapshot.now)
     }
 
-    /// Returns the cached analysis for `scope`, in which the holders of the slots in `others` count as down.
-    fn quorums(&self, scope: Scope<'a>, group: &'a Group<'a>, others: &[&Slot]) -> Option<Rc<Quorums<'a>>> {
-        let holders = others.iter().map(|slot| slot.uid.clone()).collect();
+    /// Returns the cached analysis for `scope`, in which the holders of `other_slots` count as down.
+    fn quorums(&self, scope: Scope<'a>, group: &'a Group<'a>, other_slots: &[&Slot]) -> Option<Rc<Quorums<'a>>> {
+        let holders = other_slots.iter().map(|slot| slot.uid.clone()).collect();
 
         let mut cache = self.cache.borrow_mut();
         let quorums = cache.entry((scope, holders)).or_insert_with(|| {
             let quorums = match scope {
-                Scope::Group(_) => Quorums::for_group(self.snapshot, self.options, group, others),
+                Scope::Group(_) => Quorums::for_group(self.snapshot, self.options, group, other_slots),
                 Scope::Network(network) => {
-                    Quorums::for_network(self.snapshot, self.options, self.groups, network, others)
+                    Quorums::for_network(self.snapshot, self.options, self.groups, network, other_slots)
                 }
             };
             quorums.map(Rc::new)

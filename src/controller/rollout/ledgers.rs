@@ -1,6 +1,7 @@
 //! Blocks the restart of a user-managed pod if its replacement would not find the ledger data (rule R12).
 //!
-//! The user can release each of these waits by annotating the StatefulSet.
+//! The user can release each of these waits by annotating the StatefulSet. `wait_for_annotation` completes each message
+//! with the command that does so.
 
 use super::wait::{Wait, wait_for_annotation};
 use crate::controller::model::snapshot::Validator;
@@ -26,7 +27,8 @@ pub(crate) fn wait_if_ledger_lost(validator: &Validator, node: &UserManagedNode)
     ))
 }
 
-/// Blocks the restart if the new template looks for the ledger elsewhere, unless the user has approved `hash`.
+/// Blocks the restart if the new template looks for the ledger elsewhere, unless the user has approved that restart by
+/// its `hash`.
 ///
 /// If the user has not copied the data, the new pod starts at ledger 1. A lone validator would then fork the history.
 pub(crate) fn wait_if_ledger_left_behind(validator: &Validator, node: &UserManagedNode, hash: &str) -> Option<Wait> {

@@ -4,14 +4,12 @@
 //!
 //! 1. The pod template no longer matches the spec.
 //! 2. The group's members differ from the *view* that the pod loaded at startup.
-//! 3. The validator is not *linked*: it cannot reach the rest of its group with the addresses that it loaded.
+//! 3. The validator is disconnected: it cannot reach the rest of its group with the addresses that it loaded.
 //!
 //! A need may carry a [`Wait`], which batches related changes into one restart and prevents restart loops. Whether the
 //! network can spare the validator is decided later, when slots are granted.
 //!
-//! A [`Workload`] is a StatefulSet. `Workload::reports` says whether its pods report the view that they loaded, and
-//! `Pod::rendered` is the time at which a pod read the peer list. A peer list's `version` is the time of its last
-//! change.
+//! A [`Workload`] is the snapshot's summary of a StatefulSet.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -78,7 +76,8 @@ pub(crate) fn for_stellar_nodes(
 pub fn loaded_view(validator: &Validator) -> Option<&View> {
     let pod = validator.pod.as_ref().filter(|pod| !pod.deleting)?;
     let workload = validator.workload.as_ref()?;
-    if workload.reports {
+    let can_report_view = workload.reports;
+    if can_report_view {
         return match pod.report.as_ref()? {
             Report::Loaded { view, .. } => Some(view),
             Report::Unreadable => None,
@@ -99,19 +98,19 @@ struct Context<'a> {
     options: &'a Options,
     group: &'a Group<'a>,
     /// When the peer list last changed, or a member's pod last read it.
-    last_change: Timestamp,
+    last_list_activity: Timestamp,
     /// The wait for new validators that are still expected to join.
-    joining: Option<Wait>,
-    /// Whether every member's pod serves its peer port.
-    all_ready: bool,
+    newcomer_wait: Option<Wait>,
+    /// Whether every member's pod serves its peer port. The members need not be voting.
+    all_peer_ports_open: bool,
     /// Whether any member's pod loaded a peer list that had already been replaced. Delays are then doubled.
     has_stale_read: bool,
     /// How long the sidecars may try to connect the running members before a restart does so.
-    live_wait: Duration,
+    reconnect_grace: Duration,
     /// A member that has an address, but currently no pod that has loaded its peers.
     being_replaced: Option<&'a NodeId>,
     /// The members whose restart would connect the group, in restart order.
-    to_link: Vec<&'a Validator>,
+    reconnect_order: Vec<&'a Validator>,
 }
 
 impl<'a> Context<'a> {
@@ -119,10 +118,10 @@ impl<'a> Context<'a> {
         let pods = group.members.iter().map(|member| member.validator.pod.as_ref());
 
         // Container restarts do not count, because a pod reads the peer list only once, when it renders its config.
-        let last_change = pods
-            .clone()
-            .filter_map(|pod| pod?.rendered)
-            .chain([group.list.version])
+        let list_read_times = pods.clone().filter_map(|pod| pod?.rendered);
+        let list_changed_at = group.list.version;
+        let last_list_activity = list_read_times
+            .chain([list_changed_at])
             .filter(|time| is_credible(*time, snapshot.now))
             .fold(Timestamp::MIN, Timestamp::max);
         let connects_live = options.restart == RestartMode::Live && pods.clone().flatten().any(|pod| pod.dials_peers);
@@ -132,26 +131,26 @@ impl<'a> Context<'a> {
             snapshot,
             options,
             group,
-            last_change,
-            joining: wait_for_new_validators(snapshot, options, group),
-            all_ready: pods.clone().all(|pod| pod.is_some_and(|pod| pod.ready)),
-            has_stale_read: pods.flatten().any(|pod| loaded_stale_list(pod, group.list.version)),
-            live_wait: if connects_live {
+            last_list_activity,
+            newcomer_wait: wait_for_new_validators(snapshot, options, group),
+            all_peer_ports_open: pods.clone().all(|pod| pod.is_some_and(|pod| pod.ready)),
+            has_stale_read: pods.flatten().any(|pod| loaded_stale_list(pod, list_changed_at)),
+            reconnect_grace: if connects_live {
                 options.live_wait
             } else {
                 Duration::ZERO
             },
             being_replaced: being_replaced.map(|member| &member.validator.id),
-            to_link: Vec::new(),
+            reconnect_order: Vec::new(),
         };
         if options.restart != RestartMode::Never {
-            context.to_link = context.members_to_link();
+            context.reconnect_order = context.disconnected_members();
         }
         context
     }
 
     /// Returns the disconnected members in the order in which they should restart.
-    fn members_to_link(&self) -> Vec<&'a Validator> {
+    fn disconnected_members(&self) -> Vec<&'a Validator> {
         let mut disconnected = Vec::new();
         let disconnected_indices = &self.group.links.needy;
         for &index in disconnected_indices {
@@ -170,7 +169,7 @@ impl<'a> Context<'a> {
         disconnected.sort_by_cached_key(|validator| {
             self.wait_for_user(validator, &link_hash(validator)).is_some()
                 || wait_if_not_serving(validator).is_some()
-                || self.limit_link_restarts(validator).is_some()
+                || self.limit_reconnect_restarts(validator).is_some()
         });
         disconnected
     }
@@ -189,7 +188,7 @@ impl<'a> Context<'a> {
                 need.wait = need.wait.or(spec_wait);
                 needs.push(need);
             }
-            needs.extend(self.link_need(member));
+            needs.extend(self.reconnect_need(member));
         }
 
         for need in &mut needs {
@@ -236,8 +235,8 @@ impl<'a> Context<'a> {
         let wait = self
             .wait_for_published_list()
             .or_else(|| wait_if_not_serving(validator))
-            .or_else(|| self.joining.clone())
-            .or_else(|| self.wait_for_quiet_group())
+            .or_else(|| self.newcomer_wait.clone())
+            .or_else(|| self.wait_for_settled_peer_list())
             .or_else(|| self.limit_repeated_restarts(validator, workload));
         Some(Need {
             cause: Cause::PeersChanged,
@@ -246,11 +245,12 @@ impl<'a> Context<'a> {
         })
     }
 
-    /// Delays a restart while more changes are likely, or while kubelets may still be mounting an old peer list.
-    fn wait_for_quiet_group(&self) -> Option<Wait> {
-        if !self.all_ready
+    /// Delays a restart for changed peers while any member's peer port is closed, for up to `--quiet` after the
+    /// last activity. Also delays it while kubelets may still be mounting an old peer list.
+    fn wait_for_settled_peer_list(&self) -> Option<Wait> {
+        if !self.all_peer_ports_open
             && let Some(wait) = self.timed_wait(
-                self.last_change,
+                self.last_list_activity,
                 self.options.quiet,
                 "waiting for the group's pods and peer list to stop changing",
             )
@@ -260,24 +260,27 @@ impl<'a> Context<'a> {
 
         if self.has_stale_read {
             let message = "a pod loaded an outdated peer list; waiting for the current list to reach every machine";
-            return self.timed_wait(self.last_change, self.options.propagation * 2, message);
+            return self.timed_wait(self.last_list_activity, self.options.propagation * 2, message);
         }
         None
     }
 
     /// Returns a need if the member has to restart to reconnect to its group.
-    fn link_need(&self, member: &Member<'_>) -> Option<Need> {
+    fn reconnect_need(&self, member: &Member<'_>) -> Option<Need> {
         let validator = member.validator;
-        let position = self.to_link.iter().position(|other| other.uid == validator.uid)?;
+        let position = self
+            .reconnect_order
+            .iter()
+            .position(|other| other.uid == validator.uid)?;
 
         let mut wait = self
             .wait_for_published_list()
-            .or_else(|| self.wait_for_stable_addresses())
+            .or_else(|| self.wait_for_addresses_to_be_tried())
             .or_else(|| wait_if_not_serving(validator))
-            .or_else(|| self.limit_link_restarts(validator));
+            .or_else(|| self.limit_reconnect_restarts(validator));
         if wait.is_none() && position > 0 {
             wait = Some(Wait::For(
-                format!("waiting for {} to restart first", self.to_link[0].id).into(),
+                format!("waiting for {} to restart first", self.reconnect_order[0].id).into(),
             ));
         }
 
@@ -288,8 +291,9 @@ impl<'a> Context<'a> {
         })
     }
 
-    /// Delays a restart until the current addresses have reached the kubelets and the sidecars have tried them.
-    fn wait_for_stable_addresses(&self) -> Option<Wait> {
+    /// Delays a disconnected member's restart until the current addresses have reached the kubelets (`--propagation`)
+    /// and the sidecars have tried them.
+    fn wait_for_addresses_to_be_tried(&self) -> Option<Wait> {
         if let Some(node) = self.being_replaced {
             let message = format!("waiting for {node}, whose pod is being replaced");
             return Some(Wait::For(message.into()));
@@ -298,12 +302,12 @@ impl<'a> Context<'a> {
         let factor = if self.has_stale_read { 2 } else { 1 };
         let propagation = self.options.propagation * factor;
         let message = "waiting for the latest peer list to reach every machine";
-        if let Some(wait) = self.timed_wait(self.last_change, propagation, message) {
+        if let Some(wait) = self.timed_wait(self.last_list_activity, propagation, message) {
             return Some(wait);
         }
 
         let message = "waiting to see whether the validators reconnect without a restart";
-        self.timed_wait(self.last_change, propagation + self.live_wait, message)
+        self.timed_wait(self.last_list_activity, propagation + self.reconnect_grace, message)
     }
 
     /// Returns a need if the spec has changed, or someone else has edited the pod template (*drift*).
@@ -330,7 +334,7 @@ impl<'a> Context<'a> {
             .or_else(|| wait_for_generated_quorum(validator))
             .or_else(|| self.limit_drift_restarts(workload))
             .or_else(|| validator.seed_held_by.as_ref().map(|_| Wait::For(SEED_HELD.into())))
-            .or_else(|| self.wait_for_group_changes(validator));
+            .or_else(|| self.wait_for_related_spec_edits(validator));
         Some(Need {
             cause: Cause::SpecChanged,
             hash,
@@ -348,7 +352,7 @@ impl<'a> Context<'a> {
     /// Delays a voter's spec change, so that the same restart picks up any validators that were added with it.
     ///
     /// A validator that is not voting does not wait, because the change may be what fixes it.
-    fn wait_for_group_changes(&self, validator: &Validator) -> Option<Wait> {
+    fn wait_for_related_spec_edits(&self, validator: &Validator) -> Option<Wait> {
         let is_voting = validator
             .pod
             .as_ref()
@@ -360,7 +364,7 @@ impl<'a> Context<'a> {
 
         let validators = self.group.validators.iter().chain(&self.group.remote_members);
         let Some(last_edit) = validators.filter_map(|other| other.changed).max() else {
-            return self.joining.clone();
+            return self.newcomer_wait.clone();
         };
 
         // Kubernetes timestamps are in whole seconds, so up to a second of the window is lost.
@@ -368,7 +372,7 @@ impl<'a> Context<'a> {
         if let Some(wait) = self.timed_wait(last_edit, self.options.change_window, message) {
             return Some(wait);
         }
-        if let Some(wait) = &self.joining {
+        if let Some(wait) = &self.newcomer_wait {
             return Some(wait.clone());
         }
 
@@ -402,7 +406,7 @@ impl<'a> Context<'a> {
     }
 
     /// Like [`Self::limit_repeated_restarts`], but allows another restart if a peer has since changed its address.
-    fn limit_link_restarts(&self, validator: &Validator) -> Option<Wait> {
+    fn limit_reconnect_restarts(&self, validator: &Validator) -> Option<Wait> {
         let workload = validator.workload.as_ref()?;
         let wait = self.limit_repeated_restarts(validator, workload)?;
 
@@ -473,8 +477,9 @@ fn is_being_replaced(member: &Member<'_>) -> bool {
         return true;
     };
 
-    let can_report = validator.workload.as_ref().is_some_and(|workload| workload.reports);
-    let is_loading_peers = can_report && pod.rendered.is_none() && pod.started.is_none();
+    let can_report_view = validator.workload.as_ref().is_some_and(|workload| workload.reports);
+    let has_read_list = pod.rendered.is_some();
+    let is_loading_peers = can_report_view && !has_read_list && pod.started.is_none();
     pod.address(validator.spec_port).is_none() || is_loading_peers
 }
 

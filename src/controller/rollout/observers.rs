@@ -128,7 +128,8 @@ impl<'a> Observers<'a> {
             observers.add(observed, node, has_sidecar);
         }
         for node in non_voters.iter().take(MAX_OBSERVERS) {
-            observers.add(observed, node, true);
+            let has_sidecar = true;
+            observers.add(observed, node, has_sidecar);
         }
 
         if !observers.know_of_no_absence()

@@ -50,11 +50,14 @@ pub(super) enum Outcome {
 
 /// Returns the changed validators in all Leases, because user-managed pods can switch Leases during a rollout.
 pub(super) fn changed_validators<'a>(gate: &Gate<'a>) -> impl Iterator<Item = Cow<'a, ChangedValidator>> {
-    gate.observed.rollouts.keys().flat_map(|lease| changed_in(gate, lease))
+    gate.observed
+        .rollouts
+        .keys()
+        .flat_map(|lease| changed_validators_in(gate, lease))
 }
 
 /// Returns the changed validators in one Lease, oldest first.
-fn changed_in<'a>(gate: &Gate<'a>, lease: &str) -> Vec<Cow<'a, ChangedValidator>> {
+fn changed_validators_in<'a>(gate: &Gate<'a>, lease: &str) -> Vec<Cow<'a, ChangedValidator>> {
     let record = stored_record(gate, lease);
     let mut changed: Vec<Cow<'a, ChangedValidator>> = match record {
         Some(record) => record.changed.iter().map(Cow::Borrowed).collect(),
@@ -90,7 +93,8 @@ fn entry_for_slot(gate: &Gate<'_>, slot: &Slot) -> Option<ChangedValidator> {
         .user_managed
         .holder(slot)
         .is_some_and(|pod| !pod.node.is_expected_to_vote());
-    if !slot.voting || slot.cause != Cause::SpecChanged || is_watcher {
+    let holder_was_voting = slot.voting;
+    if !holder_was_voting || slot.cause != Cause::SpecChanged || is_watcher {
         return None;
     }
 
@@ -152,7 +156,7 @@ pub(super) fn approval_hash(changed: &ChangedValidator) -> String {
 
 /// Determines whether a changed validator has resumed voting.
 pub(super) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
-    let active: Vec<&Validator> = successors(gate, changed)
+    let active: Vec<&Validator> = nodes_of_entry(gate, changed)
         .filter(|validator| validator.is_wanted() && !has_uncheckable_key(gate, changed, validator))
         .collect();
     if !active.is_empty() {
@@ -188,14 +192,14 @@ fn outcome_for_voter(gate: &Gate<'_>, voting_since: Timestamp) -> Outcome {
 /// Returns `true` if the user recreated the StatefulSet before the operator had learnt the validator's key.
 ///
 /// Neither the entry nor the new StatefulSet then says which key is right, so the new pod's votes prove nothing.
-fn has_uncheckable_key(gate: &Gate<'_>, changed: &ChangedValidator, successor: &Validator) -> bool {
-    let node = gate.details(successor).user_managed.as_ref();
-    let was_recreated = changed.uid.as_ref().is_some_and(|uid| *uid != successor.uid);
+fn has_uncheckable_key(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> bool {
+    let node = gate.details(validator).user_managed.as_ref();
+    let was_recreated = changed.uid.as_ref().is_some_and(|uid| *uid != validator.uid);
     changed.key.is_none() && was_recreated && node.is_some_and(|node| !node.lacks_sidecar)
 }
 
 /// Returns the nodes that the entry now refers to: those with the same name, or with the same key and peer list.
-fn successors<'a>(gate: &Gate<'a>, changed: &ChangedValidator) -> impl Iterator<Item = &'a Validator> {
+fn nodes_of_entry<'a>(gate: &Gate<'a>, changed: &ChangedValidator) -> impl Iterator<Item = &'a Validator> {
     all_nodes(gate).filter(|node| {
         let has_key = changed.key.is_some() && node.public_key == changed.key && node.list == changed.group;
         has_key || node.id == changed.node
@@ -259,7 +263,10 @@ pub(super) fn deleted_keys<'a>(observed: &'a Observed, list: &ListId) -> Vec<&'a
 
 /// Builds the record to store in the Lease together with the planned `slots`.
 pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMap<NodeId, Vec<Need>>) -> RolloutRecord {
-    let mut changed: Vec<ChangedValidator> = changed_in(gate, lease).into_iter().map(Cow::into_owned).collect();
+    let mut changed: Vec<ChangedValidator> = changed_validators_in(gate, lease)
+        .into_iter()
+        .map(Cow::into_owned)
+        .collect();
 
     for slot in stored_slots(gate, lease) {
         if ended_unused(gate, slot) {
@@ -295,7 +302,7 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
 /// That happens when the validator moves elsewhere, or the user ends its protection. The result is stored in the entry,
 /// because [`voting_elsewhere_since`] cannot confirm the votes for a while after each change to the peer list.
 fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
-    let is_still_managed = successors(gate, entry).any(|validator| match gate.user_managed.get(validator) {
+    let is_still_managed = nodes_of_entry(gate, entry).any(|validator| match gate.user_managed.get(validator) {
         // A user-managed node that the operator restarts by deleting its pod.
         Some(pod) => !matches!(pod.node.stateful_set.protection, Some(Protection::Ending(_))),
         // Any other user-managed node, such as a node whose protection has ended.
@@ -309,11 +316,12 @@ fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
 
 /// Returns `true` if the holder gave the slot back without ever having restarted in it.
 fn ended_unused(gate: &Gate<'_>, slot: &Slot) -> bool {
-    let given_back = gate
+    // A slot is identified by its `since`. Its `began` is set only if the holder has had several slots in a row.
+    let returned_slot = gate
         .holder(slot)
         .and_then(|holder| holder.workload.as_ref()?.given_back);
     let was_renewed = slot.began.is_some();
-    !was_renewed && given_back == Some(slot.since)
+    !was_renewed && returned_slot == Some(slot.since)
 }
 
 /// Adds, updates or removes the entry for the slot's holder.
@@ -397,11 +405,11 @@ fn next_deleted(gate: &Gate<'_>, lease: &str) -> Vec<DeletedValidator> {
             .iter()
             .filter(|entry| entry.group.namespace == group.id.namespace)
             .count();
-        let missed_keys = keys
+        let absent_keys = keys
             .into_iter()
-            .filter(|key| is_still_missed(gate, group, key))
+            .filter(|key| is_named_but_absent(gate, group, key))
             .take(MAX_ENTRIES.saturating_sub(used_entries));
-        deleted.extend(missed_keys.map(|key| DeletedValidator {
+        deleted.extend(absent_keys.map(|key| DeletedValidator {
             group: group.id.clone(),
             key: key.to_owned(),
         }));
@@ -411,7 +419,7 @@ fn next_deleted(gate: &Gate<'_>, lease: &str) -> Vec<DeletedValidator> {
 }
 
 /// Returns `true` if a quorum set in the group still names `key`, and no other validator has taken the key over.
-fn is_still_missed(gate: &Gate<'_>, group: &Group<'_>, key: &str) -> bool {
+fn is_named_but_absent(gate: &Gate<'_>, group: &Group<'_>, key: &str) -> bool {
     let mut remaining = group.validators.iter().filter(|validator| !validator.deleting);
     let is_in_quorum_set = remaining
         .clone()

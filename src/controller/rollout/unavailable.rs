@@ -64,17 +64,17 @@ pub(crate) fn describe_absence(snapshot: &Snapshot, options: &Options, member: &
 /// Returns the other validators in the network that count as down because of a restart, each with an explanation.
 ///
 /// The result lists former voters whose slot has stalled, followed by voters whose pod Kubernetes is about to replace
-/// without a slot. `others` contains the other validators' slots.
+/// without a slot. `other_slots` are the slots that `validator` does not hold.
 pub(crate) fn unavailable_others(
     snapshot: &Snapshot,
     options: &Options,
     lease_created: Option<Timestamp>,
     validator: &Validator,
-    others: &[&Slot],
+    other_slots: &[&Slot],
 ) -> Vec<(NodeId, &'static str)> {
     let mut unavailable = Vec::new();
 
-    for slot in others {
+    for slot in other_slots {
         let holder_was_voting = slot.voting;
         if !holder_was_voting || deadline(slot, snapshot, options) > snapshot.now {
             continue;
@@ -98,7 +98,7 @@ pub(crate) fn unavailable_others(
         let is_relevant = other.uid != validator.uid
             && other.network == validator.network
             && (slots_may_be_lost || other.id.namespace == validator.id.namespace);
-        if is_relevant && other.is_about_to_go() && others.iter().all(|slot| slot.uid != other.uid) {
+        if is_relevant && other.is_about_to_go() && other_slots.iter().all(|slot| slot.uid != other.uid) {
             unavailable.push((other.id.clone(), "whose pod is about to be replaced"));
         }
     }

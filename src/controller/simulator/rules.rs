@@ -191,8 +191,9 @@ impl World {
                 .slots
                 .iter()
                 .filter(|slot| !self.tally.overdue.contains(&slot_id(slot)));
+            let has_clock_skew = self.operator.skew != 0;
             assert!(
-                self.operator.skew != 0 || active.count() <= options.max_unavailable as usize,
+                has_clock_skew || active.count() <= options.max_unavailable as usize,
                 "R3: too many slots\n{}",
                 self.describe()
             );
@@ -322,6 +323,7 @@ impl World {
             return;
         }
 
+        // A process `follows` the network while its stellar-core is closing ledgers.
         let in_sync: Vec<&Process> = self
             .processes
             .values()

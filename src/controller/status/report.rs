@@ -22,8 +22,8 @@ use crate::crd::{AddedStatus, NodeType, PeersStatus, RecoveryStatus, StellarNode
 /// The types of the progress condition. Its reason names the condition that has the details.
 const PROGRESS_TYPES: [ConditionType; 2] = [ConditionType::Reconciling, ConditionType::Stalled];
 
-/// Conditions that stall a validator only in some cases. [`readiness`](super::readiness) has already taken them into
-/// account for the progress condition in [`Report::base`].
+/// Conditions that stall a validator only in some cases. [`readiness`](super::readiness) decides that when it builds
+/// the progress condition in [`Report::base`], so this module must not count them as faults again.
 const JUDGED_BY_READINESS: [ConditionType; 2] = [ConditionType::PodBlocked, ConditionType::RolloutStalled];
 
 /// Peer discovery's whole part of a node's status. Applying it removes any field or condition that it omits.

@@ -155,12 +155,13 @@ impl TipUploader<'_> {
         }
 
         // After an error, `self.safe` stays `None`, so that the next round checks the backup again.
-        let safe = self.safe.take();
-        self.safe = match self.backup.volume.newest_state(u32::MAX).await? {
-            Some(volume_end) if safe.as_ref().is_none_or(|safe| safe.last.number != volume_end) => {
+        let already_safe = self.safe.take();
+        let volume_end = self.backup.volume.newest_state(u32::MAX).await?;
+        self.safe = match volume_end {
+            Some(volume_end) if already_safe.as_ref().is_none_or(|safe| safe.last.number != volume_end) => {
                 Box::pin(self.upload(volume_end)).await?
             }
-            _ => safe,
+            _ => already_safe,
         };
         Ok(())
     }
@@ -283,7 +284,8 @@ impl TipUploader<'_> {
 }
 
 impl Backup {
-    /// Starts an empty backup. Returns the number of its first checkpoint, or `None` if another writer came first.
+    /// Starts an empty backup with the oldest checkpoint that a restore of `volume_end` needs. Except on a very young
+    /// network, that is `volume_end` itself. Returns its number, or `None` if another writer came first.
     async fn upload_first_checkpoint(&self, volume_end: u32) -> Result<Option<u32>, BackupError> {
         let mut first = self.volume.checkpoint(volume_end).await?;
         let number = first.headers.content.first_needed_checkpoint();

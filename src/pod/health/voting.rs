@@ -86,6 +86,7 @@ impl Silence {
 /// Turns a series of polls of `/info` into verdicts.
 #[derive(Clone, Debug)]
 pub struct VotingJudge {
+    /// Whether the validator forms a quorum by itself, and so needs no peer.
     alone: bool,
     process: Option<Process>,
 }
@@ -100,6 +101,7 @@ struct Process {
     /// The last queue of consensus messages that was fetched successfully.
     queue: ScpQueue,
     queue_requested_at: Duration,
+    /// Whether the last poll has to be checked against a fresh queue.
     needs_queue: bool,
 }
 

@@ -3,6 +3,8 @@
 //! stellar-core reaches an archive only through `get`, `put` and `mkdir` command templates, such as
 //! `aws s3 cp {0} {1}`. Running the same commands in the same way lets the pod inspect the archive before stellar-core
 //! publishes to it.
+//!
+//! Each read returns an `Observation`: the file is `Present`, `Absent`, or `Unknown` because of an error.
 
 use std::io;
 use std::path::Path;

@@ -69,17 +69,19 @@ pub(super) struct Pvc {
 /// A pod template. Changing any field replaces the pod.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Template {
-    /// `None` for a pod that only reports its key.
+    /// The quorum set, or `None` for a pod that only reports its key.
     pub(super) set: Option<Keys>,
     pub(super) version: u32,
     /// The volume name that the pod compares with the marker file on its volume.
     pub(super) volume: String,
+    /// Incremented by the operator to restart the pod without any other change.
     pub(super) restarts: usize,
 }
 
 /// A stellar-core process.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Core {
+    /// The quorum set that the process runs with.
     pub(super) set: Keys,
     pub(super) started: i64,
     /// The ledger number at which the process started.
@@ -100,6 +102,7 @@ pub(super) struct Pod {
     pub(super) not_voting_since: i64,
     /// Whether the pod's machine is gone, so that nothing runs and its status no longer changes.
     pub(super) is_frozen: bool,
+    /// What the leader's polls have shown of this pod's ledger number.
     pub(super) tracker: Option<ProgressTracker>,
 }
 
@@ -125,6 +128,7 @@ pub(super) struct Node {
     pub(super) quorum: Option<QuorumStatus>,
     /// Why the generated quorum set cannot be created or changed yet (`status.peers.quorumHeld`).
     pub(super) quorum_held: Option<String>,
+    /// Whether the `Joined` condition is true.
     pub(super) is_joined: bool,
     pub(super) condition: Option<LedgerCondition>,
     pub(super) recovery: Option<RecoveryStatus>,
@@ -206,6 +210,7 @@ pub(super) struct Faults {
     pub(super) lacks_headers: bool,
     /// Whether the external archives and the backup cannot be read.
     pub(super) is_store_down: bool,
+    /// Whether the user has paused restarts.
     pub(super) is_paused: bool,
     /// Whether the StatefulSet controller sees no new template.
     pub(super) is_controller_late: bool,
@@ -220,6 +225,7 @@ pub(super) struct Faults {
 pub(super) struct World {
     pub(super) now: i64,
     pub(super) instances: Vec<Instance>,
+    /// Whether the validators use ephemeral storage instead of PVCs.
     pub(super) is_ephemeral: bool,
     pub(super) faults: Faults,
     /// The record of every closed ledger, which detects forks.

@@ -21,7 +21,9 @@ const FIRST_RELEASE_WITH_MISC_FILE: u32 = 26;
 const SQLITE_PAGE_BYTES: u64 = 4096;
 const SQLITE_MAGIC: &[u8] = b"SQLite format 3";
 
-pub(super) fn facts(host: &Host, validator: &Prepare, database: &Database) -> Facts {
+/// Collects the facts about the configured `database`. `args` are the arguments of `start prepare`.
+pub(super) fn facts(host: &Host, args: &Prepare, database: &Database) -> Facts {
+    // This marker file is written once the volume has passed the checks.
     let ready_marker = host.entry(NEW_DB_MARKER);
     let is_first_start = ready_marker == Observation::Absent;
 
@@ -38,7 +40,7 @@ pub(super) fn facts(host: &Host, validator: &Prepare, database: &Database) -> Fa
             main: host.size(&files.main).map(drop),
             misc: non_empty_sqlite_file(host, &files.misc),
             // The newest protocol that a release supports equals its major version.
-            needs_misc: supported_protocol(&validator.core_version)
+            needs_misc: supported_protocol(&args.core_version)
                 .is_none_or(|release| release >= FIRST_RELEASE_WITH_MISC_FILE),
             logs_left_behind: ledger_files
                 .as_ref()
@@ -46,7 +48,7 @@ pub(super) fn facts(host: &Host, validator: &Prepare, database: &Database) -> Fa
             buckets_in_place: host.entry_in(BUCKET_DIR, is_bucket),
         }),
         Database::Postgres => {
-            let facts = postgres_facts(host, validator);
+            let facts = postgres_facts(host, args);
             // A database that has lost its tables blocks the start, and the error lists what is on the volume.
             if !is_first_start && facts.tables == Observation::Absent {
                 ledger_files = host.search(is_ledger_file);
@@ -59,6 +61,7 @@ pub(super) fn facts(host: &Host, validator: &Prepare, database: &Database) -> Fa
         ready_marker,
         begun_marker: host.read_text(NEW_DB_BEGUN).map(|text| database.matches_marker(&text)),
         ledger_files,
+        // The caller fills this in if the decision depends on whether stellar-core can open the database.
         usable_database: None,
         store,
     }
@@ -120,11 +123,12 @@ fn was_moved_without_log(host: &Host, database: &Path, configured: &Sqlite) -> R
     Ok(false)
 }
 
-fn postgres_facts(host: &Host, validator: &Prepare) -> PostgresFacts {
+fn postgres_facts(host: &Host, args: &Prepare) -> PostgresFacts {
     let table_count = postgres::count_tables(host);
     let has_psql = table_count.is_some();
     let tables = table_count.unwrap_or_else(postgres::unreadable);
 
+    // The database's last ledger counts as being on this volume if the volume has all of that ledger's bucket files.
     let buckets = match tables {
         Observation::Present(_) => postgres::last_ledger_buckets(host),
         // `new-db` creates its tables before its bucket. If there are no tables, a bucket on the volume must belong to
@@ -137,16 +141,14 @@ fn postgres_facts(host: &Host, validator: &Prepare) -> PostgresFacts {
     let pod_uid = host.pod_field(UID_FILE).present();
     PostgresFacts {
         has_psql,
-        owner_record: tables
-            .as_ref()
-            .and_then(|_| postgres::owner_record(host, &validator.uid)),
+        owner_record: tables.as_ref().and_then(|_| postgres::owner_record(host, &args.uid)),
         ledger: buckets.map(|hashes| !hashes.is_empty() && hashes.iter().all(|hash| has_bucket(host, hash))),
         tables,
         is_confirmed: pod_uid.is_some() && pod_uid == host.pod_field(EMPTY_DATABASE_FILE).present(),
         confirmation_command: format!(
             "kubectl annotate pod {} --namespace {} --overwrite {}={}",
-            labels::pod_name(&validator.node.name),
-            validator.node.namespace,
+            labels::pod_name(&args.node.name),
+            args.node.namespace,
             labels::EMPTY_DATABASE,
             pod_uid.as_deref().unwrap_or("POD-UID")
         ),
