@@ -60,7 +60,7 @@ pub(crate) async fn run_with_spacing(client: Client, config: ControllerConfig, s
         ..
     } = config;
     let parts = scope.parts();
-    let nodes = async {
+    let node_controller = async {
         if options.no_node_controller {
             tracing::info!(
                 "the StellarNode controller is disabled (--no-node-controller); StellarNodes are left to another \
@@ -77,7 +77,7 @@ pub(crate) async fn run_with_spacing(client: Client, config: ControllerConfig, s
         }
     };
 
-    run_until_either_ends(nodes, discovery).await;
+    run_until_either_ends(node_controller, discovery).await;
 }
 
 /// Spawns a task that is aborted when the returned set is dropped.
@@ -88,9 +88,9 @@ fn spawn_scoped(work: impl Future<Output = ()> + Send + 'static) -> JoinSet<()> 
 }
 
 /// Waits until one of the two loops ends, and then cancels the other.
-async fn run_until_either_ends(nodes: impl Future<Output = ()>, mut discovery: JoinSet<()>) {
+async fn run_until_either_ends(node_controller: impl Future<Output = ()>, mut discovery: JoinSet<()>) {
     tokio::select! {
-        () = nodes => tracing::error!("the StellarNode controller ended unexpectedly"),
+        () = node_controller => tracing::error!("the StellarNode controller ended unexpectedly"),
         ended = discovery.join_next() => tracing::error!(?ended, "peer discovery ended unexpectedly"),
     }
 }
@@ -114,8 +114,8 @@ async fn reconcile_nodes(
     wait_for_stores(std::slice::from_ref(nodes)).await;
     Cache::new(nodes, part).catch_up(client, IfForbidden::Wait).await;
 
-    let (events, reporting) = Events::new(recorder(client.clone()), Arc::clone(caches));
-    let _reporting = spawn_scoped(reporting.run());
+    let (events, event_publisher) = Events::new(recorder(client.clone()), Arc::clone(caches));
+    let _publisher_task = spawn_scoped(event_publisher.run());
     let context = Arc::new(reconciler::Context {
         build: settings.clone(),
         settings: Settings {
@@ -140,8 +140,8 @@ async fn reconcile_nodes(
         .debounce(options.settle)
         .concurrency(MAX_CONCURRENT_RECONCILES);
 
-    // The shared caches already watch StellarNodes and StatefulSets, so the controller gets an empty stream of its own
-    // and is triggered by them. The other kinds are watched here, by their metadata alone.
+    // The shared caches already watch StellarNodes and StatefulSets. They trigger the controller through
+    // `reconcile_on`, so its main stream never yields. The other kinds are watched here, by their metadata alone.
     let controller = Controller::for_stream(stream::pending(), nodes.clone())
         .with_config(config)
         .reconcile_on(caches.triggers(nodes.clone()))

@@ -139,7 +139,7 @@ fn placeholder_warning(key: &str, command: &str) -> Option<String> {
         );
     }
 
-    // A store without directories can have `mkdir="true"`.
+    // A store without directories can use a no-op such as `mkdir="true"`, which needs no placeholder.
     let placeholders: &[&str] = match key {
         "mkdir" if !command.contains("mkdir") => &[],
         "mkdir" => &["{0}"],

@@ -43,7 +43,7 @@ impl Network {
         known.cloned().unwrap_or_else(|| Self::new(passphrase))
     }
 
-    /// Whether a clone of this value exists.
+    /// Whether a clone of this value exists. A cache of networks uses this to drop the entries that nothing else holds.
     pub(crate) fn is_shared(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }
@@ -70,7 +70,8 @@ impl Network {
         self.passphrase() == FUTURENET
     }
 
-    /// Whether this is mainnet. Note that this is not the opposite of [`Self::is_private`].
+    /// Whether this is mainnet, which Stellar calls "the public network". For testnet and futurenet, both this and
+    /// [`Self::is_private`] are `false`.
     pub fn is_public(&self) -> bool {
         self.passphrase() == PUBLIC
     }

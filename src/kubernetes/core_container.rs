@@ -207,11 +207,11 @@ impl PortHints {
         let by_name = self
             .names
             .into_iter()
-            .find_map(|name| free_ports(core, taken).find(|port| port.name == name));
-        let by_number = free_ports(core, taken).find(|port| port.number == i64::from(self.default));
+            .find_map(|name| ports_except(core, taken).find(|port| port.name == name));
+        let by_number = ports_except(core, taken).find(|port| port.number == i64::from(self.default));
         let best_match = by_name.or(by_number).or_else(|| {
             let name = self.generic_name?;
-            free_ports(core, taken).find(|port| port.name == name)
+            ports_except(core, taken).find(|port| port.name == name)
         });
 
         let ports_field = format!("spec.template.spec.containers[{}].ports", core.index);
@@ -256,7 +256,7 @@ impl PortHints {
     }
 }
 
-fn free_ports(container: Container<'_>, taken: Option<u16>) -> impl Iterator<Item = Port<'_>> {
+fn ports_except(container: Container<'_>, taken: Option<u16>) -> impl Iterator<Item = Port<'_>> {
     container
         .ports()
         .filter(move |port| Some(port.number) != taken.map(i64::from))

@@ -24,7 +24,7 @@ pub(crate) struct MaintenanceReport {
     pub(crate) ledger: Option<u32>,
     /// The other organisation members, by public key. Empty while the validator is not voting.
     pub(crate) colleagues: BTreeMap<String, Presence>,
-    /// The last ledger at which this pod reported each member as missing.
+    /// The last ledger at which this pod reported each member as missing. The spacing between restarts counts from it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) missed: BTreeMap<String, u32>,
     /// Whether a checkpoint is waiting to be published.

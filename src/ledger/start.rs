@@ -1,7 +1,7 @@
 //! The handshake by which a pod with an unverified volume gets permission to start.
 //!
 //! 1. The `report-ledger` init container writes a [`VolumeReport`] as its termination message.
-//! 2. The operator annotates the pod with a [`StartPermit`].
+//! 2. The operator annotates the pod with a [`StartPermit`], and may send a current peer list along with it.
 //! 3. The `await-ledger` init container reads the permit, and writes [`Started`] as its termination message.
 //!
 //! The pod therefore needs no API access, and no NetworkPolicy can interfere. Both containers exit successfully, because
@@ -19,9 +19,11 @@ use crate::peers::NodeId;
 pub(crate) const REPORTED_EXIT_CODE: u8 = 75;
 
 /// Returns the error in a line of stellar-core's log, if the line reports a fatal one.
+///
+/// This is not part of the handshake. The pod and the operator both use it to explain why stellar-core failed.
 pub(crate) fn find_fatal_error(line: &str) -> Option<&str> {
-    let marks = ["Got an exception: ", "current exception: ", "fatal error "];
-    marks.iter().find_map(|mark| line.get(line.find(mark)?..))
+    let prefixes = ["Got an exception: ", "current exception: ", "fatal error "];
+    prefixes.iter().find_map(|prefix| line.get(line.find(prefix)?..))
 }
 
 /// The contents of a waiting pod's volume, archives and backup.
@@ -62,15 +64,17 @@ pub(crate) struct Archives {
 pub(crate) struct StartPermit {
     /// The pod's UID, so that a pod restored from a backup does not use a copied permit.
     pub(crate) pod: String,
-    /// The ledger that the pod reported.
+    /// The ledger in the pod's report. The permit is valid only for a volume at this ledger.
     pub(crate) ledger: Option<Ledger>,
     /// The UID of the pod's PVC, to be recorded in the marker file.
     pub(crate) claim: Option<String>,
     pub(crate) role: Role,
-    /// The digest of the user's request for a comparison, which this permit closes.
+    /// The digest of the user's request for a comparison, if this permit answers one. The operator reads it back to
+    /// tell that the request has been handled, and does not stop the validator for it again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) request: Option<String>,
-    /// A ledger number that the voting validators have reached, if they have reported one.
+    /// A ledger number that the voting validators have reached, if they have reported one. A pod whose volume is too
+    /// far behind it catches up from a history archive before it starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reached: Option<u32>,
 }
@@ -126,8 +130,8 @@ pub(crate) struct Started {
     /// Whether the previous pod used a different key: the first of `earlier_keys`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_new_seed: bool,
-    /// The peers that the pod loaded from the list that came with its permit, as a [`Report`](crate::peers::Report). This
-    /// replaces the report of the earlier `render-config` init container.
+    /// The peers that the pod loaded from the peer list sent in step 2, as a [`Report`](crate::peers::Report). If this
+    /// is `None`, the pod has only the peers that the earlier `render-config` init container loaded and reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) loaded: Option<String>,
 }

@@ -53,9 +53,9 @@ pub struct Metrics {
     reviews: Family<[Label; 2], Counter>,
     review_time: Family<[Label; 1], Histogram, fn() -> Histogram>,
     list_writes: Family<[Label; 1], Counter>,
-    discovery: Histogram,
+    discovery_duration: Histogram,
     discovery_failures: Counter,
-    certificates: Family<[Label; 1], Gauge>,
+    certificate_expiries: Family<[Label; 1], Gauge>,
     certificate_failures: Counter,
     calls: Family<Call, Counter>,
     leader: Gauge,
@@ -64,7 +64,7 @@ pub struct Metrics {
     registry: Registry,
 }
 
-const PATHS: [&str; 2] = ["mutate", "validate"];
+const WEBHOOK_PATHS: [&str; 2] = ["mutate", "validate"];
 const WRITTEN: &str = "written";
 const FAILED: &str = "failed";
 
@@ -107,7 +107,7 @@ impl Default for Metrics {
                 "Writes of peer lists, by result",
                 Family::default(),
             ),
-            discovery: register_seconds(
+            discovery_duration: register_seconds(
                 operator,
                 "discovery_duration",
                 "Duration of a peer discovery cycle, including its writes",
@@ -119,7 +119,7 @@ impl Default for Metrics {
                 "Peer discovery cycles in which a write failed and will be retried",
                 Counter::default(),
             ),
-            certificates: register_seconds(
+            certificate_expiries: register_seconds(
                 operator,
                 "certificate_expiry_timestamp",
                 "Unix time at which the webhook's certificate (leaf) and its authority (ca) expire",
@@ -154,7 +154,7 @@ impl Default for Metrics {
         };
 
         // Create the counters at zero. Otherwise, Prometheus would not see their first increment as an increase.
-        for path in PATHS {
+        for path in WEBHOOK_PATHS {
             for outcome in Outcome::VARIANTS {
                 let _ = metrics
                     .reviews
@@ -200,7 +200,7 @@ impl Metrics {
 
     /// Records a peer discovery cycle. `done` is `false` if a write failed or a conflict persisted.
     pub fn discovered(&self, took: Duration, done: bool) {
-        self.discovery.observe(took.as_secs_f64());
+        self.discovery_duration.observe(took.as_secs_f64());
         if !done {
             self.discovery_failures.inc();
         }
@@ -217,7 +217,7 @@ impl Metrics {
 
     /// Sets when the served certificate (`leaf`) or its authority (`ca`) expires.
     pub fn certificate_expires(&self, certificate: &'static str, when: Timestamp) {
-        let expiry = self.certificates.get_or_create(&[("certificate", certificate)]);
+        let expiry = self.certificate_expiries.get_or_create(&[("certificate", certificate)]);
         expiry.set(when.as_second());
     }
 

@@ -62,7 +62,7 @@ pub enum LeaderError {
 }
 
 /// The readiness check that passes once this replica can take part in the election.
-const ELECTION: &str = "election";
+const READINESS_CHECK: &str = "election";
 
 /// The minimum interval between warnings about errors in acquiring the Lease.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -134,7 +134,7 @@ impl Election {
         readiness: Readiness,
         watches: Watches,
     ) -> Self {
-        readiness.require(ELECTION, "the leader's Lease has not been read yet");
+        readiness.require(READINESS_CHECK, "the leader's Lease has not been read yet");
         Self {
             leases: Api::namespaced(client, namespace),
             identity: config.pod_name.unwrap_or_else(random_name),
@@ -237,13 +237,17 @@ impl Election {
     /// Updates the readiness check. Once it has passed it never fails again, because the webhook needs no leader.
     fn report_readiness(&self, acquired: &Result<Option<HeldLease>, LeaderError>) {
         let Err(error) = acquired else {
-            self.readiness.met(ELECTION);
+            self.readiness.met(READINESS_CHECK);
             return;
         };
 
-        let is_pending = self.readiness.missing().iter().any(|(check, _)| *check == ELECTION);
+        let is_pending = self
+            .readiness
+            .missing()
+            .iter()
+            .any(|(check, _)| *check == READINESS_CHECK);
         if is_pending {
-            self.readiness.unmet(ELECTION, on_one_line(error));
+            self.readiness.unmet(READINESS_CHECK, on_one_line(error));
         }
     }
 

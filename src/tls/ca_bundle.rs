@@ -132,15 +132,15 @@ impl Configurations {
     async fn is_conflict(
         &self,
         error: &ApiError,
-        read: &DynamicObject,
+        original: &DynamicObject,
         api: &Api<DynamicObject>,
     ) -> Result<bool, ApiError> {
         match error.code() {
             Some(404 | 409) => Ok(true),
             Some(422) => {
-                let now = deadline(api.get_opt(&self.name)).await?;
-                let version = now.and_then(|object| object.metadata.resource_version);
-                Ok(version != read.metadata.resource_version)
+                let current = deadline(api.get_opt(&self.name)).await?;
+                let current_version = current.and_then(|object| object.metadata.resource_version);
+                Ok(current_version != original.metadata.resource_version)
             }
             _ => Ok(false),
         }

@@ -77,7 +77,7 @@ pub(super) fn update(
     let previous_hold = read_hold(object).or(stored_hold);
     let strategy = user_strategy(&set["spec"]["updateStrategy"], previous_hold.as_ref());
 
-    // A hold keeps a record of the additions, because the running pods have them even after the template has lost them.
+    // The hold records the additions in `pods`, because the running pods keep them after the template has lost them.
     let additions_to_record = if must_keep_hold || is_protection_requested(object) {
         desired.or(previous_hold.as_ref().map(|hold| &hold.pods))
     } else {

@@ -51,9 +51,9 @@ pub(super) fn check_change(spec: &Json<'_>, old_spec: &Json<'_>, verdict: &mut V
     }
 }
 
-/// Refuses a new validator if its peer list is in use, but by no validator with the same network ID.
+/// Refuses a new validator if other validators use its peer list, and none of them has its network ID.
 ///
-/// If the passphrases were equal, the validator would join the other network's quorum set.
+/// Two networks can have the same passphrase, and the validator would then join the other network's quorum set.
 pub(super) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     let Some(id) = network_id(&node["spec"]) else {
         return;

@@ -1,8 +1,7 @@
 //! `stellar-operator check`: checks manifests against the rules of the webhook, without a cluster.
 //!
-//! Each object is patched as the mutating webhook would patch it, and is then validated against the CRD's schema and the
-//! webhook's rules.
-//! The other objects in the input stand in for the cluster, so a duplicate seed is found here too.
+//! Each object is patched as the mutating webhook would patch it, and is then validated against the CRD's schema and
+//! the webhook's rules. The other objects in the input stand in for the cluster, so a duplicate seed is found here too.
 //!
 //! Because `check` sees all manifests at once, it also finds mistakes that the webhook cannot:
 //!

@@ -111,24 +111,24 @@ impl<'a> PodComparison<'a> {
         let is_shared = neighbours
             .iter()
             .any(|other| service_selects(service, &pod_labels(template_labels(other), None)));
-        let is_replaced = name == node.name && service["spec"]["clusterIP"] == "None" && !is_shared;
-        // A Service with the name of the operator's headless Service is deleted too; see `check_dns_name`.
-        let stays = !is_replaced && name != labels::headless_service_name(&node.name);
+        let is_replaced_by_import = name == node.name && service["spec"]["clusterIP"] == "None" && !is_shared;
+        // The operator replaces a Service that has the name of its own headless Service; see `check_dns_name`.
+        let is_kept = !is_replaced_by_import && name != labels::headless_service_name(&node.name);
         let serves_archive = node.validator_field("history")["publish"] == "Volume";
 
         // Each problem continues the sentence "the Service NAME ...".
         let mut problems = Vec::new();
-        if stays && !service_selects(service, &self.new) {
+        if is_kept && !service_selects(service, &self.new) {
             problems.push(self.describe_selector_fix(is_shared));
         }
 
         for port in array_items(&service["spec"]["ports"]) {
             let service_port = &port["port"];
             let target = port.get("targetPort").unwrap_or(service_port);
-            let is_redirected_to_archive = is_replaced && serves_archive && service_port == 80;
+            let is_redirected_to_archive = is_replaced_by_import && serves_archive && service_port == 80;
 
             if self.is_peer_port(target) {
-                if stays && target.is_string() && target != labels::PEER_PORT_NAME {
+                if is_kept && target.is_string() && target != labels::PEER_PORT_NAME {
                     problems.push(format!(
                         "has the targetPort {target}, a name that the new pod lacks: change it to {}",
                         self.peer_port
@@ -141,7 +141,7 @@ impl<'a> PodComparison<'a> {
             }
         }
 
-        if !stays && is_set(&service["metadata"]["annotations"]) {
+        if !is_kept && is_set(&service["metadata"]["annotations"]) {
             problems.push(
                 "will be replaced by a Service without its annotations: check whether your DNS records depend on them"
                     .to_owned(),
@@ -151,7 +151,7 @@ impl<'a> PodComparison<'a> {
             node.notes.push(format!("the Service {name} {problem}"));
         }
 
-        if is_replaced {
+        if is_replaced_by_import {
             old_objects.replaced.push(format!("service/{name}"));
             replace_service(node, serves_archive);
             old_objects.router = redirect_router(neighbours, node);

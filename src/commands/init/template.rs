@@ -10,6 +10,7 @@ use super::images::Images;
 
 /// The inputs for rendering a template.
 pub(super) struct Values<'a> {
+    /// The container images, which fill their own placeholders before the rules above apply.
     pub(super) images: &'a Images,
     /// The conditions, and whether each holds.
     pub(super) conditions: &'a [(&'a str, bool)],

@@ -1,7 +1,8 @@
 //! Logs discovery's failed API writes without flooding the log during an outage.
 //!
 //! The first failure of a write is a warning or an error. If the same write fails again in the following cycles, it is
-//! logged at debug level. Nothing is retried here: the next cycle plans the write again if it is still needed.
+//! logged at debug level. Each line has the object and the error as fields. Nothing is retried here: the next cycle
+//! plans the write again if it is still needed.
 
 use std::error::Error;
 

@@ -26,6 +26,7 @@ use crate::util::shared::Shared;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
+    /// A copy of `validator.id` that the roster can use as its key without allocating.
     id: Arc<NodeId>,
     pub(crate) validator: Shared<Validator>,
     pub(crate) details: Shared<Details>,
@@ -48,7 +49,7 @@ pub(crate) struct Details {
     pub(crate) user_managed: Option<Box<UserManagedNode>>,
     /// Whether the node is a StellarNode whose pod has a `health` sidecar.
     pub(crate) has_sidecar: bool,
-    /// `None` if the pod offers nothing to diagnose.
+    /// The pod to poll for problems with its volume or release, if there is one.
     pub(crate) diagnostics_target: Option<Arc<DiagnosticsTarget>>,
     pub(crate) volume: Shared<VolumeState>,
     pub(crate) upgrades: Shared<UpgradeState>,

@@ -34,7 +34,7 @@ pub(crate) struct LedgerRecord {
     /// The generated quorum set with which the validator last voted. `None` if the user wrote the set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) quorum: Option<QuorumStatus>,
-    /// The UID of the PVC at that time. It differs from the current UID if the PVC was restored with its annotations.
+    /// The PVC's UID at that vote. It differs from the current UID if the PVC was restored with its annotations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) claim: Option<String>,
     /// The [`quorum_set_digest`] of the user-written quorum set with which the validator last voted.

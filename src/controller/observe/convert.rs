@@ -40,7 +40,7 @@ pub use crate::released::validator;
 
 /// Converts a StellarNode with its StatefulSet and pod. Returns `None` if the node is not a validator.
 ///
-/// The caller fills in `seed_held_by` and `quorum_set`.
+/// The caller fills in the parsed `quorum_set`, and `seed_held_by`, which names another user of the validator's seed.
 pub(crate) fn to_validator(
     full_node: Node<'_>,
     spec_hash: &str,
@@ -282,8 +282,8 @@ pub(super) fn convert_pod(object: &KubePod, expected_peer_port: u16) -> Pod {
         }
     }
 
-    // `ready` is weaker than voting, and means that stellar-core accepts peers. Only the pods that the operator builds
-    // have separate probes for the two.
+    // The snapshot's `ready` is not the Ready condition: it means only that stellar-core accepts peers. The pods that
+    // the operator builds show this as the readiness of the core container. Other pods have no separate probe for it.
     let ready = match core_status {
         Some(core_status) if spec.is_some_and(has_render_container) => core_status.ready && !deleting,
         _ => voting_since.is_some(),
@@ -441,8 +441,8 @@ fn allowed_evictions(
     };
 
     let expected = build(&object.name_any(), evictions, pods);
-    let is_unmodified = resources::holds(&serde_json::json!(spec), &expected["spec"]);
-    is_unmodified.then_some(evictions)
+    let has_expected_fields = resources::holds(&serde_json::json!(spec), &expected["spec"]);
+    has_expected_fields.then_some(evictions)
 }
 
 /// Parses a JSON annotation that only the operator can write, falling back to the default.

@@ -53,7 +53,8 @@ pub struct Observed {
     pub(crate) strict_budgets: BTreeMap<ListId, u32>,
     /// The `minAvailable` of each disruption budget that covers user-managed pods.
     pub(crate) user_managed_budgets: BTreeMap<ListId, u32>,
-    /// The rollout record of each Lease, keyed like `snapshot.slots`. A Lease from an earlier release has no record.
+    /// The rollout record in each network's Lease, by the network's short hash. `None` if the record is damaged, or if
+    /// the Lease is from an earlier release.
     pub(crate) rollouts: BTreeMap<String, Option<RolloutRecord>>,
     /// The validators from which each node receives votes. `None` if this process does not poll pods.
     pub(crate) quorum_reports: Option<Shared<QuorumReports>>,
@@ -67,7 +68,7 @@ pub struct Observed {
     pub(crate) consumer_pods: BTreeMap<NodeId, ConsumerPods>,
     /// The Horizon and RPC nodes to check for a problem with their volume or release.
     pub(crate) consumers_to_diagnose: Vec<DiagnosticsTarget>,
-    /// The sidecars' latest responses to those checks, for nodes of any type.
+    /// The sidecars' latest reports of such problems, for validators as well as Horizon and RPC nodes.
     pub(crate) diagnostics: Shared<DiagnosticsByPod>,
     /// The namespaces whose caches may be stale or incomplete.
     pub(crate) unsynced_namespaces: BTreeSet<String>,

@@ -10,6 +10,8 @@
 //! - The *hold record* saves the user's update strategy while the StatefulSet is protected. The webhook then sets the
 //!   strategy to `OnDelete`, so that the operator decides when each pod is replaced.
 //!
+//! Some annotations exist once for each pod. `record_name` gives their names, by appending the pod's ordinal.
+//!
 //! A StatefulSet normally counts as one node. With `stellar.org/distinct-seeds`, each of its pods is a separate node.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,9 +57,8 @@ use crate::peers::NodeId;
 
 /// Stands in for the hash of a StellarNode's spec, which a user-managed node does not have.
 ///
-/// A pod template is identified by that hash and the latest restart request, so here only a request changes the result.
-///
-/// The value must not change, because slots store these identifiers.
+/// The ID of a pod template combines that hash with the latest restart request. With a constant hash, only a new
+/// request changes the ID. Restart slots store these IDs, so this value must not change.
 const PLACEHOLDER_SPEC_HASH: &str = "guest";
 
 /// The user-managed StatefulSets, each with the name of the peer list that it has joined.
@@ -445,6 +446,7 @@ fn to_validator(
 
     Validator {
         network: Network::parse(node.identity().map_or("", |identity| &identity.network)),
+        // Append the ordinal, so that each node of a StatefulSet has its own UID.
         uid: record_name(&set_state.uid, node.ordinal),
         spec_port: set_state
             .injected

@@ -74,13 +74,13 @@ impl Watches {
         K: Cached + Resource<Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
         let mut caches = Vec::new();
-        for (index, part) in parts.iter().enumerate() {
+        for (part_index, part) in parts.iter().enumerate() {
             let events = watcher(api_of(part, client), config.clone());
             let nodes_to_await = known_nodes.clone();
             let delayed_events = async move {
                 // Until the nodes have been listed, trimming would mistake their objects for irrelevant ones.
                 if K::DEPENDS_ON_NODES {
-                    nodes_to_await.wait_for(index).await;
+                    nodes_to_await.wait_for(part_index).await;
                 }
                 events
             };
@@ -143,6 +143,7 @@ impl Watches {
                 drop(packed_store);
 
                 triggers.send(nodes_to_reconcile);
+                // A packed object matters only if discovery requested it by name for its latest decision.
                 if change_filter.is_relevant(&store_event, &known_nodes)
                     || routed.changed_requested_object
                     || previous.is_some_and(|previous| previous.concerns(&known_nodes))
@@ -183,7 +184,9 @@ fn trimmed<K: Cached>(mut event: Event<K>, known_nodes: &KnownNodes) -> Event<K>
 ///
 /// Most updates to a StellarNode's status are irrelevant, so the filter keeps a digest of the relevant fields, by UID.
 #[derive(Debug, Default)]
-struct ChangeFilter(HashMap<String, u64>);
+struct ChangeFilter {
+    digests_by_uid: HashMap<String, u64>,
+}
 
 impl ChangeFilter {
     /// Records the event, and returns `true` if it can change a decision.
@@ -191,7 +194,8 @@ impl ChangeFilter {
         let object = match event {
             Event::Apply(object) => object,
             Event::Delete(object) => {
-                self.0.remove(object.meta().uid.as_deref().unwrap_or_default());
+                self.digests_by_uid
+                    .remove(object.meta().uid.as_deref().unwrap_or_default());
                 return object.concerns(known_nodes);
             }
             Event::Init | Event::InitApply(_) => return false,
@@ -211,14 +215,18 @@ impl ChangeFilter {
             metadata.deletion_timestamp.is_some(),
             object.status_digest(),
         ));
-        let previous_digest = self.0.insert(metadata.uid.clone().unwrap_or_default(), digest);
+        let previous_digest = self
+            .digests_by_uid
+            .insert(metadata.uid.clone().unwrap_or_default(), digest);
         previous_digest != Some(digest)
     }
 }
 
 /// Remembers when a watch last failed, so that a series of failures is logged as an error only once.
 #[derive(Debug, Default)]
-struct Outage(Option<Instant>);
+struct Outage {
+    last_failure: Option<Instant>,
+}
 
 impl Outage {
     /// Failures that are further apart than this belong to separate outages.
@@ -238,7 +246,7 @@ impl Outage {
 
     /// Returns `true` if this failure begins a new outage.
     fn record_failure(&mut self, now: Instant) -> bool {
-        let previous = self.0.replace(now);
+        let previous = self.last_failure.replace(now);
         previous.is_none_or(|previous| now.duration_since(previous) > Self::MAX_GAP)
     }
 }

@@ -162,7 +162,9 @@ impl<'a> Generator<'a> {
         if staying.is_empty() {
             return Ok(None);
         }
-        if !is_quorum(nodes, current, is_staying) && !is_quorum(nodes, current, Validator::is_voting) {
+        let has_lost_quorum =
+            !is_quorum(nodes, current, is_staying) && !is_quorum(nodes, current, Validator::is_voting);
+        if has_lost_quorum {
             return self.after_lost_quorum(group, staying, current).map(Some);
         }
 
@@ -323,6 +325,7 @@ fn find_step_blocker(
 /// Returns a status message if the operator cannot be sure which validators the group has.
 fn find_uncertainty(snapshot: &Snapshot, group: &Group<'_>, staying: &[&Validator]) -> Option<String> {
     let namespace = &group.id.namespace;
+    // IDs sort by namespace first, so the empty name marks the start of this namespace.
     let mut unreadable = snapshot.unreadable.range(NodeId::new(namespace, "")..);
     if let Some(node) = unreadable.next().filter(|node| node.namespace == *namespace) {
         return Some(format!("the StellarNode {node} cannot be parsed"));

@@ -28,6 +28,7 @@ pub(super) const MAX_ROUNDS: usize = 8;
 /// The voting validators of a group, by public key.
 #[derive(Debug)]
 pub(super) struct Voters<'a> {
+    /// The validators that appear to vote, except those that the user has asked to stop by force.
     ready: BTreeSet<&'a str>,
     /// The subset of `ready` that is proven to vote.
     proven: BTreeSet<&'a str>,

@@ -36,21 +36,20 @@ pub(super) fn halt_warning(voting: &[&Validator], volumes: &[Volume]) -> Option<
     }
 
     // A validator without a quorum stops voting, which may cost others their quorum. Remove such validators one by
-    // one. If all that remain have a quorum, the network keeps running, and the `?` below returns without a warning.
+    // one, until none is left or all that remain have a quorum.
     let mut first_stopped = None;
     while !remaining.is_empty() {
         let voters: Vec<&Validator> = remaining.iter().map(|(validator, _)| *validator).collect();
-        let index = remaining
-            .iter()
-            .position(|(_, set)| !is_quorum(&voters, set, |_| true))?;
-        let stopped = remaining.remove(index);
+        let without_quorum = remaining.iter().position(|(_, set)| !is_quorum(&voters, set, |_| true));
+        // If there is no such validator, the network keeps running and needs no warning.
+        let stopped = remaining.remove(without_quorum?);
         first_stopped.get_or_insert(stopped);
     }
 
-    let (owner, set) = first_stopped?;
+    let (validator, set) = first_stopped?;
     Some(format!(
         "{HALT_WARNING}: the quorum set of {} needs {} of its {} members",
-        owner.id,
+        validator.id,
         threshold(set),
         set.validators.len()
     ))

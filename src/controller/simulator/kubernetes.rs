@@ -183,8 +183,8 @@ impl World {
             if self.processes[name].ordinal >= replicas(set) {
                 self.delete(name);
             } else if !is_updated && may_replace {
-                // A StellarNode's template is written in its slot. A joined user-managed pod must be deleted by the
-                // operator.
+                // Kubernetes may replace a StellarNode's pod, because the operator changes that template only during a
+                // restart slot. A user-managed pod that has joined a peer list must be deleted by the operator itself.
                 assert!(
                     self.processes[name].is_stellar_node || pod.label(labels::JOINED).is_none(),
                     "R3: Kubernetes replaces {name} without a slot"

@@ -3,8 +3,8 @@
 //! After a sequence of events, [`World::heal`] undoes the faults that only a user can fix, so that the test can check
 //! that the cluster converges.
 //!
-//! Each validator is a *release*: a manifest that [`World::upgrade`] edits and applies. Its *host* holds the faults
-//! that outlive its pods.
+//! `World::releases` has the values of each validator's manifest, which [`World::upgrade`] edits and applies, as Helm
+//! would. A validator's *host* holds the faults that outlive its pods.
 
 use proptest::prelude::*;
 use serde_json::json;

@@ -1,4 +1,5 @@
-//! Finds the protocol that a private network has already reached, so that only a vote above it has to wait.
+//! Finds the protocol that a private network has already reached. Only a vote for a higher protocol is an upgrade, and
+//! has to wait until all nodes support it.
 //!
 //! No single validator can be relied on for this. A validator with a wiped volume reports protocol 0 while it catches
 //! up, a restored validator has no stored status, and a NetworkPolicy may block every report.
@@ -17,7 +18,7 @@ pub(super) enum Baseline {
     NewNetwork,
     /// The highest protocol that the network is known to have reached.
     Protocol(u32),
-    /// Any vote may be an upgrade.
+    /// The protocol is not known, so any vote may be an upgrade.
     Unknown,
 }
 
@@ -27,29 +28,29 @@ impl Baseline {
         roster: &Roster,
         now: Timestamp,
     ) -> Self {
-        let mut highest = 0;
+        let mut highest_protocol = 0;
         let mut highest_vote = 0;
         let mut has_voter_report = false;
 
         for validator in validators.clone() {
             let details = roster.get(&validator.id);
             if let Some(report) = &details.polled.ledger_report {
-                highest = highest.max(report.protocol);
+                highest_protocol = highest_protocol.max(report.protocol);
                 has_voter_report |= validator.is_voting() && !report.ledger.is_genesis();
             }
             if let Some(stored) = &details.upgrades.stored_status.ledger {
-                highest = highest.max(stored.protocol_version);
+                highest_protocol = highest_protocol.max(stored.protocol_version);
             }
             highest_vote = highest_vote.max(started_vote(details, now).unwrap_or(0));
         }
 
         // If the ledger's protocol has never been reported, assume that a vote which has already started has passed.
-        if highest == 0 && !has_voter_report {
-            highest = highest_vote;
+        if highest_protocol == 0 && !has_voter_report {
+            highest_protocol = highest_vote;
         }
 
-        if highest > 0 {
-            Self::Protocol(highest)
+        if highest_protocol > 0 {
+            Self::Protocol(highest_protocol)
         } else if has_voter_report || started_from_genesis(validators, roster) {
             Self::NewNetwork
         } else {
@@ -57,7 +58,7 @@ impl Baseline {
         }
     }
 
-    /// Returns `true` if a vote for `protocol` cannot take away the user's option to roll back.
+    /// Returns `true` if a vote for `protocol` need not wait, because it cannot prevent a rollback to an older release.
     pub(super) fn covers(self, protocol: u32) -> bool {
         match self {
             Self::NewNetwork => true,

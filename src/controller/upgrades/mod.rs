@@ -30,7 +30,8 @@ use voter::Voter;
 pub(crate) struct UpgradePlan {
     /// The new annotation of each validator's pod. `None` removes the annotation.
     pub(crate) parameters: Vec<(NodeId, Option<String>)>,
-    /// The validators whose sidecars have not read the current annotation yet.
+    /// The validators whose sidecars have not read the current annotation yet. The operator touches their pods, so that
+    /// the kubelet refreshes the file in which it mounts the annotation.
     pub(crate) reminders: Vec<NodeId>,
     /// The upgrade status of each validator that has something to report.
     pub(crate) statuses: BTreeMap<NodeId, UpgradeStatus>,
@@ -53,9 +54,10 @@ pub(crate) fn plan(snapshot: &Snapshot, roster: &Roster, versions: &[NodeVersion
             None
         };
 
+        let has_spec = state.desired.is_some();
         let has_status = state.stored_status != UpgradeStatus::default();
         let has_annotation = can_arm && state.parameters.is_some();
-        if state.desired.is_none() && report.is_none() && !has_status && !has_annotation {
+        if !has_spec && report.is_none() && !has_status && !has_annotation {
             continue;
         }
 

@@ -25,7 +25,7 @@ const INVARIANTS: [(&str, Release); 10] = [
     ("SponsorshipCountIsValid", Release::new(19, 0, 0)),
 ];
 
-/// The invariant that needs a stream of metadata.
+/// The invariant that needs a stream of ledger metadata.
 pub(super) const EVENTS: &str = "EventsAreConsistentWithEntryDiffs";
 
 /// A longer list is refused unread. It cannot be valid, because each entry must enable a different invariant.
@@ -34,8 +34,10 @@ const MAX_ENTRIES: usize = 32;
 // An entry that exceeds one of these limits is accepted unchecked.
 const MAX_COMPILED_BYTES: usize = 1 << 16;
 const MAX_ENTRY_BYTES: usize = 256;
+/// The number of negative lookaheads, `(?!…)`, at the start of an entry.
 const MAX_EXCLUSIONS: usize = 4;
-/// Each regular expression takes a fraction of a millisecond to compile. Real configs have one or two.
+/// The number of regular expressions in a list. Each takes a fraction of a millisecond to compile, and real configs
+/// have one or two.
 const MAX_EXPRESSIONS: usize = 4;
 
 /// Syntax that the `regex` crate lacks, or may interpret differently from ECMAScript.
@@ -171,8 +173,7 @@ pub(super) fn problems(entries: &[&str], version: Keys) -> Vec<String> {
         if matches!(pattern, Pattern::Invalid) {
             problems.push(format!(
                 "{text:?} is not a regular expression that stellar-core reads: use the name of an invariant, such as \
-                 {}",
-                "ConservationOfLumens"
+                 ConservationOfLumens"
             ));
             continue;
         }

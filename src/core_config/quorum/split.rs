@@ -10,7 +10,9 @@ use super::table::QuorumSet;
 /// The largest network to check. Each further validator doubles the time.
 const MAX_VALIDATORS: usize = 12;
 
-/// Returns the public keys of two disjoint quorums, or `None` if there are none or the network is too large to check.
+/// Returns the public keys of two disjoint quorums.
+///
+/// `None` proves that there are none only for up to `MAX_VALIDATORS` validators. A larger network is not checked.
 ///
 /// `sets` pairs each validator's public key with its quorum set. A quorum must satisfy the set of each of its members,
 /// so a validator that is missing from `sets` belongs to no quorum.

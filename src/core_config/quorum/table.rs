@@ -151,8 +151,13 @@ impl QuorumSet {
         critical
     }
 
-    /// Adds this set's critical validators to `critical`. `is_blocked` refers to the outermost set, at every depth.
-    fn collect_critical<'a>(&'a self, failed: &BTreeSet<&str>, is_blocked: bool, critical: &mut BTreeSet<&'a str>) {
+    /// Adds the critical validators of this set, which may be an inner set, to `critical`.
+    fn collect_critical<'a>(
+        &'a self,
+        failed: &BTreeSet<&str>,
+        is_root_blocked: bool,
+        critical: &mut BTreeSet<&'a str>,
+    ) {
         let validators: Vec<&String> = self
             .validators
             .iter()
@@ -161,17 +166,17 @@ impl QuorumSet {
         let inner: Vec<&Self> = self
             .inner
             .iter()
-            .filter(|set| is_blocked || !set.is_blocked_by(failed))
+            .filter(|set| is_root_blocked || !set.is_blocked_by(failed))
             .collect();
 
-        let can_spare_an_entry = !is_blocked && validators.len() + inner.len() > self.threshold;
+        let can_spare_an_entry = !is_root_blocked && validators.len() + inner.len() > self.threshold;
         if can_spare_an_entry {
             return;
         }
 
         critical.extend(validators.into_iter().map(String::as_str));
         for set in inner {
-            set.collect_critical(failed, is_blocked, critical);
+            set.collect_critical(failed, is_root_blocked, critical);
         }
     }
 

@@ -118,7 +118,7 @@ fn clear_error(progress: &mut Progress) {
 }
 
 impl BackupError {
-    /// Records the kind of this error (`obstacle`) and its cause (`culprit`) in the report that the operator polls.
+    /// Records the kind of this error, and the variable or file that caused it, in the report that the operator polls.
     fn record_in(&self, progress: &mut Progress) {
         progress.culprit = self.culprit();
         progress.obstacle = Some(match self {

@@ -11,7 +11,8 @@ use serde::Deserialize;
 
 /// Lists the messages for two ledgers, because the newest ledger may so far have a message from only one validator.
 pub(super) const COMMAND: &str = "/scp?limit=2";
-/// The response is large, because it has every statement of the transitive quorum for up to four ledgers.
+/// The response is large, because besides the queue it has every statement of the transitive quorum for up to four
+/// ledgers.
 pub(super) const MAX_RESPONSE_BYTES: usize = 4 << 20;
 /// The age at which the local ledger is overdue. The network normally closes four ledgers in this time.
 const OVERDUE_LEDGER_AGE: Duration = Duration::from_secs(20);

@@ -1,8 +1,8 @@
 //! `handover.json`, through which the containers of a validator's pod pass the state of its start to each other.
 //!
-//! 1. `new-db` records what it has found on the volume and in the *external* archives, the history archives outside the
-//!    volume that the validator publishes to.
-//! 2. `await-ledger` reports that to the operator if necessary, and adds the tasks that the start permit requires.
+//! 1. The `new-db` init container records what it has found on the volume and in the *external* archives, the history
+//!    archives outside the volume that the validator publishes to.
+//! 2. If the pod needs a start permit, the `await-ledger` init container adds the tasks that the permit requires.
 //! 3. The `stellar-core` container works through the tasks, while `health` reports the current step.
 //!
 //! The file contains no secrets, and is deleted with the pod.

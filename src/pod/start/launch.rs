@@ -40,9 +40,9 @@ const MAX_METRICS_BYTES: usize = 1 << 20;
 pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Result<(), StartError> {
     let mut handover = Handover::load(host)?.ok_or(StartError::Missing(HANDOVER))?;
     if handover.has_run {
-        // The container is restarting, so stellar-core may be crashing on its volume. The kubelet would report the log
-        // as the termination message, but truncates it and loses the fatal error at the end. This program cannot report
-        // anything once stellar-core has replaced it, so it tests the volume now and writes any error in advance.
+        // The container is restarting, so stellar-core may be crashing on its volume. By default, the kubelet uses a
+        // truncated log as the termination message, which loses the fatal error. This program is gone once it has
+        // executed stellar-core, so it tests the volume now and writes any error as that message in advance.
         host.enter(Step::Exec);
         if let Some(error) = stellar_core::volume_error(host) {
             write_termination_message(host, &error);
@@ -106,8 +106,8 @@ fn enter_step(host: &Host, handover: &mut Handover, step: Step) -> Result<(), St
 ///
 /// The operator based the permit on what the `new-db` container had read, so a later checkpoint invalidates the permit.
 fn recheck_archive(host: &Host, archive: &Archive, handover: &Handover) -> Result<(), StartError> {
-    // The `new-db` container writes a marker file for each archive that it has checked. Removing that file makes this
-    // failure persist across container restarts, until a new pod checks the archive again.
+    // The `new-db` container creates the file `checked_marker` for each archive that it has checked. Removing the file
+    // makes this failure persist across container restarts, until a new pod checks the archive again.
     if has_archive_advanced(host, archive, handover)? {
         host.remove(archive.checked_marker())?;
     }
@@ -148,7 +148,8 @@ fn restore(host: &Host, target: &str, ledger: Ledger, is_external: bool) -> Resu
     // an older checkpoint as its newest. Leaving them queued could block the replay, which waits for a long queue to
     // drain (`DownloadApplyTxsWork`). So the queue is moved away.
     let queue = Path::new(BUCKET_DIR).join("publishqueue");
-    if is_external && host.entry_in(&queue, |_| true).exists()? {
+    let has_queued_external_uploads = is_external && host.entry_in(&queue, |_| true).exists()?;
+    if has_queued_external_uploads {
         host.set_aside(&[queue])?;
     }
 
