@@ -177,7 +177,8 @@ impl OldVolumes {
         let kind = fields.and_then(|fields| fields.keys().find(|key| *key != "name"));
         let kind = kind.map_or("emptyDir", String::as_str);
         Err(format!(
-            "is on the {kind} volume {}, and the migration steps move only what is on a PVC",
+            "is on the {kind} volume {}, so save what you need before you stop the old pod: the migration steps \
+             move only what is on a PVC",
             mount["name"]
         ))
     }

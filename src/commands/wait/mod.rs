@@ -52,7 +52,7 @@ pub(crate) enum WaitError {
     Connection(#[from] ConnectionError),
     #[error(transparent)]
     Network(#[from] SelectionError),
-    #[error("your account needs to list stellarnodes, deployments and pods")]
+    #[error("your account needs permission to list stellarnodes, deployments and pods")]
     Forbidden(#[source] ApiError),
     #[error(
         "the CustomResourceDefinition {} is not installed in this cluster: install the operator",
@@ -65,7 +65,7 @@ pub(crate) enum WaitError {
     NeedsUser(String),
     #[error("failed to list the network's objects")]
     Api(#[source] ApiError),
-    #[error("the network is not usable within --timeout: {0}")]
+    #[error("the network did not become usable within --timeout: {0}")]
     Timeout(String),
     #[error("failed to write the output")]
     Output(#[from] io::Error),

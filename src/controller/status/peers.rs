@@ -405,8 +405,8 @@ impl Reporter<'_> {
 
         if self.group.action == ListAction::NotOurs {
             let message = format!(
-                "ConfigMap {name} is not managed by {operator}, so the peer list cannot be written there: rename that \
-                 ConfigMap, or set a different validatorConfig.knownPeersRef.name",
+                "ConfigMap {name} is not managed by {operator}, so the peer list cannot be written there: set a \
+                 different validatorConfig.knownPeersRef.name",
                 name = self.group.id.name,
                 operator = labels::OPERATOR
             );
@@ -452,7 +452,7 @@ impl Reporter<'_> {
     fn describe_pending_restart(&self, need: &Need) -> String {
         let is_group_connected = self.reconnection.is_none();
         let cause = match need.cause {
-            Cause::NotLinked if is_group_connected => "the validator is not following its network and needs a restart",
+            Cause::NotLinked if is_group_connected => "the validator is out of sync, so the operator must restart it",
             Cause::NotLinked => "the group is not connected, so the validator must reload the peer list",
             Cause::PeersChanged | Cause::SpecChanged => "the group's members have changed since the pod started",
         };
