@@ -109,7 +109,9 @@ pub async fn ensure_peers_config_map(
         return Ok(false);
     };
 
-    apply::list(client, write, observed.snapshot.list(&write.id), None).await?;
+    let stored_list = observed.snapshot.list(&write.id);
+    let operator_settings = None;
+    apply::list(client, write, stored_list, operator_settings).await?;
     Ok(true)
 }
 
@@ -189,6 +191,7 @@ async fn read_for_restarts(client: &Client, namespace: &str) -> Result<Observed,
             validator.paused = true;
         }
     }
+    // The user-managed nodes that are on no peer list, such as watchers, are kept outside the snapshot.
     for record in &mut observed.roster.unlisted {
         record.validator.paused = true;
     }

@@ -215,7 +215,8 @@ impl Follower {
             return Ok(());
         };
 
-        if self.serving.offer(&content.chain, &content.key)? {
+        let is_new_certificate = self.serving.offer(&content.chain, &content.key)?;
+        if is_new_certificate {
             let leaf = Certificate::parse(&content.chain).ok();
             let expires = leaf.as_ref().map(|leaf| leaf.expires.to_string()).unwrap_or_default();
             info!(expires, "serving a new certificate");
@@ -230,13 +231,15 @@ impl Follower {
         self.readiness.met(CERTIFICATE);
 
         if !*trusted {
-            *trusted = self.is_trusted(content.bundle.as_deref()).await?;
+            *trusted = self.check_ca_bundle(content.bundle.as_deref()).await?;
         }
         Ok(())
     }
 
-    /// Returns `true` if the webhook configurations contain `bundle`, or another program manages `caBundle`.
-    async fn is_trusted(&self, bundle: Option<&str>) -> Result<bool, UpkeepError> {
+    /// Updates the `caBundle` readiness condition, and returns `true` if it is met.
+    ///
+    /// It is met if the webhook configurations contain `bundle`, or if another program manages `caBundle` (`None`).
+    async fn check_ca_bundle(&self, bundle: Option<&str>) -> Result<bool, UpkeepError> {
         let configurations = &self.keeper.configurations;
         let name = configurations.name();
         if let Some(bundle) = bundle {
@@ -292,7 +295,8 @@ impl Keeper {
         if let Source::Secret(store) = &self.source {
             store.watch(&mut triggers.changes);
         }
-        if !matches!(self.source, Source::Files { ca: None, .. }) {
+        let manages_ca_bundle = !matches!(self.source, Source::Files { ca: None, .. });
+        if manages_ca_bundle {
             self.configurations.watch(&mut triggers.changes);
         }
 
@@ -308,8 +312,10 @@ impl Keeper {
 
     /// Waits until a watched object or a file changes, for at most `max_wait`.
     async fn wait_for_change(&self, triggers: &mut Triggers, max_wait: Duration) {
+        // If a watch is not established, the loop falls back to polling, which `Backoff` already paces.
+        let poll_interval = Duration::ZERO;
         tokio::select! {
-            () = triggers.changes.wait(Duration::ZERO, max_wait.min(LONGEST_REST)) => {}
+            () = triggers.changes.wait(poll_interval, max_wait.min(LONGEST_REST)) => {}
             () = self.source.wait_for_file_change(&mut triggers.files, self.interval) => {}
         }
     }
@@ -327,12 +333,12 @@ impl Keeper {
             Source::Files { ca: None, .. } => return Ok(LONGEST_REST),
         };
 
-        let found = self.configurations.put(&bundle).await;
-        let found = found.map_err(|source| UpkeepError::Configuration {
+        let put_result = self.configurations.put(&bundle).await;
+        let found_before_write = put_result.map_err(|source| UpkeepError::Configuration {
             name: self.configurations.name().to_owned(),
             source,
         })?;
-        state.remember(self.configurations.name(), bundle, &found);
+        state.remember(self.configurations.name(), bundle, &found_before_write);
 
         // A bundle that has just been written must be read back in the next round.
         let Some((_, since)) = &state.trusted else {
@@ -346,8 +352,8 @@ impl Keeper {
 
     /// Performs the next rotation step, if any. Returns the Secret's content, or `None` if another replica wrote first.
     async fn advance(&self, store: &Store, state: &KeeperState) -> Result<Option<Material>, UpkeepError> {
-        let read = store.read().await?;
-        let material = read.material.as_ref().unwrap_or_else(|error| {
+        let stored = store.read().await?;
+        let material = stored.material.as_ref().unwrap_or_else(|error| {
             warn!(%error, "the certificate Secret cannot be used; issuing a new certificate");
             &None
         });
@@ -359,14 +365,14 @@ impl Keeper {
         if step == Step::Keep {
             return Ok(material.cloned());
         }
-        let Some(after) = plan::after(step, material, &self.policy, now)? else {
+        let Some(rotated) = plan::after(step, material, &self.policy, now)? else {
             return Ok(material.cloned());
         };
 
-        match store.write(&read, &after).await {
+        match store.write(&stored, &rotated).await {
             Ok(()) => {
-                info!(?step, expires = %after.leaf.certificate.expires, "wrote the certificate Secret");
-                Ok(Some(after))
+                info!(?step, expires = %rotated.leaf.certificate.expires, "wrote the certificate Secret");
+                Ok(Some(rotated))
             }
             Err(StoreError::Conflict { .. }) => {
                 info!("another replica wrote the certificate Secret first; reading it again");

@@ -15,8 +15,10 @@ const MIN_LIFETIME: SignedDuration = SignedDuration::from_secs(3);
 pub enum NotADuration {
     #[error("{0:?} is not a duration: use a number and a unit, such as 250ms, 30s or 5m")]
     Unreadable(String),
+    /// A certificate's lifetime cannot be parsed.
     #[error("{0:?} is not a lifetime: use a number and a unit, such as 90d, 12h or 30s")]
     NoLifetime(String),
+    /// A certificate's lifetime is out of range.
     #[error("a certificate's lifetime must be between 3 s and 36500 days")]
     Lifetime,
     /// `leaseDurationSeconds` cannot hold this duration.

@@ -28,9 +28,9 @@ pub struct MemoryBudget(Arc<Mutex<Reservations>>);
 #[derive(Debug)]
 struct Reservations {
     /// The unreserved bytes for small reviews.
-    small: usize,
+    available_small: usize,
     /// The unreserved bytes for large reviews.
-    large: usize,
+    available_large: usize,
     /// IDs increase, so a lower ID means an older reservation.
     next_id: u64,
     entries: BTreeMap<u64, Entry>,
@@ -59,8 +59,8 @@ impl MemoryBudget {
     /// Creates the two budgets, with sizes in bytes.
     pub fn new(small: usize, large: usize) -> Self {
         Self(Arc::new(Mutex::new(Reservations {
-            small,
-            large,
+            available_small: small,
+            available_large: large,
             next_id: 0,
             entries: BTreeMap::new(),
         })))
@@ -94,8 +94,8 @@ impl MemoryBudget {
 impl Reservations {
     fn available(&mut self, size: Size) -> &mut usize {
         match size {
-            Size::Small => &mut self.small,
-            Size::Large => &mut self.large,
+            Size::Small => &mut self.available_small,
+            Size::Large => &mut self.available_large,
         }
     }
 

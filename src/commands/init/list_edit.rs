@@ -7,6 +7,8 @@ use serde_json::Value;
 
 use crate::commands::check::manifests::parse_documents;
 
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
 /// Returns `text` with `item`, a single line of YAML, added to the list under the top-level `key`.
 ///
 /// Returns `None` if the list is missing or has a layout that cannot be edited safely.
@@ -14,7 +16,7 @@ pub(super) fn with_item(text: &str, key: &str, item: &str) -> Option<String> {
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
     let key_line = lines
         .iter()
-        .position(|line| line.trim_start_matches('\u{feff}').split(':').next() == Some(key))?;
+        .position(|line| line.trim_start_matches(BYTE_ORDER_MARK).split(':').next() == Some(key))?;
     let original = parse_first_document(text)?;
     let parsed_item = parse_first_document(&format!("item: {item}"))?["item"].take();
 
@@ -29,7 +31,8 @@ pub(super) fn with_item(text: &str, key: &str, item: &str) -> Option<String> {
 }
 
 fn parse_first_document(text: &str) -> Option<Value> {
-    let documents = parse_documents("", text.trim_start_matches('\u{feff}')).ok()?;
+    let file_name = "";
+    let documents = parse_documents(file_name, text.trim_start_matches(BYTE_ORDER_MARK)).ok()?;
     documents.into_iter().next()
 }
 

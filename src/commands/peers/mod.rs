@@ -303,7 +303,8 @@ impl PeersArgs {
             let current = self.selection.filter(all_rows, label_matches.as_ref());
             let changed = rows::changes(&previous, &current);
             if !changed.is_empty() {
-                self.print(&changed, &mut table, false, out)?;
+                let with_heading = false;
+                self.print(&changed, &mut table, with_heading, out)?;
             }
             previous = current;
         }

@@ -93,7 +93,9 @@ fn or_dash(text: Option<&str>) -> String {
     text.unwrap_or("-").to_owned()
 }
 
-/// Formats the `LOADED` column. The pod's own count is not shown, because it includes members that have since left.
+/// Formats the `LOADED` column, for example as `3/3` if the pod loaded all three other members.
+///
+/// Both numbers are the current member count, because the pod's own count includes members that have since left.
 fn loaded_cell(row: &Row) -> String {
     match row.up_to_date {
         Some(true) if row.address.is_some() => format!("{0}/{0}", row.known),

@@ -111,7 +111,8 @@ pub(super) async fn refresh_report(observed: &mut Observed, uid: &str) -> bool {
     if !monitors_organisation(observed, validator) {
         return false;
     }
-    let Some(target) = Target::for_validator(observed, validator, true) else {
+    let is_urgent = true;
+    let Some(target) = Target::for_validator(observed, validator, is_urgent) else {
         return false;
     };
 

@@ -55,7 +55,8 @@ fn needs_first_set(validator: &Validator) -> bool {
 
 /// Returns `true` if the validator was created so recently that more validators may be about to follow.
 fn is_in_quiet_period(validator: &Validator, snapshot: &Snapshot, options: &Options) -> bool {
-    is_credible(validator.created, snapshot.now) && later(validator.created, options.quiet) > snapshot.now
+    let is_far_in_future = !is_credible(validator.created, snapshot.now);
+    !is_far_in_future && later(validator.created, options.quiet) > snapshot.now
 }
 
 /// Returns the group's first set, or a status message that explains why it cannot be chosen yet.
@@ -107,7 +108,8 @@ pub(super) fn for_group<'a>(
     let keys = members.iter().filter_map(|member| member.public_key.as_deref());
     let set = (keys.collect(), percent);
     if let Some(risk) = describe_fork_risk(snapshot, group, &members, &group_pvcs) {
-        approval::require(staying, &(&set, &risk))
+        let change_to_approve = (&set, &risk);
+        approval::require(staying, &change_to_approve)
             .map_err(|command| format!("{risk}. To start anyway, run: {command}"))?;
     }
 
@@ -130,8 +132,8 @@ fn initial_members<'a>(staying: &[&'a Validator]) -> Vec<&'a Validator> {
 
 /// Returns the PVCs that may contain a ledger of the group with these `validators`.
 ///
-/// The operator records the network and peer list on a PVC when its validator votes. A PVC without such a record is not
-/// necessarily empty, unless it was created for a StellarNode that still exists.
+/// The operator records the network and peer list on a PVC when its validator votes. A PVC without such a record may
+/// still hold a ledger. It counts as empty if it was created for a StellarNode that still exists.
 pub(crate) fn volumes_with_history<'a>(
     snapshot: &Snapshot,
     list: &ListId,

@@ -17,8 +17,8 @@ pub(super) const SAME_SET_HINT: &str = "Set the same spec.validatorConfig.quorum
 
 /// Finds validators that form a quorum among themselves, while `member` can satisfy its written set without them.
 ///
-/// Returns an empty list if there are none. Tenants choose the quorum sets and this runs for every waiting validator, so
-/// the number of candidates and of rounds is limited.
+/// Returns an empty list if there are none, or if the search gives up. Tenants choose the quorum sets and this runs for
+/// every waiting validator, so the number of candidates and of rounds is limited.
 pub(super) fn independent_quorum<'a, 'b>(
     group: &'b RecoveryGroup<'a>,
     member: &Participant<'a>,
@@ -28,8 +28,8 @@ pub(super) fn independent_quorum<'a, 'b>(
         _ => return Vec::new(),
     };
 
-    // The candidates are validators that `member` trusts and that may have a different quorum set. Validators with the
-    // same set as `member` are not considered.
+    // The candidates are the validators in this namespace that `member` trusts and whose quorum set may differ from its
+    // own.
     let trusted_keys: BTreeSet<&str> = set.keys().into_iter().collect();
     let mut candidates: Vec<&Participant<'a>> = group
         .local()

@@ -206,7 +206,7 @@ pub fn keep_what_never_changes(desired: &mut Value, stored: &StatefulSet) {
     }
 }
 
-/// Builds the PodDisruptionBudget for the validators that share the peer list named `list`.
+/// Builds a PodDisruptionBudget with `maxUnavailable` for the validators that share the peer list named `list`.
 pub fn disruption_budget(list: &str, max_unavailable: u32) -> Value {
     let peers = labels::peers_value(list);
     json!({
@@ -249,6 +249,7 @@ pub(crate) fn strict_disruption_budget(list: &str, max_unavailable: u32, pods: u
 ///
 /// The selector omits `app.kubernetes.io/name`, because users choose that label for their own pods.
 pub(crate) fn user_managed_disruption_budget(list: &str, min_available: u32) -> Value {
+    // Only the metadata of this budget is kept, so its `max_unavailable` does not matter.
     let mut budget = disruption_budget(list, 0);
     budget["spec"] = json!({
         "minAvailable": min_available,

@@ -72,8 +72,9 @@ pub enum Step {
     Restart(Slot),
     /// Mark an unused slot as void on the StatefulSet, because the restart is no longer needed or allowed.
     ///
-    /// The slot stays taken until the mark is visible. An operator that sees the slot without the mark has a stale
-    /// StatefulSet, so the API server refuses its write. This ensures that two validators never use the same slot.
+    /// The slot stays taken until the mark is visible. An operator that has not seen the mark may still try to use the
+    /// slot, but its copy of the StatefulSet is then stale, so the API server refuses the write. This ensures that two
+    /// validators never use the same slot.
     GiveBack(Slot),
     /// Delete a pod that is not Ready and that Kubernetes does not replace.
     DeletePod {

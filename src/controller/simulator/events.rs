@@ -1,6 +1,6 @@
 //! Defines what the search explores: the networks that it starts from, and the events that can interrupt a rollout.
 //!
-//! A *release* is one manifest that the user applies, either a StellarNode or a user-managed StatefulSet. Its
+//! A *release*, as in Helm, is one manifest that the user applies: a StellarNode or a user-managed StatefulSet. Its
 //! [`Values`] are its settings; `joins` says whether a StatefulSet has the join label.
 
 use serde_json::json;
@@ -10,6 +10,9 @@ use super::consensus::Keys;
 use super::user::{Kind, Quorum, Values};
 use super::world::{Version, World};
 use crate::labels;
+
+/// The time between the loss of the leader and another replica taking over.
+const FAILOVER_SECONDS: i64 = 15;
 
 /// The shape of a healthy network before the rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
@@ -203,13 +206,13 @@ impl World {
             Event::LastHangs => self.host(last).broken = true,
             Event::LastLags => self.host(last).lags_since = Some(self.now),
             Event::OutsiderStops => self.consensus.outside = self.consensus.outside.without(Keys::outside(1)),
-            Event::NewLeader => self.lose_leader(15),
+            Event::NewLeader => self.lose_leader(FAILOVER_SECONDS),
             Event::EarlierRelease => self.simulate_older_operator(),
             Event::BlockSidecars => self.consensus.is_port_blocked = true,
         }
     }
 
-    /// Removes the quorum reports and annotations that older operators lack, then starts a new leader.
+    /// Removes the quorum reports and annotations that older operators lack, then starts a new leader without delay.
     fn simulate_older_operator(&mut self) {
         for process in self.processes.values_mut() {
             process.has_old_sidecar = true;

@@ -17,6 +17,8 @@ use super::world::{Version, World};
 use crate::controller::rollout::gate::Remedy;
 use crate::controller::rollout::gate::disabled_checks::DISABLED_CHECKS;
 
+const SHORT_PAUSE_SECONDS: i64 = 15;
+
 /// The time that passes before an event.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Pause {
@@ -37,6 +39,7 @@ pub(super) struct Bounds<'a> {
 
 #[derive(Debug, Default)]
 pub(super) struct Findings {
+    /// The number of event sequences that were tried.
     pub(super) sequences: usize,
     /// The number of distinct states in which a rollout got stuck.
     pub(super) states: usize,
@@ -133,7 +136,7 @@ impl Search<'_> {
         }
 
         let next = match self.bounds.pauses.get(self.path.len()) {
-            Some(Pause::Short) => self.attempt(world, |world| world.run(15)),
+            Some(Pause::Short) => self.attempt(world, |world| world.run(SHORT_PAUSE_SECONDS)),
             Some(Pause::Long) => Some(settled),
             None => None,
         };

@@ -74,7 +74,10 @@ struct Restart<'a> {
 }
 
 impl Restart<'_> {
-    /// Returns `true` if the pod is not up and is due for replacement. A repair counts even while the gate blocks it.
+    /// Returns `true` if the pod is not up and is due for replacement.
+    ///
+    /// A *repair*, which replaces a broken pod after the user has reverted or corrected its template, counts even while
+    /// the gate blocks it.
     fn may_fix_pod(&self) -> bool {
         let is_due = self.need.is_some_and(|need| need.wait.is_none());
         is_due && !self.pod.availability.is_up() && (self.pod.needs_repair() || self.hold.is_none())

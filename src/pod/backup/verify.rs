@@ -119,9 +119,9 @@ impl Archive {
 
     /// Returns the oldest checkpoint that should have a state file, so that lost states cannot hide old checkpoints.
     ///
-    /// The backup's origin file names the checkpoint that was uploaded first. Older checkpoints are added from there,
-    /// one at a time and headers first. The oldest headers may therefore belong to an interrupted upload, but every
-    /// later checkpoint should be complete.
+    /// The backup's origin file names the checkpoint that was uploaded first. The upload then works backwards, one
+    /// checkpoint at a time and headers first. The oldest headers may therefore belong to an interrupted upload, but
+    /// every later checkpoint should be complete.
     async fn oldest_expected_state(&self, oldest_listed: u32) -> Result<u32, BackupError> {
         let mut oldest = oldest_listed;
         if let Some(origin) = self.origin().await?.valid() {
@@ -189,6 +189,7 @@ impl Archive {
         if is_intact || check_all {
             is_intact &= self.verify_files(unchecked, verdict).await?;
         }
+        // The file of consensus (SCP) messages is optional, so only damage is reported, not its absence.
         if check_all && matches!(self.check_file(&scp_file(number)).await?, FileStatus::Damaged) {
             verdict.damaged_files.insert(scp_file(number).path);
         }

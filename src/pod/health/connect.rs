@@ -204,7 +204,8 @@ impl Connector {
             .address
             .clone()
             .filter(|address| address.parse::<SocketAddr>().is_ok());
-        if attempts % 2 == 1 && listed.is_some() {
+        let prefers_list = attempts % 2 == 1;
+        if prefers_list && listed.is_some() {
             return listed;
         }
 

@@ -15,6 +15,7 @@
 //! | `launch` | carries out a start permit |
 //! | `handover` | the file through which the containers communicate |
 //! | `host`, `process` | access files and run child processes |
+//! | `observation` | the result of a read; `require_known` returns a read error, `present` treats it as absence |
 //! | `stellar_core`, `postgres`, `archive` | run stellar-core, psql and the user's archive commands |
 //!
 //! No flag can be set by an environment variable, because the environment of these containers belongs to the user.
@@ -150,7 +151,7 @@ impl Start {
 ///
 /// Creating the database is never interrupted. It takes seconds, and a half-created database may need manual repair.
 fn cancellable_host(root: PathBuf, is_terminating: Arc<AtomicBool>) -> Host {
-    Host::new(root, move |step, _| {
+    Host::new(root, move |step, _operation| {
         step == Step::CreateDatabase || !is_terminating.load(Ordering::Relaxed)
     })
 }
@@ -190,9 +191,7 @@ impl Prepare {
         // that permit on the archives as they were before. Keep the earlier handover, so that `launch` can still detect
         // whether an archive has changed since then.
         if let Some(earlier) = Handover::load(host)?
-            && handover.is_unverified
-            && !earlier.tasks.is_empty()
-            && earlier.ledger == handover.ledger
+            && continues_earlier_permit(&handover, &earlier)
         {
             return Ok(());
         }
@@ -208,6 +207,12 @@ impl Prepare {
     }
 }
 
+/// Returns `true` if an earlier permit has tasks left, and the volume is still unverified and at the same ledger.
+fn continues_earlier_permit(current: &Handover, earlier: &Handover) -> bool {
+    let permit_has_tasks_left = !earlier.tasks.is_empty();
+    current.is_unverified && permit_has_tasks_left && earlier.ledger == current.ledger
+}
+
 /// Reads the file in which a pod records that the operator has verified the volume.
 fn read_marker(host: &Host) -> Result<Option<Marker>, StartError> {
     Ok(host
@@ -221,7 +226,14 @@ fn read_marker(host: &Host) -> Result<Option<Marker>, StartError> {
 fn is_volume_verified(host: &Host) -> Result<bool, StartError> {
     // The operator changes this name in the pod template whenever the volume has to be verified again.
     let volume_name = host.pod_field(VOLUME_FILE).require_known()?.unwrap_or_default();
-    Ok(read_marker(host)?.is_some_and(|marker| marker.admit(&volume_name, None).is_some()))
+    let Some(marker) = read_marker(host)? else {
+        return Ok(false);
+    };
+
+    // The ledger has not been read yet, so a marker that requires a minimum ledger leaves the volume unverified.
+    let last_ledger = None;
+    let may_start_without_permit = marker.admit(&volume_name, last_ledger).is_some();
+    Ok(may_start_without_permit)
 }
 
 /// Logs an error and makes it the termination message, which the operator copies into the `PodBlocked` condition.

@@ -110,6 +110,7 @@ impl World {
         if pod.map(|pod| &pod.template) != template {
             self.replace_pod(index, template.cloned());
         } else if pod.is_some_and(|pod| pod.core.is_none() && node.bad_version != Some(pod.template.version)) {
+            // A pod of `bad_version` never gets here, which simulates an init container that keeps failing.
             self.run_init_containers(index);
         }
     }
@@ -164,9 +165,9 @@ impl World {
         let pod = instance.node.as_mut().unwrap().pod.as_mut().unwrap();
         let data = &mut instance.pvc.as_mut().unwrap().data;
 
-        // `rendered` is the key with which the pod wrote its config. Without a quorum set, the pod only reports that key.
-        let (key, _) = *pod.rendered.get_or_insert((instance.key, now));
-        let Some(mut set) = pod.template.set else { return };
+        // The pod keeps the key with which it rendered its config. Without a quorum set, it only reports that key.
+        let (key, _rendered_at) = *pod.rendered.get_or_insert((instance.key, now));
+        let Some(mut quorum_set) = pod.template.set else { return };
 
         let volume = &pod.template.volume;
         let ledger = self.oracle.ledger(data.tip);
@@ -200,7 +201,7 @@ impl World {
                         data.vote = None;
                     }
                     Role::Follow(source) => {
-                        set = Keys::default().with(Key::parse(&source.key));
+                        quorum_set = Keys::default().with(Key::parse(&source.key));
                         started.follows = Some(source.key.clone());
                     }
                 }
@@ -221,7 +222,7 @@ impl World {
         // stellar-core discards a saved vote that was signed with another key.
         data.vote.take_if(|vote| vote.key != key);
         pod.core = Some(Core {
-            set,
+            set: quorum_set,
             started: now,
             first: self.oracle.number(data.tip),
             closed: None,

@@ -17,6 +17,7 @@ struct Voter {
     /// The position in [`World::instances`].
     index: usize,
     key: Key,
+    /// The validator's quorum set.
     set: Keys,
     partition: Partition,
     tip: LedgerId,
@@ -131,7 +132,7 @@ impl World {
         for quorum in self.quorums() {
             let ledger = self.decide(&quorum);
             for voter in &quorum {
-                self.apply(voter.index, ledger, true);
+                self.apply_just_closed(voter.index, ledger);
             }
             closed.push(ledger);
         }
@@ -153,7 +154,7 @@ impl World {
         for voter in &quorum {
             self.data_mut(voter.index).vote.as_mut().unwrap().decided = Some(ledger);
         }
-        self.apply(index, ledger, true);
+        self.apply_just_closed(index, ledger);
         true
     }
 
@@ -264,6 +265,11 @@ impl World {
         if let Some(tip) = target {
             self.apply(voter.index, tip, just_closed.contains(&tip));
         }
+    }
+
+    fn apply_just_closed(&mut self, index: usize, ledger: LedgerId) {
+        let just_closed = true;
+        self.apply(index, ledger, just_closed);
     }
 
     /// Writes a ledger to the validator's volume, backup and archive. The pod becomes Ready only if `just_closed` is set.

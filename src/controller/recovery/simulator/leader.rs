@@ -196,7 +196,8 @@ impl World {
             ledger,
             protocol: 0,
             earlier,
-            // `heard` is the ledger that stellar-core believes the network to be at. A lagging one underestimates it.
+            // Only a lagging stellar-core reports where it believes the network to be. That belief is stale: just
+            // ahead of its own ledger, however far the network has moved on.
             heard: if instance.is_lagging {
                 Some(ledger.number + 30)
             } else {

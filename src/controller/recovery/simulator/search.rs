@@ -269,7 +269,9 @@ pub(super) fn search(world: World, disturbances: &[Disturbance], bounds: Bounds)
         branches: Vec::new(),
         outcome: Outcome::default(),
     };
-    search.explore(Trace::new(world), 0, false);
+    // The undisturbed trace provides the first branches.
+    let (midway, at_max_depth) = (0, false);
+    search.explore(Trace::new(world), midway, at_max_depth);
 
     'search: for depth in 1..=bounds.depth {
         let mut branches = std::mem::take(&mut search.branches);

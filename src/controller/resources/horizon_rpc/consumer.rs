@@ -59,7 +59,9 @@ pub(crate) fn build(
     )?;
 
     if let Some(config_map) = &mut objects.config_map {
-        let peer_list = PeerList::new(Timestamp::UNIX_EPOCH, upstream.members.clone());
+        // A fixed version keeps the ConfigMap unchanged for as long as the members are.
+        let version = Timestamp::UNIX_EPOCH;
+        let peer_list = PeerList::new(version, upstream.members.clone());
         config_map["data"][labels::PEERS_JSON] = json!(peer_list.to_json());
     }
 
