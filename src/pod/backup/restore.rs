@@ -233,7 +233,9 @@ impl Backup {
                 size_on_volume: self.volume.size(path).await?,
             });
 
-            println!("the restore is waiting for the backup to be repaired: {error}");
+            println!(
+                "the restore is waiting for you to repair the backup (docs/backup.md, \"A damaged file\"): {error}"
+            );
             progress.send_modify(|progress| error.record_in(progress));
             sleep(retry_delay(self.remote.bytes_read() - bytes_before)).await;
         }
