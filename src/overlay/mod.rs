@@ -29,7 +29,7 @@ pub(crate) enum HandshakeError {
     #[error("the peer did not respond within {} s", HANDSHAKE_TIMEOUT.as_secs())]
     Timeout,
     /// stellar-core closes the connection if the HELLO is signed for another network.
-    #[error("the peer closed the connection: it is not on {0}, or it has reached its connection limit")]
+    #[error("the peer closed the connection: it is not on the network {0}, or it has reached its connection limit")]
     Closed(String),
     /// The response is signed correctly, but has expired or is for another network. It may be a recording.
     #[error("the peer's handshake is for another network, or has expired and may be a replay")]

@@ -31,8 +31,8 @@ pub(crate) enum TrustError {
     #[error(transparent)]
     Refused(#[from] ConfigError),
     #[error(
-        "a stellar.toml describes only one organisation and has no quorum settings, so repeat --trust to add more \
-             organisations, or a file with keys such as UNSAFE_QUORUM"
+        "the quorum set is invalid. A stellar.toml describes only one organisation and has no quorum settings, so \
+         repeat --trust to add more organisations, or to add a stellar-core.cfg with keys such as UNSAFE_QUORUM"
     )]
     OnlyStellarTomls(#[source] ConfigError),
 }

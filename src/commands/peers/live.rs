@@ -39,7 +39,9 @@ pub(crate) struct Live {
 
 #[derive(Debug, thiserror::Error)]
 enum LiveError {
-    #[error("your account may not get pods/proxy in that namespace: use an account with the ClusterRole edit")]
+    #[error(
+        "your account is not allowed to get pods/proxy in that namespace: use an account with the ClusterRole edit"
+    )]
     Forbidden,
     #[error("the API server cannot reach the pod's {} container", labels::HEALTH_CONTAINER)]
     Call(#[source] kube::Error),

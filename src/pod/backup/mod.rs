@@ -64,7 +64,7 @@ pub(crate) enum BackupError {
     Timeout,
     #[error("{0} is missing or damaged")]
     Damaged(String),
-    #[error("{0} is missing or damaged, but is needed to catch up from the ledger on this volume")]
+    #[error("{0} is missing or damaged in the backup, but is needed to catch up from the ledger on this volume")]
     Unreplayable(String),
     #[error("the backup contains a different ledger history than this volume")]
     Foreign,
