@@ -235,8 +235,7 @@ impl Mutation {
             .containers()
             .any(|container| container.ports().any(|port| port.number == number));
 
-        // The API server refuses two ports with one name. If the existing port has the wrong number, validation says
-        // so.
+        // The API server refuses two ports with one name. Validation reports a wrong number in the existing port.
         let is_name_taken = core.ports().any(|port| port.name == labels::PEER_PORT_NAME);
         if !is_number_taken && !is_name_taken {
             self.append_to_list(core, "ports", peer_container_port(peer_port));

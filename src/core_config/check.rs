@@ -3,34 +3,33 @@
 //! The user supplies two fragments of `stellar-core.cfg`, `quorumSet` and `coreConfig`. [`check_validator`] checks each
 //! field of the spec separately, so that an error can name its field. [`check_document`] checks a complete config. Each
 //! message says what is wrong and how to fix it, and an empty list means that the settings are valid.
-//!
-//! A [`Keys`] value identifies the version of stellar-core, which determines the config keys that are valid.
 
 use toml::{Table, Value};
 
 use super::problems::{Problem, Problems};
 use super::quorum::{ParsedQuorum, parse_member_quorum, parse_quorum, representative_domains};
 use super::render::peers_key;
-use super::{Keys, QuorumSet, address, archives, base, document, keys};
+use super::{Keys as CoreVersion, QuorumSet, address, archives, base, document, keys};
 use crate::crd::{PeersAs, ValidatorConfig};
 use crate::labels;
 
 /// Returns the problems in a validator's peers, archive URLs, `coreConfig` and `quorumSet`.
-pub fn check_validator(config: &ValidatorConfig, keys: Keys) -> Vec<Problem> {
+pub fn check_validator(config: &ValidatorConfig, version: CoreVersion) -> Vec<Problem> {
     let mut problems = Vec::new();
 
     let messages = config.known_peers.iter().filter_map(|peer| address::problem(peer));
     problems.extend(in_field("spec.validatorConfig.knownPeers", messages.collect()));
 
-    let alternative = ", or configure the commands for another kind of store under [HISTORY.name] in coreConfig";
+    let extra_advice = ", or configure the commands for another kind of store under [HISTORY.name] in coreConfig";
     let messages = config
         .history_archive_urls
         .iter()
-        .filter_map(|url| base::url_problem(url, alternative));
+        .filter_map(|url| base::url_problem(url, extra_advice));
     problems.extend(in_field("spec.validatorConfig.historyArchiveUrls", messages.collect()));
 
     if let Some(text) = &config.core_config {
-        let mut messages = core_config_problems(text, keys, config.database.is_some());
+        let has_database = config.database.is_some();
+        let mut messages = core_config_problems(text, version, has_database);
         // The operator writes the peers to `KNOWN_PEERS` or `PREFERRED_PEERS`, so the user may not set that key.
         // `KNOWN_PEERS` is always reserved, and has been reported already.
         let key = peers_key(config.peers_as());
@@ -120,12 +119,13 @@ pub fn trusts_only_itself(config: &ValidatorConfig) -> bool {
         return generated.is_alone;
     }
 
-    valid_quorum_set(config, parse_with_unknown_key).is_some_and(|set| set.keys() == ["$self"])
+    valid_quorum_set(config, parse_without_own_public_key).is_some_and(|set| set.keys() == ["$self"])
 }
 
 /// Returns how many validators in `quorumSet` can fail without halting this validator, or `None` without a valid set.
 pub fn failures_tolerated(config: &ValidatorConfig) -> Option<usize> {
-    // `parse_member_quorum` assumes that one of the `[[VALIDATORS]]` entries is the validator's own, where possible.
+    // The validator's public key is unknown, but it probably has a `[[VALIDATORS]]` entry. To avoid counting it twice,
+    // `parse_member_quorum` takes one entry to be its own, choosing the one that gives the lowest result.
     let set = valid_quorum_set(config, parse_member_quorum)?;
     Some(set.min_failures_to_block().saturating_sub(1))
 }
@@ -139,7 +139,7 @@ fn valid_quorum_set(config: &ValidatorConfig, parse: fn(&Table) -> ParsedQuorum)
 }
 
 /// Returns the problems in `coreConfig`, including keys that are reserved for the operator.
-pub(super) fn core_config_problems(toml: &str, version: Keys, has_database: bool) -> Problems {
+pub(super) fn core_config_problems(toml: &str, version: CoreVersion, has_database: bool) -> Problems {
     let mut table = match document::parse_untrusted("coreConfig", toml) {
         Ok(table) => table,
         Err(error) => return Problems::from_iter([error.to_string()]),
@@ -164,7 +164,7 @@ pub(super) fn core_config_problems(toml: &str, version: Keys, has_database: bool
 
 /// Returns warnings about keys in `coreConfig` or `captiveCoreConfig` that stellar-core may not know, ignores, or needs
 /// a file for.
-pub fn key_warnings(toml: &str, version: Keys) -> Vec<String> {
+pub fn key_warnings(toml: &str, version: CoreVersion) -> Vec<String> {
     let table = document::parse_untrusted("the text", toml).unwrap_or_default();
     let warnings = table
         .iter()
@@ -178,7 +178,7 @@ pub(super) fn set_postgres_placeholder(table: &mut Table) {
 }
 
 /// Returns the problems in a complete config. `own_key` is the validator's public key, if known.
-pub(super) fn check_document(table: &Table, own_key: Option<&str>, version: Keys) -> Problems {
+pub(super) fn check_document(table: &Table, own_key: Option<&str>, version: CoreVersion) -> Problems {
     let mut problems: Problems = table
         .iter()
         .flat_map(|(key, value)| keys::problems(key, value, version))
@@ -193,8 +193,8 @@ pub(super) fn quorum_problems(mut quorum: Table, core: &Table, home_domain: Opti
     let mut problems = Problems::default();
     for (key, value) in &quorum {
         if keys::QUORUM_KEYS.contains(&key.as_str()) {
-            let any_version = Keys::Listed;
-            problems.extend(keys::problems(key, value, any_version));
+            // `Listed` accepts a key that any release knows.
+            problems.extend(keys::problems(key, value, CoreVersion::Listed));
         } else {
             problems.push(format!(
                 "{key} does not belong in quorumSet, which takes {}",
@@ -213,7 +213,7 @@ pub(super) fn quorum_problems(mut quorum: Table, core: &Table, home_domain: Opti
     }
 
     inherit_quorum_keys(&mut quorum, core);
-    problems.append(parse_standalone_quorum(&quorum, home_domain, parse_with_unknown_key).problems);
+    problems.append(parse_standalone_quorum(&quorum, home_domain, parse_without_own_public_key).problems);
     problems
 }
 
@@ -270,12 +270,12 @@ fn with_home_domain(quorum: &Table, domain: &str) -> Table {
     document
 }
 
-fn parse_with_unknown_key(document: &Table) -> ParsedQuorum {
+fn parse_without_own_public_key(document: &Table) -> ParsedQuorum {
     parse_quorum(document, None)
 }
 
 /// Returns the problems that involve several keys, including those in the history archives.
-fn cross_key_problems(table: &Table, version: Keys) -> Vec<String> {
+fn cross_key_problems(table: &Table, version: CoreVersion) -> Vec<String> {
     let mut problems: Problems = keys::problems_together(table, version).into_iter().collect();
     if let Some(history) = table.get("HISTORY") {
         problems.extend(history_problems(history));
@@ -332,7 +332,7 @@ mod tests {
                 "quorumSet": format!("[QUORUM_SET]\nTHRESHOLD_PERCENT=100\nVALIDATORS=[{validators}]"),
             }))
             .unwrap();
-            assert_eq!(check_validator(&config, Keys::Listed), [], "{validators}");
+            assert_eq!(check_validator(&config, CoreVersion::Listed), [], "{validators}");
             trusts_only_itself(&config)
         };
         assert!(trusts("\"$self\""));

@@ -61,14 +61,14 @@ pub(super) fn check_text(text: &str) -> Result<(), String> {
         }
         if values > MAX_VALUES {
             return Err(format!(
-                "the TOML has more than {MAX_VALUES} lines and values in total: remove comments, \
-                                blank lines or entries that you do not need"
+                "the TOML has more than {MAX_VALUES} lines and values in total: remove comments, blank lines or \
+                 entries that you do not need"
             ));
         }
         if tokens > MAX_TOKENS {
             return Err(format!(
-                "the text has more than {MAX_TOKENS} TOML tokens (keys, values, punctuation and \
-                                spaces): shorten the text"
+                "the text has more than {MAX_TOKENS} TOML tokens (keys, values, punctuation and spaces): shorten the \
+                 text"
             ));
         }
 

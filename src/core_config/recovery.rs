@@ -5,7 +5,7 @@
 //! for one run.
 //!
 //! A *target* is the argument of `stellar-core catchup`. It has the form `LEDGER/COUNT`, where `COUNT` is the number of
-//! ledgers to replay. The configs contain the seed, but no error does.
+//! ledgers to replay. The configs contain the seed, so errors never quote them.
 
 use toml::{Table, Value};
 
@@ -131,7 +131,7 @@ impl RenderedConfig {
             // A source that was restored from a backup may have no votes to send. Its ledger can then be reached only
             // through its archive, however small the gap is.
             Role::Follow(source) if source.restored => {
-                let target = format_target(source.ledger?, false);
+                let target = minimal_replay_target(source.ledger?);
                 Some((target, self.catching_up_with(source, cluster_domain)))
             }
             // The source has halted at ledger `newest`.
@@ -159,7 +159,7 @@ impl RenderedConfig {
     pub(crate) fn restore_from_volume(&self, checkpoint: u32) -> (String, Self) {
         let mut config = self.clone();
         archives::catch_up_from_volume(&mut config.0);
-        (format_target(checkpoint, false), config)
+        (minimal_replay_target(checkpoint), config)
     }
 
     /// Returns the target and config for catching up from ledger `local` to `checkpoint`, from an external archive.
@@ -177,7 +177,7 @@ impl RenderedConfig {
 
         let mut config = self.clone();
         archives::catch_up_from_external(&mut config.0, archive, keep_publishing);
-        (format_target(checkpoint, false), config)
+        (minimal_replay_target(checkpoint), config)
     }
 
     /// Returns a copy of the config that catches up from the source's archive, if the source has an archive.
@@ -217,8 +217,7 @@ fn collect_named_keys(set: &Value, names: &mut Vec<String>) {
     }
 }
 
-/// Returns `true` if a validator at ledger `local` needs an archive to reach `newest`, because its peers cannot send
-/// enough.
+/// Returns `true` if the gap from ledger `local` to `newest` is too large for peers to fill, and so needs an archive.
 pub(crate) fn is_too_far_behind(local: Ledger, newest: u32) -> bool {
     newest.saturating_sub(local.number) > MAX_LEDGERS_FROM_PEERS
 }
@@ -233,20 +232,26 @@ fn catchup_target(local: Ledger, newest: u32, replay_all: bool) -> Option<String
     if !needs_archive || local.number >= checkpoint {
         return None;
     }
-    Some(format_target(checkpoint, replay_all))
+    if replay_all {
+        Some(full_replay_target(checkpoint))
+    } else {
+        Some(minimal_replay_target(checkpoint))
+    }
 }
 
-/// Formats the target for `checkpoint`.
+fn full_replay_target(checkpoint: u32) -> String {
+    format!("{checkpoint}/max")
+}
+
+/// Returns the target that reaches `checkpoint` by replaying as few ledgers as possible.
 ///
 /// A network's first checkpoint is always replayed in full. `new-db` has partly written that checkpoint's files, and
 /// stellar-core does not start if they end before the database's last ledger (`CheckpointBuilder::cleanup`).
-fn format_target(checkpoint: u32, replay_all: bool) -> String {
-    let replayed = if replay_all || checkpoint < LEDGERS_PER_CHECKPOINT {
-        "max"
-    } else {
-        "0"
-    };
-    format!("{checkpoint}/{replayed}")
+fn minimal_replay_target(checkpoint: u32) -> String {
+    if checkpoint < LEDGERS_PER_CHECKPOINT {
+        return full_replay_target(checkpoint);
+    }
+    format!("{checkpoint}/0")
 }
 
 #[cfg(test)]

@@ -217,6 +217,7 @@ impl AwaitLedger {
             return None;
         }
 
+        // The marker admits the pod only if it has this template's volume name and records no unfinished work.
         pod.marker.as_ref()?.admit(&self.volume, pod.handover.ledger)
     }
 
@@ -408,9 +409,10 @@ impl AwaitLedger {
                     "{}: resuming from the newest ledger, and discarding the saved vote for the next ledger",
                     self.node
                 );
-                // stellar-core will run briefly with throwaway keys, so that a meaningless vote overwrites the saved
-                // one.
-                let forget_vote_config = config.for_forgetting_vote(&Seed::random()?, &Seed::random()?);
+                // stellar-core will run briefly with throwaway keys, so that a meaningless vote replaces the saved one.
+                let temporary_seed = Seed::random()?;
+                let absent_validator = Seed::random()?;
+                let forget_vote_config = config.for_forgetting_vote(&temporary_seed, &absent_validator);
                 write(
                     &self.beside_config(pod_paths::FORGET_VOTE_CONFIG),
                     &forget_vote_config.text(),

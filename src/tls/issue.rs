@@ -36,7 +36,7 @@ pub fn authority(now: Timestamp, lifetime: SignedDuration) -> Result<Pair, Issue
         .push(DnType::CommonName, format!("stellar-operator webhook CA {id}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    set_validity(&mut params, now, end(now, lifetime)?)?;
+    set_validity(&mut params, now, expiry(now, lifetime)?)?;
 
     let certificate = params.self_signed(&key)?;
     Ok(Pair::parse(&certificate.pem(), &key.serialize_pem())?)
@@ -59,13 +59,17 @@ pub fn leaf(
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    set_validity(&mut params, now, end(now, lifetime)?.min(authority.certificate.expires))?;
+    set_validity(
+        &mut params,
+        now,
+        expiry(now, lifetime)?.min(authority.certificate.expires),
+    )?;
 
     let certificate = params.signed_by(&key, &issuer)?;
     Ok(Pair::parse(&certificate.pem(), &key.serialize_pem())?)
 }
 
-fn end(now: Timestamp, lifetime: SignedDuration) -> Result<Timestamp, IssueError> {
+fn expiry(now: Timestamp, lifetime: SignedDuration) -> Result<Timestamp, IssueError> {
     now.checked_add(lifetime).map_err(|_| IssueError::Range)
 }
 

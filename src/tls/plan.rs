@@ -99,28 +99,29 @@ pub fn after(
         };
     };
 
-    let mut after = material.clone();
+    let mut updated = material.clone();
     match step {
         Step::CreateAll => {
             let former = material.authorities().cloned();
-            after = create_all(policy, now)?;
-            after.previous = former.collect();
+            updated = create_all(policy, now)?;
+            updated.previous = former.collect();
         }
-        Step::AddNextCa => after.next = Some(issue::authority(now, policy.ca_lifetime)?),
+        Step::AddNextCa => updated.next = Some(issue::authority(now, policy.ca_lifetime)?),
         Step::PromoteNextCa => {
-            if let Some(next) = after.next.take() {
-                after.leaf = issue::leaf(&next, &policy.names, now, policy.leaf_lifetime)?;
-                after.previous.push(std::mem::replace(&mut after.ca, next).certificate);
+            if let Some(next) = updated.next.take() {
+                updated.leaf = issue::leaf(&next, &policy.names, now, policy.leaf_lifetime)?;
+                let former = std::mem::replace(&mut updated.ca, next);
+                updated.previous.push(former.certificate);
             }
         }
-        Step::RenewLeaf => after.leaf = issue::leaf(&after.ca, &policy.names, now, policy.leaf_lifetime)?,
+        Step::RenewLeaf => updated.leaf = issue::leaf(&updated.ca, &policy.names, now, policy.leaf_lifetime)?,
         Step::Keep | Step::ForgetExpired => {}
     }
 
     if step != Step::Keep {
-        after.previous.retain(|certificate| certificate.is_good_at(now));
+        updated.previous.retain(|certificate| certificate.is_good_at(now));
     }
-    Ok(Some(after))
+    Ok(Some(updated))
 }
 
 fn create_all(policy: &Policy, now: Timestamp) -> Result<Material, IssueError> {

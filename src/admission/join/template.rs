@@ -69,7 +69,7 @@ impl Sidecar {
             },
         });
 
-        // With distinct seeds, each pod is a separate validator, so `--node` refers to the pod's name.
+        // With distinct seeds, each pod is a separate validator, so `node` contains `$(POD_NAME)`.
         if record.distinct_seeds {
             let name = json!({ "apiVersion": "v1", "fieldPath": "metadata.name" });
             container["env"] = json!([{ "name": "POD_NAME", "valueFrom": { "fieldRef": name } }]);

@@ -64,8 +64,8 @@ pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mu
 
     let mut ledger_protocol = context.ledger_protocol(raw::namespace(node), &network);
     // A validator that is too old never reaches a current ledger, so it cannot report mainnet's real protocol.
-    let is_mainnet = network.is_public();
-    if is_mainnet {
+    // "Public" is Stellar's name for mainnet, so `is_public` is false for testnet and futurenet.
+    if network.is_public() {
         ledger_protocol = ledger_protocol.max(Some(MIN_MAINNET_PROTOCOL));
     }
 

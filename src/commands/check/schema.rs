@@ -1,9 +1,9 @@
 //! Validates manifests against the CRD's schema, as the API server does.
 //!
 //! The schema is the one that `stellar-operator crd` prints, so the two cannot drift apart. Only the features that it
-//! uses are implemented: types, formats, required fields, ranges, lengths, enums and unknown fields. The webhook's rules cover
-//! the CEL rules. The webhook itself does not use this module: the API server has validated the schema before it calls
-//! the webhook.
+//! uses are implemented: types, formats, required fields, ranges, lengths, enums and unknown fields. Its CEL rules are
+//! not evaluated, because `check` also runs the webhook's rules, which cover them. The webhook itself does not use this
+//! module: the API server has validated the schema before it calls the webhook.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,

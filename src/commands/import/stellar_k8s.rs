@@ -224,13 +224,11 @@ fn old_volumes(node: &ImportedNode) -> OldVolumes {
     let mut mounts = vec![json!({ "name": "data", "mountPath": DATA_MOUNT_PATH })];
     mounts.extend_from_slice(array_items(&node.spec["volumeMounts"]));
 
-    let core = json!({ "workingDir": DATA_MOUNT_PATH, "volumeMounts": mounts });
-    OldVolumes::new(
-        &json!({ "spec": { "volumes": volumes } }),
-        &core,
-        Some(&labels::pod_name(&node.name)),
-        &[],
-    )
+    let workload = json!({ "spec": { "volumes": volumes } });
+    let core_container = json!({ "workingDir": DATA_MOUNT_PATH, "volumeMounts": mounts });
+    let pod_name = labels::pod_name(&node.name);
+    let other_objects = [];
+    OldVolumes::new(&workload, &core_container, Some(&pod_name), &other_objects)
 }
 
 /// Removes a field from `validatorConfig`, and parses it as a `stellar-core.cfg`.

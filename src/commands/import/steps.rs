@@ -103,8 +103,8 @@ fn sections(node: &ImportedNode, old_objects: &OldObjects) -> Vec<(&'static str,
     // The new pod either takes over the volume of an old PVC, or gets a new volume. Its PVC has a fixed name, so a
     // reused volume whose PVC has another name must be bound to a new PVC.
     let reused_pvc = node.transfer.reused_pvc.as_ref();
-    let has_moves = !node.transfer.moves.is_empty();
-    let has_volume = reused_pvc.is_some() || has_moves;
+    let has_files_to_move = !node.transfer.moves.is_empty();
+    let starts_with_old_data = reused_pvc.is_some() || has_files_to_move;
     let needs_rebinding = reused_pvc.is_some_and(|name| *name != labels::pod_claim_name(&node.name));
 
     vec![
@@ -118,10 +118,10 @@ fn sections(node: &ImportedNode, old_objects: &OldObjects) -> Vec<(&'static str,
         ("protect volumes", !node.volumes.pvcs.is_empty()),
         ("stop", !node.is_outside_kubernetes()),
         ("rebind volume", needs_rebinding),
-        ("create volume", reused_pvc.is_none() && has_moves),
-        ("move files", has_moves),
-        ("start", !has_volume),
-        ("start on volume", has_volume),
+        ("create volume", reused_pvc.is_none() && has_files_to_move),
+        ("move files", has_files_to_move),
+        ("start", !starts_with_old_data),
+        ("start on volume", starts_with_old_data),
         ("update dns", has_load_balancer(node)),
         ("expose", node.is_outside_kubernetes() && !has_load_balancer(node)),
         ("restart archive router", old_objects.router.is_some()),
@@ -135,7 +135,8 @@ fn sections(node: &ImportedNode, old_objects: &OldObjects) -> Vec<(&'static str,
 fn steps(node: &ImportedNode, directory: &str) -> Vec<String> {
     // Only an imported workload names its old objects. Stellar-K8s names them after the node: a StatefulSet for a
     // validator, and otherwise a Deployment. The steps for a node outside Kubernetes do not use them.
-    let default_objects = OldObjects::new(&node.name, node.is_validator().then(|| labels::pod_name(&node.name)));
+    let stateful_set_pod = node.is_validator().then(|| labels::pod_name(&node.name));
+    let default_objects = OldObjects::new(&node.name, stateful_set_pod);
     let old_objects = match &node.origin {
         Origin::Workload(old_objects) => old_objects,
         Origin::OutsideKubernetes { .. } | Origin::StellarK8s => &default_objects,

@@ -38,13 +38,13 @@ pub(super) struct NewNetwork {
 impl NewNetwork {
     /// Returns the relative path and the content of each file.
     pub(super) fn files(&self) -> Vec<(String, String)> {
-        let validators = self.validator_names().zip(&self.seeds).map(|(name, seed)| {
+        let manifests = self.validator_names().zip(&self.seeds).map(|(name, seed)| {
             let template = include_str!("templates/private/validator.yaml");
             template
                 .replace("{validator}", &name)
                 .replace("{key}", seed.public_key())
         });
-        let validators = validators.collect::<Vec<_>>().join("---\n");
+        let validators = manifests.collect::<Vec<_>>().join("---\n");
 
         let mut templates = vec![
             ("references.yaml", include_str!("templates/private/references.yaml")),

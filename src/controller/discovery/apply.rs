@@ -47,7 +47,7 @@ fn json_annotation<T: Serialize>(value: Option<&T>) -> Result<Value, serde_json:
     }
 }
 
-/// Records the membership of a validator on its StatefulSet.
+/// Records on a validator's StatefulSet its membership and, if its pod does not report them, its assumed peers.
 pub async fn record(client: &Client, write: &RecordWrite) -> Result<(), ApplyError> {
     let patch = json!({ "metadata": {
         "resourceVersion": write.resource_version,
@@ -304,7 +304,8 @@ pub(crate) fn restart_patch(snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Re
     };
 
     let mut annotations = json!({ labels::RESTARTS: slot.since.to_string() });
-    // For a validator that is stuck on an old ledger, a new volume name marks the volume as unverified.
+    // A validator that is stuck on an old ledger needs a start permit to catch up. Changing the volume name, a token
+    // that the pod compares with a marker file on its volume, makes the next pod wait for one.
     if let Some(volume_name) = plan.recovery.lagging.get(&slot.node) {
         annotations[labels::VOLUME] = json!(volume_name);
     }
@@ -432,7 +433,8 @@ async fn apply_template(
     }
     // Keep a running pod even if the spec asks for none. A suspended validator is restarted only while a generated
     // quorum set still needs its vote.
-    objects.stateful_set["spec"]["replicas"] = json!(objects.replicas.max(workload.replicas.min(1)));
+    let running_replicas = workload.replicas.min(1);
+    objects.stateful_set["spec"]["replicas"] = json!(objects.replicas.max(running_replicas));
 
     let seen = Preconditions {
         uid: stored.metadata.uid.clone(),
@@ -454,8 +456,9 @@ async fn apply_template(
 
 /// Takes the next step to replace a non-voting pod with a pod that reports its ledger for a comparison.
 ///
-/// The first step writes the pod template, and returns `true`. The second deletes the old pod, because Kubernetes may
-/// not replace a pod that is not Ready. Fails with a conflict if the pod or the spec changed since the snapshot.
+/// The first step writes the pod template. The second deletes the old pod, because Kubernetes may not replace a pod
+/// that is not Ready. Returns `true` if this call wrote the template, and fails with a conflict if the pod or the spec
+/// changed since the snapshot.
 pub(super) async fn stop_for_inspection(
     client: &Client,
     validator: &Validator,

@@ -75,7 +75,8 @@ impl fmt::Display for Holder {
     }
 }
 
-/// Identifies a seed or a database by where it is configured, because the operator never reads the Secret (rule R9).
+/// One particular seed or database. It is identified by where it is configured, because the operator never reads the
+/// Secret (rule R9).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum ExclusiveResource {
     /// The seed, and the network that it signs for.
@@ -151,8 +152,8 @@ pub fn rivals<'a>(node: &StellarNode, what: Exclusive, all: &'a [Arc<GuardedNode
         return Vec::new();
     };
 
-    all.iter()
-        .filter_map(|guarded| guarded.0.as_ref().ok())
+    let parsed_nodes = all.iter().filter_map(|parse_result| parse_result.0.as_ref().ok());
+    parsed_nodes
         .filter(|other| other.uid() != node.uid() && configured_resource(other, what).as_ref() == Some(&resource))
         .collect()
 }
@@ -201,6 +202,7 @@ pub fn secret_of(variable: &EnvVar) -> Option<&SecretKeySelector> {
     secret_reference(variable).filter(|secret| variable.name == pod_paths::SEED_ENV || secret.key == labels::SEED_KEY)
 }
 
+/// Returns the Secret reference of any environment variable, whether or not it provides a seed.
 fn secret_reference(variable: &EnvVar) -> Option<&SecretKeySelector> {
     variable.value_from.as_ref()?.secret_key_ref.as_ref()
 }

@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 
 use super::write::Write;
 use crate::controller::model::template::Drift;
-use crate::controller::resources::{built_from, holds};
+use crate::controller::resources::{built_from, holds as contains_fields};
 use crate::kubernetes::stored::{self, program_of};
 use crate::labels;
 use crate::util::text::truncate;
@@ -149,7 +149,7 @@ fn collect_changed_paths(cursor: &Cursor<'_>, theirs: &Value, ours: &[&Value], p
         let has_children = their_subtree.as_object().is_some_and(|fields| !fields.is_empty());
         if has_children {
             collect_changed_paths(&child, their_subtree, &our_subtrees, paths);
-        } else if our_subtrees.is_empty() && !holds(child.stored, child.built) {
+        } else if our_subtrees.is_empty() && !contains_fields(child.stored, child.built) {
             paths.push(child.path.trim_start_matches('.').to_owned());
         }
     }

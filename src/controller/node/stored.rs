@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::controller::exclusivity::Contest;
 use crate::kubernetes::stored::is_ours;
 
-/// The objects that have the names of a node's objects. They may belong to somebody else.
+/// The objects found under the names that the operator uses for this node. Somebody else may have created them.
 ///
 /// A field is `None` if the object does not exist, or if this reconcile does not need it.
 #[derive(Debug, Default)]

@@ -62,14 +62,14 @@ fn volume_state(node: &StellarNode, cached: Option<&CachedNode>, pod: Option<&Po
     }
 }
 
-/// Returns the restart veto that is recorded in the pod's annotations, if there is one.
+/// Returns the *veto* in the pod's annotations: the leader's record that a quorum report blocks the pod's restart.
 pub(super) fn veto(pod: Option<&Pod>) -> Option<Arc<Veto>> {
     json_annotation(pod?.annotations(), labels::VETO).map(Arc::new)
 }
 
 /// Describes the update that the StatefulSet still needs, or returns `None` if it was built from the current spec.
 ///
-/// Both hashes exclude the peers and the quorum set, so they are equal if the update changes nothing else.
+/// The hashes `from` and `to` exclude the peers and the quorum set, so they are equal if nothing else changes.
 pub(super) fn pending_update(node: Node<'_>, spec_hash: &str, stored: &StatefulSet) -> Option<Arc<PendingUpdate>> {
     if built_from(stored) == Some(spec_hash) {
         return None;

@@ -237,6 +237,7 @@ impl<'a> LocalGroup<'a> {
             && other.may_consent_to(self)
     }
 
+    /// Returns `true` if this side asks to be joined with `other`, or if an unparsable StellarNode might do so.
     fn may_consent_to(&self, other: &Self) -> bool {
         self.has_unreadable
             || self

@@ -90,8 +90,8 @@ pub fn assess(group: &Group<'_>) -> Links {
     // A member without a report is linked to all others, so enough such members give everyone `MIN_LINKS` links. Large
     // groups always take this shortcut past the quadratic search, because their peers do not fit in a report.
     let mut linked_to_all = members.iter().filter(|member| is_linked_to_all(member));
-    let exceeds_min_links = linked_to_all.nth(MIN_LINKS).is_some();
-    if exceeds_min_links {
+    let all_have_enough_links = linked_to_all.nth(MIN_LINKS).is_some();
+    if all_have_enough_links {
         return Links::default();
     }
 

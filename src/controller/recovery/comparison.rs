@@ -114,7 +114,7 @@ fn find_stop_blocker(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>]) ->
     None
 }
 
-/// Takes the group's validators out of ordinary rollouts, and replaces the pods that are holding up the comparison.
+/// Exempts the group's validators from ordinary rollouts, and replaces the pods that are holding up the comparison.
 fn stop_validators(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>], recovery: &mut Recovery) {
     recovery
         .without_slot

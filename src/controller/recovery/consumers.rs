@@ -5,7 +5,8 @@
 //! the consumer's database, however, so the user may also have to *reset* the consumer by deleting its data.
 //!
 //! The operator stops a consumer by putting it *on hold*: it sets `status.recovery.hold`, which the StellarNode
-//! controller obeys. `spec.suspended` belongs to the user and is never changed.
+//! controller obeys. This is unrelated to the gate's holds on restarts. `spec.suspended` belongs to the user and is
+//! never changed.
 //!
 //! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
@@ -43,25 +44,24 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, newest
     }
 
     // A consumer that has never been Ready, in a cluster that has never had a ledger, cannot have ingested any.
-    if consumer.data == PersistentData::Unused && is_new_cluster(group) && is_empty(consumer.last_ledger) {
+    if consumer.data == PersistentData::Unused && is_new_cluster(group) && is_none_or_genesis(consumer.last_ledger) {
         return false;
     }
 
-    // A consumer that reports exactly the plan's ledger has nothing newer, unless that ledger ends a checkpoint or is
-    // genesis. A captive core that starts during a halt stays at such a ledger, whatever the database contains.
+    // Otherwise, only a report of exactly the plan's ledger proves that the consumer has nothing newer. A checkpoint or
+    // genesis is no proof: a captive core that starts during a halt stays there, even if the database is further ahead.
     let may_be_checkpoint = newest.number % MIN_CHECKPOINT_LENGTH == MIN_CHECKPOINT_LENGTH - 1;
-    let is_at_plan_ledger = consumer.current_ledger == Some(newest) && !may_be_checkpoint && !newest.is_genesis();
-    !is_at_plan_ledger
+    consumer.current_ledger != Some(newest) || may_be_checkpoint || newest.is_genesis()
 }
 
 /// Returns `true` if no local validator has reported a ledger that a consumer could have ingested.
 fn is_new_cluster(group: &RecoveryGroup<'_>) -> bool {
     group
         .local()
-        .all(|member| is_empty(member.ledger()) && is_empty(member.last_live_ledger()))
+        .all(|member| is_none_or_genesis(member.ledger()) && is_none_or_genesis(member.last_live_ledger()))
 }
 
-fn is_empty(ledger: Option<Ledger>) -> bool {
+fn is_none_or_genesis(ledger: Option<Ledger>) -> bool {
     ledger.is_none_or(Ledger::is_genesis)
 }
 
@@ -99,7 +99,8 @@ pub(super) fn stop<'a>(
 
 /// Renews each stored hold until the network votes again and any required reset is done.
 ///
-/// This does not depend on a group, so a hold survives the end of its plan and the deletion of the validators.
+/// Every cycle builds the statuses afresh, so a hold that is not renewed is released. Renewal does not depend on a
+/// group, so a hold survives the end of its plan and the deletion of the validators.
 pub(super) fn keep_holds(input: Input<'_>, recovery: &mut Recovery) {
     for consumer in input.consumers {
         let Some(hold) = consumer.hold() else { continue };

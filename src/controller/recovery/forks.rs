@@ -111,12 +111,12 @@ fn stored_fork_ledger(member: &Participant<'_>) -> Option<Ledger> {
         return Some(fork_ledger);
     };
 
-    // The data on a volume names the PVC (`claim`) on which it last received a start permit. If that is not the current
-    // PVC, the data was restored at some point. If the validator has voted with the current PVC, however, the restore
-    // may be older than the fork, so the stored ledger is kept.
+    // The data on a volume records the PVC that it was on (`claim`). If that is not the current PVC, the data was
+    // restored from elsewhere. This voids the stored ledger only until the validator votes with the current PVC: after
+    // that, the fork may have happened since the restore.
     let is_restored = member.volume_report().is_some_and(|report| report.claim.is_some()) && !member.has_original_pvc();
-    let is_replaced = is_restored && member.volume.is_some_and(|volume| !volume.has_voted());
-    if is_replaced || volume_ledger.number < fork_ledger.number {
+    let is_freshly_restored = is_restored && member.volume.is_some_and(|volume| !volume.has_voted());
+    if is_freshly_restored || volume_ledger.number < fork_ledger.number {
         return None;
     }
 

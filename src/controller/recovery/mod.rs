@@ -115,8 +115,8 @@ pub(crate) struct IssuedPermit {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StopForInspection {
     pub(crate) node: NodeId,
-    /// The name that the new pod template gives the volume. A pod that starts records this name in a marker file on the
-    /// volume. A pod whose name differs from the recorded one treats the volume as unverified.
+    /// The *volume name* for the new pod template: a token, unrelated to the PVC's name. A pod that starts saves it in
+    /// a marker file on the volume. If a later pod's token differs from the saved one, the volume is unverified.
     pub(crate) volume: String,
 }
 
@@ -224,7 +224,8 @@ fn needs_pvcs(validator: &Validator, roster: &Roster) -> bool {
         return member.details.volume.comparison_request.is_some() && member.is_comparison_requested();
     }
 
-    // Unlike `Participant::is_waiting`, this includes a suspended validator that its generated set cannot spare yet.
+    // A suspended validator keeps its pod until the generated quorum set can spare it, so it may need a permit too.
+    // `Participant::is_waiting` would leave it out.
     let is_waiting = member.volume_report().is_some() && !member.is_running();
     let has_changed_seed = !member.earlier_keys().is_empty();
     member.is_comparison_requested() || is_waiting || has_changed_seed

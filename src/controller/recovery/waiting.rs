@@ -39,7 +39,7 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
 
 fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let has_ready_pod = group.has_ready_pod();
-    let is_requested = must_compare_on_request(group);
+    let must_compare = must_compare_on_request(group);
 
     // Candidates for a permit are up-to-date pods. A permit names the pod's PVC, so wait a while for that to be read.
     let mut candidates = Vec::new();
@@ -51,7 +51,7 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
         let timed_out = has_waited(group, member, PEER_TIMEOUT, recovery);
         any_timed_out |= timed_out;
         if member.is_outdated() {
-            // This replaces the pod with one that has the current spec, and that waits in turn.
+            // The new pod will have the current spec, and will wait for a permit too.
             group.stop_for_inspection(member, recovery);
         } else if member.volume.is_some() || member.is_ephemeral() || timed_out {
             candidates.push(member);
@@ -75,7 +75,7 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
         }
     }
 
-    if !has_ready_pod && !is_requested && genesis::is_new_network(group) {
+    if !has_ready_pod && !must_compare && genesis::is_new_network(group) {
         start_gate::issue_permits(group, &candidates, StartBasis::Genesis, recovery);
         return;
     }
@@ -88,7 +88,7 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     }
 
     // No pod can join. A comparison stops every validator, so avoid it while the network may still be working.
-    if is_requested {
+    if must_compare {
         comparison::plan(group, recovery);
     } else if has_ready_pod && any_timed_out {
         conditions::report_unrelated_sets(group, &voters, recovery);
@@ -194,6 +194,8 @@ pub(super) fn is_starting(group: &RecoveryGroup<'_>, member: &Participant<'_>) -
 }
 
 /// Returns `true` if the validators that need no permit could form a quorum by themselves, as after a power cut.
+///
+/// External validators, whose keys are unknown to the group, are assumed to vote.
 fn may_vote_soon(group: &RecoveryGroup<'_>, voters: &Voters<'_>) -> bool {
     // A running pod has no `startup_ledger` if it needed no permit, or if it has voted since it started.
     let mut expected_keys =

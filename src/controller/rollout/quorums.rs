@@ -43,9 +43,9 @@ pub(crate) enum Effect {
 /// Whether a validator is voting, ordered from best to worst. A key that several validators share gets the best value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Presence {
-    Votes,
+    Voting,
     /// The validator is down or about to stop, but may resume voting without the user's help.
-    Returns,
+    Returning,
     /// The validator is suspended or deleted, or did not join in time.
     Gone,
 }
@@ -62,9 +62,10 @@ struct AnalysedSet<'a> {
     set: &'a QuorumSet,
     /// The active validators that are configured with this set.
     owners: Vec<&'a Validator>,
+    /// The state with the validators that are voting now.
     now: Outlook<'a>,
     /// The state once all temporarily absent validators are back.
-    later: Outlook<'a>,
+    after_return: Outlook<'a>,
     /// A description of the first temporarily absent validator.
     awaited: Option<String>,
     /// Whether the set has external keys that are assumed to be down.
@@ -121,27 +122,27 @@ impl<'a> KeyIndex<'a> {
             if local.presence < entry.presence {
                 *entry = local;
             }
-        } else if local.presence == Presence::Returns {
+        } else if local.presence == Presence::Returning {
             self.without_key.get_or_insert(local);
         }
     }
 
-    /// Returns the `keys` whose presence is `at_least` or worse, taking `external` as the presence of external keys.
-    fn down_keys(&self, keys: &[&'a str], at_least: Presence, external: Presence) -> BTreeSet<&'a str> {
+    /// Returns the `keys` whose presence is `down_from` or worse, taking `external` as the presence of external keys.
+    fn down_keys(&self, keys: &[&'a str], down_from: Presence, external: Presence) -> BTreeSet<&'a str> {
         keys.iter()
             .copied()
-            .filter(|key| self.by_key.get(key).map_or(external, |local| local.presence) >= at_least)
+            .filter(|key| self.by_key.get(key).map_or(external, |local| local.presence) >= down_from)
             .collect()
     }
 
     /// Returns the presence to assume for the external keys of `set`.
     fn external_presence(&self, set: &QuorumSet, keys: &[&'a str]) -> Presence {
-        let down_without_external_votes = self.down_keys(keys, Presence::Returns, Presence::Gone);
+        let down_without_external_votes = self.down_keys(keys, Presence::Returning, Presence::Gone);
         let needs_external_votes = set.is_blocked_by(&down_without_external_votes);
         if needs_external_votes {
-            Presence::Votes
+            Presence::Voting
         } else if self.without_key.is_some() {
-            Presence::Returns
+            Presence::Returning
         } else {
             Presence::Gone
         }
@@ -151,20 +152,20 @@ impl<'a> KeyIndex<'a> {
     fn first_returning(&self, keys: &[&'a str]) -> Option<&LocalValidator<'a>> {
         keys.iter()
             .filter_map(|key| self.by_key.get(key))
-            .find(|local| local.presence == Presence::Returns)
+            .find(|local| local.presence == Presence::Returning)
             .or(self.without_key.as_ref())
     }
 }
 
 impl<'a> Quorums<'a> {
-    /// Analyses the quorum sets of a group. The holders of the slots in `others` count as down.
+    /// Analyses the quorum sets of a group. The holders of the slots in `other_slots` count as down.
     ///
     /// Returns `None` if a member's key or a voter's running quorum set is unknown.
     pub(crate) fn for_group(
         snapshot: &Snapshot,
         options: &Options,
         group: &'a Group<'a>,
-        others: &[&Slot],
+        other_slots: &[&Slot],
     ) -> Option<Self> {
         let mut listed = group.list.members.iter();
         if group.members.iter().any(lacks_key_or_set) || listed.any(|record| snapshot.unreadable.contains(&record.node))
@@ -184,7 +185,7 @@ impl<'a> Quorums<'a> {
             snapshot,
             options,
             validators.map(|validator| (*validator, group)),
-            others,
+            other_slots,
         )
     }
 
@@ -194,7 +195,7 @@ impl<'a> Quorums<'a> {
         options: &Options,
         groups: &'a [Group<'a>],
         network: &Network,
-        others: &[&Slot],
+        other_slots: &[&Slot],
     ) -> Option<Self> {
         let is_changing_sets = groups
             .iter()
@@ -205,7 +206,7 @@ impl<'a> Quorums<'a> {
             return None;
         }
 
-        Self::from_specs(snapshot, options, groups, network, others)
+        Self::from_specs(snapshot, options, groups, network, other_slots)
     }
 
     /// Like [`Self::for_network`], but assumes that every pod has already loaded the quorum set in its spec.
@@ -214,13 +215,13 @@ impl<'a> Quorums<'a> {
         options: &Options,
         groups: &'a [Group<'a>],
         network: &Network,
-        others: &[&Slot],
+        other_slots: &[&Slot],
     ) -> Option<Self> {
         let validators = groups
             .iter()
             .filter(|group| group.network == *network)
             .flat_map(|group| group.validators.iter().map(move |validator| (*validator, group)));
-        Self::new(snapshot, options, validators, others)
+        Self::new(snapshot, options, validators, other_slots)
     }
 
     /// Returns `None` if the sets contain more than [`MAX_KEYS`] keys.
@@ -228,7 +229,7 @@ impl<'a> Quorums<'a> {
         snapshot: &Snapshot,
         options: &Options,
         validators: impl Iterator<Item = (&'a Validator, &'a Group<'a>)>,
-        others: &[&Slot],
+        other_slots: &[&Slot],
     ) -> Option<Self> {
         let mut index = KeyIndex {
             by_key: AHashMap::with_capacity(validators.size_hint().0),
@@ -237,7 +238,7 @@ impl<'a> Quorums<'a> {
         // Validators that share a quorum set in memory also share its analysis.
         let mut owners_by_set: BTreeMap<*const QuorumSet, (&QuorumSet, Vec<&Validator>)> = BTreeMap::new();
         for (validator, group) in validators {
-            let presence = presence(snapshot, options, validator, group, others);
+            let presence = presence(snapshot, options, validator, group, other_slots);
             index.insert(LocalValidator {
                 validator,
                 group,
@@ -265,14 +266,14 @@ impl<'a> Quorums<'a> {
 
             let external = index.external_presence(set, &keys);
             let assumes_external_down =
-                external != Presence::Votes && keys.iter().any(|key| !index.by_key.contains_key(key));
+                external != Presence::Voting && keys.iter().any(|key| !index.by_key.contains_key(key));
             let awaited = index.first_returning(&keys);
             sets.push(AnalysedSet {
                 set,
                 owners,
                 assumes_external_down,
-                now: Outlook::new(set, index.down_keys(&keys, Presence::Returns, external)),
-                later: Outlook::new(set, index.down_keys(&keys, Presence::Gone, external)),
+                now: Outlook::new(set, index.down_keys(&keys, Presence::Returning, external)),
+                after_return: Outlook::new(set, index.down_keys(&keys, Presence::Gone, external)),
                 awaited: awaited.map(|local| local.describe_absence(snapshot, options)),
             });
         }
@@ -284,7 +285,7 @@ impl<'a> Quorums<'a> {
     pub(crate) fn effect(&self, validator: &Validator) -> Option<Effect> {
         let key = validator.public_key.as_deref()?;
         let mut blocked_sets = self.sets.iter().filter(|analysis| {
-            analysis.now.critical.contains(key) && analysis.others(validator).any(Validator::is_voting)
+            analysis.now.critical.contains(key) && analysis.other_owners(validator).any(Validator::is_voting)
         });
 
         if let Some(analysis) = blocked_sets.clone().find(|analysis| analysis.waiting_helps(key)) {
@@ -303,9 +304,9 @@ impl<'a> Quorums<'a> {
     pub(crate) fn halt_warning(&self, validator: &Validator) -> Option<String> {
         let key = validator.public_key.as_deref()?;
         let blocked_set = self.sets.iter().find(|analysis| {
-            let is_critical =
-                analysis.later.critical.contains(key) || (validator.is_voting() && analysis.now.critical.contains(key));
-            is_critical && analysis.others(validator).next().is_some()
+            let is_critical = analysis.after_return.critical.contains(key)
+                || (validator.is_voting() && analysis.now.critical.contains(key));
+            is_critical && analysis.other_owners(validator).next().is_some()
         })?;
 
         let caveat = if blocked_set.assumes_external_down {
@@ -363,7 +364,7 @@ impl<'a> Quorums<'a> {
         self.sets
             .iter()
             .filter(|analysis| analysis.now.is_met && analysis.now.critical.contains(key))
-            .flat_map(|analysis| analysis.others(validator))
+            .flat_map(|analysis| analysis.other_owners(validator))
             .filter(|owner| owner.is_voting())
             .collect()
     }
@@ -380,20 +381,20 @@ impl<'a> AnalysedSet<'a> {
 
     /// Returns `true` if the return of the absent validators lets the set spare `key`, or ends a halt.
     fn waiting_helps(&self, key: &str) -> bool {
-        !self.later.critical.contains(key) || (self.later.is_met && !self.now.is_met)
+        !self.after_return.critical.contains(key) || (self.after_return.is_met && !self.now.is_met)
     }
 
     /// Returns the set's owners other than `except`.
-    fn others(&self, except: &Validator) -> impl Iterator<Item = &'a Validator> {
+    fn other_owners(&self, except: &Validator) -> impl Iterator<Item = &'a Validator> {
         let owners = self.owners.iter().copied();
         owners.filter(move |owner| owner.uid != except.uid)
     }
 
     /// Describes the threshold, naming the set after an owner other than `except`, preferably a voter.
     fn describe_threshold(&self, except: &Validator) -> String {
-        let voter = self.others(except).find(|owner| owner.is_voting());
+        let voter = self.other_owners(except).find(|owner| owner.is_voting());
         let owner = voter
-            .or_else(|| self.others(except).next())
+            .or_else(|| self.other_owners(except).next())
             .map(|owner| owner.id.to_string());
         format!(
             "the quorum set of {} needs {} of its {} members",
@@ -425,19 +426,20 @@ pub(super) fn is_gone(snapshot: &Snapshot, options: &Options, validator: &Valida
     presence(snapshot, options, validator, group, &[]) == Presence::Gone
 }
 
-/// Classifies a validator. The holders of the slots in `others` count as down.
+/// Classifies a validator. The holders of the slots in `other_slots` count as down.
 fn presence(
     snapshot: &Snapshot,
     options: &Options,
     validator: &Validator,
     group: &Group<'_>,
-    others: &[&Slot],
+    other_slots: &[&Slot],
 ) -> Presence {
     if !validator.is_wanted() {
         return Presence::Gone;
     }
-    if validator.is_voting() && !validator.is_about_to_go() && others.iter().all(|slot| slot.uid != validator.uid) {
-        return Presence::Votes;
+    if validator.is_voting() && !validator.is_about_to_go() && other_slots.iter().all(|slot| slot.uid != validator.uid)
+    {
+        return Presence::Voting;
     }
 
     let is_awaited = match group.member(validator) {
@@ -448,5 +450,9 @@ fn presence(
             later(began, options.join_wait) > snapshot.now
         }
     };
-    if is_awaited { Presence::Returns } else { Presence::Gone }
+    if is_awaited {
+        Presence::Returning
+    } else {
+        Presence::Gone
+    }
 }

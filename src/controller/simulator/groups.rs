@@ -1,7 +1,7 @@
 //! Helpers for tests of peer lists, reconnection and slots, which simulate groups of StellarNodes.
 //!
 //! These tests use the operator's default timeouts and half-second steps. A validator is identified by its index in
-//! [`World::releases`], which is the order of creation.
+//! [`World::releases`], which holds the values of each manifest that the user has applied, in order of creation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,8 +75,9 @@ impl World {
     /// Creates another StellarNode, applying `edit` to its default values.
     pub(super) fn join(&mut self, edit: impl Fn(&mut Values)) {
         let index = self.releases.len();
+        let threshold_percent = 100;
         self.releases.push(Values {
-            quorum: Quorum::Written(Keys::outside(1), 100),
+            quorum: Quorum::Written(Keys::outside(1), threshold_percent),
             ..Values::new(Kind::StellarNode, index)
         });
         self.upgrade(index, edit);
@@ -169,8 +170,8 @@ impl World {
     /// Advances time and runs a cycle on the stale objects in `seen`, which is updated for the next call.
     pub(super) fn cycle_late(&mut self, seen: &mut Api, millis: Millis) {
         self.advance(millis);
-        let late = std::mem::replace(seen, self.api.clone());
-        self.cycle(&late);
+        let stale = std::mem::replace(seen, self.api.clone());
+        self.cycle(&stale);
     }
 
     pub(super) fn snapshot(&self) -> Snapshot {

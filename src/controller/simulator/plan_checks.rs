@@ -110,7 +110,7 @@ fn restarts_stay_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups
             let overdue = times::is_past(other.began(), options.rollout_deadline, snapshot.now);
             other.uid != holder.uid && !overdue
         });
-        let others: Vec<&str> = other_active_slots.map(|other| other.uid.as_str()).collect();
+        let other_holders: Vec<&str> = other_active_slots.map(|other| other.uid.as_str()).collect();
 
         // A member that has never voted counts only for `--join-wait`.
         let not_voting: Vec<&NodeId> = group
@@ -118,15 +118,17 @@ fn restarts_stay_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups
             .iter()
             .filter(|member| !member.is_given_up(options.join_wait, snapshot.now))
             .map(|member| member.validator)
-            .filter(|other| other.uid != holder.uid && !other.is_voting() && !others.contains(&other.uid.as_str()))
+            .filter(|other| {
+                other.uid != holder.uid && !other.is_voting() && !other_holders.contains(&other.uid.as_str())
+            })
             .map(|other| &other.id)
             .collect();
 
-        let down_count = not_voting.len() + others.len();
+        let down_count = not_voting.len() + other_holders.len();
         let limit = options.max_unavailable as usize;
         assert!(
             down_count < limit,
-            "{} restarts while {not_voting:?} do not vote and {others:?} hold slots",
+            "{} restarts while {not_voting:?} do not vote and {other_holders:?} hold slots",
             holder.id
         );
     }
@@ -259,7 +261,7 @@ fn assert_group_converged(world: &World, group: &Group<'_>) {
         assert!(links.is_connected(), "not connected: {links:?}");
     }
 
-    let running: Vec<_> = group.members.iter().map(|member| &member.validator.id).collect();
+    let members: Vec<_> = group.members.iter().map(|member| &member.validator.id).collect();
     let mut active: Vec<_> = group
         .validators
         .iter()
@@ -268,7 +270,7 @@ fn assert_group_converged(world: &World, group: &Group<'_>) {
         .map(|validator| &validator.id)
         .collect();
     active.sort();
-    assert_eq!(running, active);
+    assert_eq!(members, active);
     let listed: Vec<_> = group.list.members.iter().map(|record| &record.node).collect();
     assert_eq!(listed, active);
 

@@ -46,21 +46,25 @@ impl Archive {
 
         let checkpoint = source.checkpoint(number).await?;
         source.check_files_exist(&checkpoint).await?;
-        self.reserve(&checkpoint, existing.is_some()).await?;
+        let is_resuming = existing.is_some();
+        self.reserve(&checkpoint, is_resuming).await?;
 
         self.ensure_files(source, checkpoint.required_files()).await?;
         // A restore does not need the consensus (SCP) messages, so their file may be missing or damaged.
         none_if_damaged(self.ensure_file(source, &scp_file(number)).await)?;
 
-        // A very young network is restored by replaying it from genesis, which needs the earlier checkpoints too.
+        // A very young network is restored by replaying it from genesis, which needs the earlier checkpoints too. The
+        // copy must be enough to restore an empty volume.
         let headers = &checkpoint.headers.content;
-        Box::pin(self.add_files_to_replay(source, headers, None)).await?;
+        let volume_ledger = None;
+        Box::pin(self.add_files_to_replay(source, headers, volume_ledger)).await?;
         let previous_checkpoint_error = match Box::pin(self.add_previous_checkpoint(source, headers)).await {
             Ok(()) => None,
             Err(error @ BackupError::Damaged(_)) => Some(error),
             Err(error) => return Err(error),
         };
 
+        // The root state file points readers to the newest checkpoint. The headers then complete the copy.
         self.advance_root_state(&checkpoint).await?;
         self.add_headers(source, &checkpoint.headers).await?;
 

@@ -152,9 +152,10 @@ fn check_source(parent: &Json<'_>, allowed: &[&str], field: &str, verdict: &mut 
         return verdict.error(FieldError::forbidden(field, message));
     }
 
+    let is_projection = allowed != ALLOWED_SOURCES;
     match kind {
         // A volume calls the field `secretName`, whereas a projection calls it `name`.
-        "secret" if allowed == ALLOWED_SOURCES => check_reference(source, "secretName", "Secret", &field, verdict),
+        "secret" if !is_projection => check_reference(source, "secretName", "Secret", &field, verdict),
         "secret" => check_reference(source, "name", "Secret", &field, verdict),
         "configMap" => check_reference(source, "name", "ConfigMap", &field, verdict),
         "csi" => check_reference(source, "driver", "CSI driver", &field, verdict),

@@ -52,6 +52,7 @@ fn warn_of_no_home_domains(spec: &Json<'_>, verdict: &mut Verdict) {
         return;
     };
 
+    // "Public" is Stellar's name for mainnet, so `is_public` is false for testnet and futurenet.
     let is_mainnet = raw::network(spec).is_public();
     if is_mainnet && !set.lines().any(mentions_home_domain) {
         verdict.warn(

@@ -423,6 +423,7 @@ impl World {
     pub(super) fn edit_sets(&mut self, set: Keys) {
         for index in self.indices(|instance| instance.kind == Kind::Member && instance.written_set.is_some()) {
             self.instances[index].written_set = Some(set);
+            // Only record the time of the edit.
             self.edit(index, |_| {});
         }
     }

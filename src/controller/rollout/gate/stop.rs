@@ -94,6 +94,7 @@ impl<'a> Gate<'a> {
 }
 
 impl<'a> ListContext<'_, 'a> {
+    /// Builds a request to stop the validator's pod, for the gate to check.
     pub(super) fn stop<'s>(
         &'s self,
         validator: &'s Validator,
@@ -161,14 +162,14 @@ impl<'s, 'a> Stop<'s, 'a> {
         !self.is_eviction()
             && self
                 .user_managed
-                .is_some_and(|pod| pod.needs_repair() && !self.may_be_halted_by_a_change(pod))
+                .is_some_and(|pod| pod.needs_repair() && !self.may_be_halted_by_another_update(pod))
     }
 
     /// Returns `true` if the pod has no record of being up, and a validator of its group was updated after it started.
     ///
     /// Such a pod looks broken, but may be healthy. Recreating a StatefulSet around a running pod erases the record,
     /// and the other validator's update may then have cost the pod its quorum.
-    fn may_be_halted_by_a_change(&self, pod: UserManagedPod<'_>) -> bool {
+    fn may_be_halted_by_another_update(&self, pod: UserManagedPod<'_>) -> bool {
         let Some(started) = self.validator.pod.as_ref().and_then(|pod| pod.started) else {
             return false;
         };

@@ -230,6 +230,7 @@ fn adopt_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, Sta
 /// Uses the database unless it is known to be empty. If it is unreachable, stellar-core will report that itself.
 fn use_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, StartError> {
     if postgres.tables == Observation::Absent {
+        // This text completes the sentence "the volume has ...".
         let found = match facts.ledger_files.as_ref().present() {
             Some(files) => describe_locations(files),
             None => "been used before".to_owned(),
