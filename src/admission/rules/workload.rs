@@ -81,8 +81,9 @@ fn check_port_conflicts(set: ValidatorSet<'_>, core: Container<'_>, verdict: &mu
 /// Refuses several replicas if they certainly share a seed, and otherwise warns about them.
 fn check_replicas(object: &Json<'_>, set: ValidatorSet<'_>, verdict: &mut Verdict) {
     if let Some(replicas) = object["spec"]["replicas"].as_i64().filter(|count| *count > 1) {
-        let message =
-            format!("{replicas} pods of one validator run with one seed, which harms consensus: set replicas to 1");
+        let message = format!(
+            "{replicas} pods of one validator would run with one seed, which harms consensus: set replicas to 1"
+        );
         if set.has_one_seed() {
             verdict.error(FieldError::invalid("spec.replicas", message));
         } else {

@@ -133,10 +133,10 @@ pub enum PeersCommandError {
     #[error("the namespace has no validator named {names}: check the name, or use --namespace")]
     NoSuch { names: String },
     /// JSON output failed: a bug in this program.
-    #[error("the validators cannot be written as JSON")]
+    #[error("internal error: the validators cannot be written as JSON")]
     Json(#[from] serde_json::Error),
     /// YAML output failed: a bug in this program.
-    #[error("the validators cannot be written as YAML")]
+    #[error("internal error: the validators cannot be written as YAML")]
     Yaml(#[from] serde_saphyr::SerializeError),
     #[error("failed to write the output")]
     Write(#[from] io::Error),

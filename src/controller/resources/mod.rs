@@ -65,13 +65,13 @@ pub enum BuildError {
     #[error("{0}")]
     Refused(String),
     /// The parsed StellarNode cannot be serialized: a bug in this program.
-    #[error("failed to serialise the StellarNode as JSON")]
+    #[error("internal error: failed to serialise the StellarNode as JSON")]
     Json(#[from] serde_json::Error),
     /// The object has no name, namespace or uid, so it does not come from an API server.
     #[error("the StellarNode has no {0}")]
     NoMetadata(&'static str),
     /// The webhook's defaults do not fit the StatefulSet: a bug in this program.
-    #[error("failed to apply the webhook's defaults to the StatefulSet")]
+    #[error("internal error: failed to apply the webhook's defaults to the StatefulSet")]
     Defaults(#[from] json_patch::PatchError),
     /// stellar-core would refuse the config.
     #[error("failed to build the stellar-core config")]
