@@ -197,7 +197,7 @@ pub(super) fn quorum_problems(mut quorum: Table, core: &Table, home_domain: Opti
             problems.extend(keys::problems(key, value, CoreVersion::Listed));
         } else {
             problems.push(format!(
-                "{key} does not belong in quorumSet, which takes {}",
+                "{key} does not belong in quorumSet, which accepts only {}",
                 keys::QUORUM_KEYS.join(", ")
             ));
         }

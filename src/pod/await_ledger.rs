@@ -122,7 +122,7 @@ pub(crate) enum AwaitError {
     Backup(#[from] BackupError),
     #[error("the operator requested a restore, but this pod has no backup to restore from: delete this pod")]
     NoBackup,
-    #[error("the file in which container new-db describes the volume is missing or damaged: delete this pod")]
+    #[error("the file in which init container new-db describes the volume is missing or damaged: delete this pod")]
     NoHandover,
     #[error("failed to install the SIGTERM handler")]
     Signal(#[source] io::Error),

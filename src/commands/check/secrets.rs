@@ -87,7 +87,8 @@ pub(super) fn check_backup(node: &SourceObject<'_>, objects: &[SourceObject<'_>]
     let (valid, invalid): (Vec<_>, Vec<_>) = entries(secret).partition(|entry| is_key(entry.key));
     for Entry { key, .. } in invalid {
         let message = format!(
-            "key {key:?} of Secret {name}: use only letters, digits and -_. in a key, without `export` or spaces"
+            "key {key:?} of Secret {name}: use only letters, digits, hyphens, underscores and dots in a key, without \
+             `export` or spaces"
         );
         verdict.errors.push(FieldError::invalid(FIELD, message));
     }

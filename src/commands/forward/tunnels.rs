@@ -50,7 +50,7 @@ pub(super) enum ConnectError {
     Absent,
     #[error("the service has no ready pod: run `stellar-operator wait` to see why")]
     NotReady,
-    #[error("the service's pod is not responding")]
+    #[error("the service's pod is not responding through the port-forward")]
     Unresponsive,
     #[error(transparent)]
     Api(#[from] ApiError),

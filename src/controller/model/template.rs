@@ -97,7 +97,7 @@ pub fn reason(validator: &Validator) -> String {
     let workload = validator.workload.as_ref();
     if let Some(drift) = workload.and_then(|workload| workload.drift.as_ref()) {
         return format!(
-            "the StatefulSet was changed by another program, and the operator reverts these fields: {}",
+            "the StatefulSet was changed by another program, and the operator will revert these fields: {}",
             drift.fields
         );
     }
