@@ -95,7 +95,7 @@ fn lacks_stellar_node(object: &Json<'_>, context: &dyn Context) -> bool {
         return false;
     };
 
-    // `config` looks the StellarNode up by name, which a StatefulSet without an owner has in its instance label.
+    // Without an owner reference, `config` looks up the StellarNode that the StatefulSet's instance label names.
     set.owner().is_none() && set.config(context).is_none()
 }
 

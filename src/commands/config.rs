@@ -43,6 +43,7 @@ pub enum ShowError {
     Connection(#[from] ConnectionError),
     #[error("{kind} {node} cannot be read")]
     Api {
+        /// Names the object as a prefix of `node`, such as "the pod of".
         kind: &'static str,
         node: NodeId,
         source: Box<ApiError>,

@@ -69,8 +69,8 @@ pub(super) fn normal_form(address: &str) -> (String, u16) {
 /// domain, and stellar-core waits for that.
 pub(super) fn to_absolute(address: &str) -> String {
     let (host, port) = split_host_port(address);
-    let is_name = host.parse::<std::net::Ipv4Addr>().is_err() && !host.ends_with('.');
-    let dot = if is_name { "." } else { "" };
+    let is_relative_name = host.parse::<std::net::Ipv4Addr>().is_err() && !host.ends_with('.');
+    let dot = if is_relative_name { "." } else { "" };
     match port {
         Some(port) => format!("{host}{dot}:{port}"),
         None => format!("{host}{dot}"),

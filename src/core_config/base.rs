@@ -131,7 +131,9 @@ fn merge_and_check(
     if let Some(message) = archives::no_readable_archive_problem(&pod_config) {
         problems.push_for_field("spec.validatorConfig.history", message);
     }
-    problems.append(check_document(&pod_config, None, core_version));
+    // Only the pod has the seed, so the validator's public key is unknown here.
+    let own_key = None;
+    problems.append(check_document(&pod_config, own_key, core_version));
 
     Ok((base, problems))
 }

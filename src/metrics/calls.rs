@@ -13,7 +13,7 @@ use tower_service::Service;
 
 use super::Metrics;
 
-/// Every resource that the operator's RBAC rules cover.
+/// The resources that get their own label value.
 const RESOURCES: [&str; 17] = [
     "configmaps",
     "controllerrevisions",

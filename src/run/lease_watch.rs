@@ -136,7 +136,7 @@ impl LeaseWatch {
         &mut self,
         observed: &mut ObservedLease,
         identity: &str,
-        duration: Duration,
+        default_lease_duration: Duration,
         poll_interval: Duration,
     ) -> bool {
         let next_poll = Instant::now() + poll_interval;
@@ -154,7 +154,7 @@ impl LeaseWatch {
                     let spec = lease.spec.clone().unwrap_or_default();
                     self.newest = Some(lease);
                     observed.log_new_holder(&spec, identity);
-                    if observed.may_acquire(&spec, identity, duration, Instant::now()) {
+                    if observed.may_acquire(&spec, identity, default_lease_duration, Instant::now()) {
                         return false;
                     }
                 }

@@ -32,7 +32,7 @@ pub(crate) fn seeds(text: &str) -> impl Iterator<Item = Range<usize>> {
 fn next_seed(text: &str, mut start: usize) -> Option<Range<usize>> {
     let bytes = text.as_bytes();
     loop {
-        // Search the window backwards. In ordinary text its last byte is a separator, so the whole window is skipped.
+        // Skip past the window's last separator. In ordinary text that is usually its last byte, so search backwards.
         let window = bytes.get(start..start + MIN_WORD_LEN)?;
         if let Some(separator) = window.iter().rposition(|byte| is_separator(*byte)) {
             start += separator + 1;

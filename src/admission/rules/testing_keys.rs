@@ -61,7 +61,7 @@ fn refuse(expected: TestingKeys, actual: TestingKeys, verdict: &mut Verdict) {
 
 /// Refuses a change to the only started validator of a group.
 ///
-/// If other validators have started too, [`check`] applies instead. That rule allows a change to their values.
+/// If other validators have started too, [`check`] applies instead, which lets this validator change to match them.
 pub(in crate::admission) fn check_change(
     node: &Json<'_>,
     old: &Json<'_>,

@@ -25,8 +25,8 @@ pub(super) fn find_validator_entry<'a>(file: &ConfigFile, configs: &'a [ConfigFi
 ///
 /// With a fixed default name, a second import would replace the first validator.
 pub(super) fn default_name(file: &ConfigFile, entry: Option<&toml::Value>) -> String {
-    let listed = entry.and_then(|entry| string_field(entry, "NAME")).unwrap_or_default();
-    let words = listed
+    let listed_name = entry.and_then(|entry| string_field(entry, "NAME")).unwrap_or_default();
+    let words = listed_name
         .split(|character: char| !character.is_ascii_alphanumeric())
         .filter(|word| !word.is_empty());
     let name = words.collect::<Vec<_>>().join("-").to_ascii_lowercase();

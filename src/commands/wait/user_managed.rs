@@ -51,8 +51,8 @@ pub(super) async fn wait(
     out: &mut dyn Write,
 ) -> Result<(), WaitError> {
     let view_args = ViewArgs::from_connection(connection.clone());
-    // Do not warn about optional permissions.
-    let view = view_args.open(|_| false).await?;
+    let should_warn_of_missing_permission = |_kind| false;
+    let view = view_args.open(should_warn_of_missing_permission).await?;
     let mut progress = Progress::default();
 
     loop {

@@ -71,6 +71,7 @@ pub(super) fn is_group_unresponsive(observed: &Observed, plan: &Plan, slot: &Slo
     let (Some(reports), Some(pods)) = (&observed.quorum_reports, plan.rollout.poll_targets.get(&slot.group)) else {
         return false;
     };
+    // `Some(&None)` is a poll without a report, whereas `None` is a pod that has not been polled.
     pods.iter().all(|pod| reports.get(&pod.uid) == Some(&None))
 }
 

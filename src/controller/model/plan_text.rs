@@ -78,7 +78,8 @@ pub(crate) fn describe_risks(plan: &RecoveryPlan) -> Vec<String> {
     if plan.replaces_quorum_set {
         risks.push("The generated quorum set will contain only the remaining validators.".to_owned());
     }
-    if plan.original_runs {
+    let is_seed_running_elsewhere = plan.original_runs;
+    if is_seed_running_elsewhere {
         risks.push(
             "Another namespace runs a validator with the same seed as a validator in this plan. Stop the validator in \
              that namespace first, or the network will fork."
@@ -91,11 +92,12 @@ pub(crate) fn describe_risks(plan: &RecoveryPlan) -> Vec<String> {
 
 /// Returns a message if the quorum sets need validators that are not part of the plan.
 pub(crate) fn describe_missing_validators(plan: &RecoveryPlan) -> Option<String> {
-    if plan.lacks.is_empty() {
+    let missing_validators = &plan.lacks;
+    if missing_validators.is_empty() {
         return None;
     }
 
-    let names = plan.lacks.join(", ");
+    let names = missing_validators.join(", ");
     Some(format!(
         "The quorum sets cannot be met without {names}. Resume or create those validators, or remove them from \
          spec.validatorConfig.quorumSet of each validator."

@@ -84,8 +84,8 @@ pub(crate) enum NoUpstream {
     NotYet,
 }
 
-/// Returns `true` if the operator must derive an [`Upstream`] for the node: the node ingests a private network, and its
-/// spec omits the validators or the archives.
+/// Returns `true` for only those consumers that need an [`Upstream`]: the node ingests a private network, and its spec
+/// omits the validators or the archives.
 pub(crate) fn is_consumer(spec: &StellarNodeSpec) -> bool {
     let (captive_config, archives) = match (spec.node_type, &spec.horizon_config, &spec.soroban_config) {
         (NodeType::Horizon, Some(config), _) if config.enable_ingest => {

@@ -24,12 +24,13 @@ impl Writer {
         Self { client, events }
     }
 
-    /// Applies `writes`, stopping at the first permanent rejection of a write that is not marked `may_fail`.
+    /// Applies `writes` until one is rejected permanently, and returns the rejections. A write marked `may_fail` does
+    /// not stop the rest.
     ///
     /// Returns an error if the API server is unavailable or an object changed after it was read. The reconcile is then
     /// retried.
     pub(crate) async fn apply(&self, node: &NodeId, writes: &[Write]) -> Result<Answer, ApplyError> {
-        let mut outcome = Answer::default();
+        let mut rejections = Answer::default();
 
         for write in writes {
             match self.write(&node.namespace, write).await {
@@ -37,7 +38,7 @@ impl Writer {
                 Err(ApplyError::Api(ApiError::Refused(status))) if ApiError::is_final(status.code) => {
                     // Only a volume expansion is allowed to fail.
                     if write.may_fail {
-                        outcome.volume_refused = Some(status.message);
+                        rejections.volume_refused = Some(status.message);
                         continue;
                     }
 
@@ -49,14 +50,14 @@ impl Writer {
                         error = status.message,
                         "the API server rejected an object of the StellarNode; will retry later"
                     );
-                    outcome.refused = Some(status.message);
+                    rejections.refused = Some(status.message);
                     break;
                 }
                 Err(error) => return Err(error),
             }
         }
 
-        Ok(outcome)
+        Ok(rejections)
     }
 
     async fn write(&self, namespace: &str, write: &Write) -> Result<(), ApplyError> {

@@ -381,8 +381,8 @@ fn update_stateful_set(
     part: Part,
     settings: &Settings,
 ) -> Option<Write> {
-    // The volume may have been replaced while the validator was stopped. A new volume name in the template makes the
-    // next pod report its ledger before it starts.
+    // The volume may have been replaced while the validator was stopped. A new *volume name* (a token in the template,
+    // not the PVC's name) marks it as unverified, so that the next pod reports its ledger before it starts.
     let is_resuming = objects.replicas > 0 && !runs(stateful_set);
     if is_resuming && resources::awaits_ledger(&objects.stateful_set) {
         let volume_name = ledger::next_volume_name(node, stored.claim.as_ref(), Some(stateful_set));
@@ -486,11 +486,12 @@ fn spec_replicas(stateful_set: &StatefulSet) -> Option<i32> {
 ///
 /// A suspension is still honoured, so that the user can stop a validator whose spec a newer operator rejects.
 fn leave_running(node: &StellarNode, error: &BuildError, stored: &Stored) -> Decision {
+    let without_pods = || Decision::report(invalid(error, 0, 0));
     let Some(stateful_set) = stored.managed_stateful_set() else {
-        return Decision::report(invalid(error, 0, 0));
+        return without_pods();
     };
     let Ok(adoption) = adoption(node, stateful_set) else {
-        return Decision::report(invalid(error, 0, 0));
+        return without_pods();
     };
 
     let replicas = if node.spec.suspended {
@@ -514,12 +515,12 @@ fn leave_running(node: &StellarNode, error: &BuildError, stored: &Stored) -> Dec
 ///
 /// Returns `None` if the node is already the owner, and an error if something else is.
 fn adoption(node: &StellarNode, stateful_set: &StatefulSet) -> Result<Option<Write>, Obstacle> {
-    let metadata = resources::belonging(stateful_set, node).map_err(|owner| Obstacle::Owned {
+    let ownership = resources::belonging(stateful_set, node).map_err(|owner| Obstacle::Owned {
         object: format!("StatefulSet {}", stateful_set.name_any()),
         owner,
     })?;
 
-    Ok(metadata.map(|metadata| {
+    Ok(ownership.map(|metadata| {
         Write::metadata(metadata, labels::MANAGER_REPLICAS, stateful_set)
             .with_log("StatefulSet adopted; its pod template is kept until the validator gets a restart slot")
     }))

@@ -55,7 +55,7 @@ impl Reader {
     ///
     /// If a validator is about to start using a seed or a database, this locks them in `claims` and also returns the
     /// [`Start`] guard. Until the guard is dropped, no other reconcile starts a validator with the same seed or
-    /// database.
+    /// database. These locks are unrelated to `Stored::claim`, which is the node's PVC.
     pub(crate) async fn read<'a>(
         &self,
         node: &StellarNode,

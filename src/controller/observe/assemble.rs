@@ -152,6 +152,7 @@ impl Objects {
             {
                 validators.push(roster.insert(record));
             } else {
+                // A watcher, or a node whose network is still unknown.
                 roster.unlisted.push(record);
             }
         }

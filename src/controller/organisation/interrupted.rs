@@ -28,7 +28,8 @@ pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<
         return false;
     }
 
-    // On a private network, restarts are spaced only if a member runs elsewhere, such as in another cluster.
+    // Restarts are always spaced on a public network, but on a private one only if a member runs elsewhere, such as in
+    // another cluster.
     let needs_spacing = org_members
         .iter()
         .any(|member| member.is_remote() || !validator.network.is_private());

@@ -193,6 +193,7 @@ pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> b
 
 /// Returns `true` if the pod was told to restore a backup, and has neither finished nor failed.
 fn is_restoring(member: &Participant<'_>) -> bool {
+    // A pod has a `startup_ledger` from its volume report until its first vote.
     member.restore_target().is_some()
         && member.startup_ledger().is_some()
         && !member.is_serving()

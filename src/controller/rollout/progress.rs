@@ -17,7 +17,7 @@ use crate::controller::model::snapshot::{Cause, Pod, Slot, Snapshot, Validator, 
 use crate::controller::model::times::{is_credible, is_past, later};
 
 /// How long a past slot affects the order in which validators receive new slots.
-const RECENT: Duration = Duration::from_secs(3600);
+const SLOT_HISTORY_PERIOD: Duration = Duration::from_secs(3600);
 
 /// Returns `true` if the write that starts the slot's restart is visible on the StatefulSet or the pod.
 pub(crate) fn is_triggered(slot: &Slot, validator: &Validator) -> bool {
@@ -125,7 +125,7 @@ fn works_as_before(slot: &Slot, pod: &Pod, now: Timestamp, options: &Options) ->
     };
 
     // `voting_since` comes from the kubelet, whose clock may be hours off. `voted_for` is measured by this process,
-    // so clock skew cannot shorten the wait.
+    // so clock skew cannot shorten the wait. Nor can it stall the slot, as a time far in the future is ignored.
     let is_ready_by_local_clock = pod.voted_for.is_none_or(|duration| duration >= options.min_ready);
     is_ready_by_local_clock && (is_past(since, options.min_ready, now) || !is_credible(since, now))
 }
@@ -138,14 +138,14 @@ pub(crate) fn failed_recently(validator: &Validator, now: Timestamp) -> bool {
 /// Returns the start time of the slot that the validator recently returned unused, if any.
 pub(crate) fn recently_returned_slot(validator: &Validator, now: Timestamp) -> Option<Timestamp> {
     let given_back = validator.workload.as_ref().and_then(|workload| workload.given_back);
-    given_back.filter(|since| !is_past(*since, RECENT, now))
+    given_back.filter(|since| !is_past(*since, SLOT_HISTORY_PERIOD, now))
 }
 
 /// Filters the time of each namespace's last slot, dropping times that are old or implausibly far in the future.
 pub(crate) fn recently_served(served: &BTreeMap<String, Timestamp>, now: Timestamp) -> BTreeMap<String, Timestamp> {
     served
         .iter()
-        .filter(|(_, time)| is_credible(**time, now) && !is_past(**time, RECENT, now))
+        .filter(|(_, time)| is_credible(**time, now) && !is_past(**time, SLOT_HISTORY_PERIOD, now))
         .map(|(namespace, time)| (namespace.clone(), *time))
         .collect()
 }

@@ -71,8 +71,9 @@ impl Notice {
 /// The inputs that start a new cycle when they change.
 #[derive(Clone, PartialEq)]
 struct Triggers {
-    api_version: u64,
-    /// Each pod's state and the keys that it reports as missing.
+    /// The number of writes to the kinds that peer discovery watches.
+    api_writes: u64,
+    /// Each pod's state, and the keys of the validators whose votes it does not receive.
     sidecar_responses: Vec<(State, Option<Keys>)>,
     /// A counter that changes whenever an organisation's restart window, a range of ledgers, may open or close. `None`
     /// unless a restart is waiting for its window.
@@ -230,7 +231,7 @@ impl World {
         let awaits_window = holds.values().any(|hold| hold.check == WINDOW_CHECK);
 
         Triggers {
-            api_version: self.api.version(),
+            api_writes: self.api.version(),
             sidecar_responses: self
                 .processes
                 .values()
@@ -273,7 +274,8 @@ impl World {
             if !process.is_stellar_node {
                 identity_reports.insert(process.uid.clone(), self.identity_report(process));
             } else if process.serves {
-                let progress = if process.follows {
+                let is_closing_ledgers = process.follows;
+                let progress = if is_closing_ledgers {
                     LedgerProgress::Advancing
                 } else {
                     LedgerProgress::Stalled
@@ -356,7 +358,8 @@ impl World {
         let delay = if is_busy {
             0
         } else {
-            (self.now - self.changed).max(30_000)
+            let unchanged_for = self.now - self.changed;
+            unchanged_for.max(30_000)
         };
         let latest = time(self.now + delay);
 
@@ -421,7 +424,7 @@ impl World {
             Write::Guest(write) => self.write_user_managed(write),
             Write::Step(step) => self.execute_step(step, caches, observed, plan),
             // These writes belong to start permits and recovery, which this simulator does not cover.
-            Write::Order(_) | Write::Reminder(_) | Write::Recall(_) => panic!("no volume is doubted: {write:?}"),
+            Write::Order(_) | Write::Reminder(_) | Write::Recall(_) => panic!("unexpected recovery write: {write:?}"),
         }
     }
 

@@ -3,6 +3,8 @@
 //! The conditions follow the kstatus convention, on which Flux, Helm and the health script for Argo CD rely.
 //! `Reconciling` means that the operator is making progress, and `Stalled` that the user has to act. A node has at most
 //! one of the two. With neither, it is done once its `Ready` condition is true. docs/gitops.md lists all cases.
+//!
+//! A `Finding` is a condition that has been computed but not yet written.
 
 use jiff::Timestamp;
 

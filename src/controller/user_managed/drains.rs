@@ -62,12 +62,12 @@ impl DrainPlan {
     }
 }
 
-/// Plans the budgets. `evictions(list, limit)` returns how many evictions the gate allows in `list`, up to `limit`.
+/// Plans the budgets. `allowed_evictions(list, limit)` returns how many the gate allows in `list`, up to `limit`.
 pub(crate) fn plan(
     snapshot: &Snapshot,
     options: &Options,
     pods: &UserManagedPods<'_>,
-    mut evictions: impl FnMut(&ListId, u32) -> u32,
+    mut allowed_evictions: impl FnMut(&ListId, u32) -> u32,
 ) -> DrainPlan {
     let mut drains = DrainPlan::default();
     if options.no_disruption_budgets {
@@ -86,7 +86,7 @@ pub(crate) fn plan(
 
         let budget = Budget {
             pods: stellar_node_pods.count(id).saturating_add(covered_count),
-            evictions: evictions(id, 1),
+            evictions: allowed_evictions(id, 1),
             awaited: find_awaited_validator(list),
         };
         drains.budgets.insert((*id).clone(), budget);

@@ -152,14 +152,14 @@ pub(crate) fn plan(
             changes.annotations.insert(name, member.as_ref().map(to_text));
         }
 
-        let watch_label = label_unwatched_pod(validator, node);
-        let retry_at = if watch_label.is_some() || is_prompting_kubelet(node) {
+        let label_write = label_unwatched_pod(validator, node);
+        let retry_at = if label_write.is_some() || is_prompting_kubelet(node) {
             Some(later(snapshot.now, REMINDER_INTERVAL))
         } else {
             None
         };
         let pod_write =
-            watch_label.or_else(|| plan_pod_write(snapshot, validator, node, identity_report, &decisions.drains));
+            label_write.or_else(|| plan_pod_write(snapshot, validator, node, identity_report, &decisions.drains));
         plan.writes.extend(pod_write);
 
         let report = if node.is_validator() { reports.remove(id) } else { None };
@@ -258,6 +258,7 @@ fn plan_pod_write(
         }
     }
 
+    // This covers label edits too, because each of them also edits the `LABELLED` annotation.
     if annotations.is_empty() {
         return None;
     }

@@ -38,18 +38,20 @@ pub(super) fn index_of(name: &str) -> usize {
     usize::from(name.as_bytes()[name.len() - 1] - b'0')
 }
 
-fn spec_hash(set: Option<Keys>, version: u32) -> String {
-    format!("{}.{version}", set.unwrap_or_default().0)
+fn spec_hash(quorum_set: Option<Keys>, version: u32) -> String {
+    let Keys(key_mask) = quorum_set.unwrap_or_default();
+    format!("{key_mask}.{version}")
 }
 
 fn revision(template: &Template) -> String {
     let Template {
-        set,
+        set: quorum_set,
         version,
         volume,
         restarts,
     } = template;
-    format!("{}.{version}.{volume}.{restarts}", set.unwrap_or_default().0)
+    let Keys(key_mask) = quorum_set.unwrap_or_default();
+    format!("{key_mask}.{version}.{volume}.{restarts}")
 }
 
 impl World {
@@ -57,12 +59,16 @@ impl World {
     fn validator(&self, index: usize, node: &Node) -> Validator {
         let instance = &self.instances[index];
         let mut sample = samples::member(&name(index), &format!("10.0.0.{}", index + 1));
-        let set = instance.desired_set();
-        let rendered = node.pod.as_ref().and_then(|pod| pod.rendered);
-        let key = rendered.map(|(key, _)| key).or(node.public_key);
+        let desired_set = instance.desired_set();
+        // A pod reports its public key when it renders its config. Until then, the key in the status applies.
+        let key_and_render_time = node.pod.as_ref().and_then(|pod| pod.rendered);
+        let public_key = key_and_render_time.map(|(key, _)| key).or(node.public_key);
+        // The operator can evaluate a quorum set only once it knows the validator's own key.
+        let known_set = public_key.and(desired_set);
 
         let workload = node.template.as_ref().map(|template| Workload {
             replicas: node.replicas,
+            // A late StatefulSet controller has observed only the template that the pod already runs.
             observed: !self.faults.is_controller_late || instance.pod().is_some_and(|pod| pod.template == *template),
             update_revision: Some(revision(template)),
             spec_hash: Some(spec_hash(template.set, template.version)),
@@ -74,9 +80,8 @@ impl World {
         let pod = node
             .pod
             .as_ref()
-            .map(|pod| self.pod(node, pod, set, sample.pod.take().unwrap()));
-        // `made_quorum` describes a generated quorum set, and `present` is the set that is currently in the status.
-        let made_quorum = match instance.written_set {
+            .map(|pod| self.pod(node, pod, desired_set, sample.pod.take().unwrap()));
+        let generated_quorum = match instance.written_set {
             Some(_) => None,
             None => Some(MadeQuorum {
                 percent: PERCENT,
@@ -95,10 +100,10 @@ impl World {
             changed: Some(at(node.changed)),
             paused: self.faults.is_paused,
             approved: node.approved.clone(),
-            spec_hash: Some(spec_hash(set, node.version)),
-            quorum_set: key.and(set).map(|set| Arc::new(set.quorum_set())),
-            public_key: key.map(|key| key.to_string()),
-            made_quorum,
+            spec_hash: Some(spec_hash(desired_set, node.version)),
+            quorum_set: known_set.map(|set| Arc::new(set.quorum_set())),
+            public_key: public_key.map(|key| key.to_string()),
+            made_quorum: generated_quorum,
             workload,
             pod,
             ..sample
@@ -129,11 +134,19 @@ impl World {
 
     /// Converts a simulated pod into the planner's model, taking the remaining fields from `sample`.
     fn pod(&self, node: &Node, pod: &Pod, desired_set: Option<Keys>, sample: snapshot::Pod) -> snapshot::Pod {
-        let set = pod.core.map(|core| core.set).or(pod.template.set);
+        let pod_quorum_set = pod.core.map(|core| core.set).or(pod.template.set);
+        // Without a quorum set, the pod reports its public key and does not start stellar-core.
+        let only_reports_key = pod.template.set.is_none();
+        let rendered_at = match pod.rendered {
+            Some((_key, time)) if !only_reports_key => Some(at(time)),
+            _ => None,
+        };
+
         let is_crashing = node.bad_version == Some(pod.template.version);
+        let is_transient = !is_crashing;
         let blocked_reason = if is_crashing {
             Some(PodBlocked::CrashLoopBackOff)
-        } else if pod.template.set.is_none() {
+        } else if only_reports_key {
             Some(PodBlocked::AwaitsQuorumSet)
         } else {
             None
@@ -145,8 +158,8 @@ impl World {
             deleting: pod.is_frozen && (node.replicas == 0 || node.template.as_ref() != Some(&pod.template)),
             running: pod.core.is_some(),
             revision: Some(revision(&pod.template)),
-            has_older_quorum_set: set != desired_set,
-            rendered: pod.template.set.and(pod.rendered).map(|(_, time)| at(time)),
+            has_older_quorum_set: pod_quorum_set != desired_set,
+            rendered: rendered_at,
             started: pod.core.map(|core| at(core.started)),
             ready: pod.is_serving(self.now),
             voting_since: pod.voting_since.map(at),
@@ -154,8 +167,7 @@ impl World {
             blocked: blocked_reason.map(|reason| Blocked {
                 reason,
                 message: String::new(),
-                // Whether the problem is transient.
-                passes: !is_crashing,
+                passes: is_transient,
             }),
             ..sample
         }
@@ -216,7 +228,9 @@ impl World {
     /// Runs the planner. As in production, it sees PVCs only in the namespaces for which it requests them.
     pub(super) fn plan(&self) -> Plan {
         let mut observed = Observed::new(self.snapshot(), self.roster());
-        observed.record_responses(&self.live(), &BTreeMap::new(), &BTreeMap::new());
+        let maintenance_reports = BTreeMap::new();
+        let identity_reports = BTreeMap::new();
+        observed.record_responses(&self.live(), &maintenance_reports, &identity_reports);
         observed.consumers.extend(self.consumer());
 
         let namespaces = pvc_namespaces(&observed, &self.options).into_iter();
@@ -246,7 +260,7 @@ impl World {
     }
 
     /// Begins a write to a node. Returns `None` if the write fails, or if the node does not exist.
-    fn writable(&mut self, id: &NodeId) -> Option<&mut Node> {
+    fn begin_write(&mut self, id: &NodeId) -> Option<&mut Node> {
         // Scramble the counter, so that the same write does not fail in every cycle.
         let serial = self.next_serial();
         let fails = self
@@ -266,7 +280,7 @@ impl World {
 
     fn write_lists(&mut self, plan: &Plan) {
         for record in &plan.records {
-            if let Some(node) = self.writable(&record.node) {
+            if let Some(node) = self.begin_write(&record.node) {
                 node.member.clone_from(&record.member);
             }
         }
@@ -282,6 +296,7 @@ impl World {
         }
     }
 
+    /// Carries out the restart steps, and stores the Lease with its slots and the time each namespace was last served.
     fn write_slots(&mut self, plan: &Plan) {
         for slots in plan.slots.values() {
             for step in &slots.steps {
@@ -304,7 +319,9 @@ impl World {
         match step {
             Step::ApplyTemplate(slot) => self.apply_template(&slot.node, None),
             Step::Restart(slot) => {
-                let Some(node) = self.writable(&slot.node) else { return };
+                let Some(node) = self.begin_write(&slot.node) else {
+                    return;
+                };
                 let template = node.template.as_mut().unwrap();
                 template.restarts += 1;
                 if let Some(volume) = plan.recovery.lagging.get(&slot.node) {
@@ -316,8 +333,11 @@ impl World {
                     pod_uid: slot.pod_uid.clone(),
                 });
             }
+            // The slot is returned unused. Its start time identifies it.
             Step::GiveBack(slot) => {
-                let Some(node) = self.writable(&slot.node) else { return };
+                let Some(node) = self.begin_write(&slot.node) else {
+                    return;
+                };
                 node.given_back = Some(slot.since);
             }
             // The simulated StatefulSet controller replaces each outdated pod.
@@ -325,17 +345,18 @@ impl World {
         }
     }
 
+    /// Writes the template for the node's current spec. A new `volume` name makes the next pod's volume unverified.
     fn apply_template(&mut self, id: &NodeId, volume: Option<&str>) {
         let mut template = self.instances[index_of(&id.name)].desired_template();
         template.volume = volume.map_or(template.volume, str::to_owned);
-        if let Some(node) = self.writable(id) {
+        if let Some(node) = self.begin_write(id) {
             node.template = Some(template);
         }
     }
 
     fn write_starts(&mut self, plan: &Plan) {
         for issued in &plan.recovery.permits {
-            let pod = self.writable(&issued.node).and_then(|node| node.pod.as_mut());
+            let pod = self.begin_write(&issued.node).and_then(|node| node.pod.as_mut());
             if let Some(pod) = pod {
                 pod.start.permit = Some(issued.permit.clone());
             }
@@ -364,7 +385,7 @@ impl World {
 
         for (id, report) in plan.reports {
             let has_ledger = self.instances[index_of(&id.name)].tip() != GENESIS;
-            let Some(node) = self.writable(&id) else { continue };
+            let Some(node) = self.begin_write(&id) else { continue };
 
             // Remember whether the operator has had the chance to learn that this network is not new.
             let reveals_volume = node

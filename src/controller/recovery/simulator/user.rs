@@ -28,7 +28,9 @@ use crate::labels;
 pub(super) enum Task {
     /// Waits until the instances in this bit mask have stopped.
     AwaitStop(u64),
+    /// Replaces the PVCs with new ones, restored from snapshots.
     ReplaceClaims(Who),
+    /// Reverts the volumes to their snapshots in place.
     RollBack(Who),
     Recover,
     /// Waits until all active validators vote.
@@ -136,8 +138,8 @@ impl World {
                 Task::AwaitStop(_) | Task::AwaitVotes => return,
                 Task::ReplaceClaims(who) => self.for_selected(who, Self::restore),
                 Task::RollBack(who) => {
-                    let is_declared = self.tasks.contains(&Task::Recover);
-                    self.for_selected(who, |world, index| world.roll_back(index, is_declared));
+                    let will_run_recover = self.tasks.contains(&Task::Recover);
+                    self.for_selected(who, |world, index| world.roll_back(index, will_run_recover));
                 }
                 Task::Recover => self.run_recover(),
                 Task::Resume(who) => self.for_selected(who, Self::resume),
@@ -174,9 +176,10 @@ impl World {
                 .iter()
                 .filter_map(|node| node.recovery.as_ref())
                 .any(|status| status.may_close_ledgers);
+            let stops_voters = has_ready_pod || may_close_ledgers;
             self.is_recovering = true;
             for index in members {
-                self.request(index, has_ready_pod || may_close_ledgers);
+                self.request(index, stops_voters);
             }
         }
     }
@@ -190,6 +193,7 @@ impl World {
 
     /// Sets the annotation that requests a comparison, naming the validator's current pod.
     fn request(&mut self, index: usize, stops_voters: bool) {
+        // Any unique value can stand in for the time of the request.
         let time = self.uid("time");
         let Some(node) = &mut self.instances[index].node else {
             return;

@@ -170,6 +170,7 @@ pub(crate) struct Gate<'a> {
     pub(super) snapshot: &'a Snapshot,
     pub(super) options: &'a Options,
     pub(super) groups: &'a [Group<'a>],
+    /// Judges from the quorum sets in the specs whether a validator can be spared.
     pub(crate) quorums: Guard<'a>,
     pub(crate) user_managed: UserManagedPods<'a>,
     pub(super) organisations: OrganisationGuard<'a>,
@@ -213,7 +214,7 @@ impl<'a> Gate<'a> {
     /// Collects the nodes whose quorum reports decide whether a validator of `list` can be spared.
     fn find_observers(&self, list: &ListId, group: Option<&'a Group<'a>>) -> Observers<'a> {
         // Watchers are not in the peer list, but they receive votes and can report which are missing.
-        let mut non_voters: Vec<&Validator> = Vec::new();
+        let mut extra_observers: Vec<&Validator> = Vec::new();
         for record in &self.observed.roster.unlisted {
             let watcher = &*record.validator;
             if watcher.list != *list || group.is_some_and(|group| group.network != watcher.network) {
@@ -223,22 +224,29 @@ impl<'a> Gate<'a> {
                 && node.is_sidecar_running
                 && node.availability(watcher.pod.as_ref()).is_up()
             {
-                non_voters.push(watcher);
+                extra_observers.push(watcher);
             }
         }
 
         // While the sidecar is first rolled out, the first updated pod is the only source of reports. It therefore
         // observes even though the user has not confirmed its key yet.
         if let Some(user_managed) = self.user_managed.lists.get(list) {
-            let unverified = user_managed
+            let unconfirmed = user_managed
                 .pods
                 .iter()
                 .filter(|pod| pod.needs_repair() && pod.votes_with_unconfirmed_key());
-            non_voters.extend(unverified.map(|pod| pod.validator));
+            extra_observers.extend(unconfirmed.map(|pod| pod.validator));
         }
 
-        let deleted = record::deleted_keys(self.observed, list);
-        Observers::new(self.observed, self.snapshot, self.options, group, &non_voters, &deleted)
+        let deleted_keys = record::deleted_keys(self.observed, list);
+        Observers::new(
+            self.observed,
+            self.snapshot,
+            self.options,
+            group,
+            &extra_observers,
+            &deleted_keys,
+        )
     }
 
     /// Returns what blocks the validator's restart, or `None` if it may restart now.

@@ -45,8 +45,9 @@ impl<'a> Planner<'a, '_> {
             let min_ready = self.options.min_ready;
             let voted_for = pod.and_then(|pod| pod.voted_for).unwrap_or(min_ready);
             let remaining = min_ready.saturating_sub(voted_for);
-            let is_back = remaining.is_zero() && (is_past(since, min_ready, now) || !is_credible(since, now));
-            if is_back && self.are_votes_confirmed(slot, validator) {
+            let has_passed_min_ready =
+                remaining.is_zero() && (is_past(since, min_ready, now) || !is_credible(since, now));
+            if has_passed_min_ready && self.are_votes_confirmed(slot, validator) {
                 return None;
             }
 
@@ -68,7 +69,7 @@ impl<'a> Planner<'a, '_> {
     /// Returns `true` if the holder should give up its slot so that another pod in the peer list can be repaired.
     ///
     /// A *repair* replaces a broken pod whose template has been corrected, and the holder may lack a quorum until then.
-    /// Releasing the slot is safe, because voters still have to wait for the holder to be up.
+    /// Releasing the slot is safe, because a voting validator still cannot restart until the holder is up.
     fn yields_to_repair(&mut self, holder: UserManagedPod<'_>) -> bool {
         let Some(list) = self.gate.user_managed.lists.get(&holder.validator.list) else {
             return false;
