@@ -158,7 +158,8 @@ fn allow_unchecked(request: &Request<'_>) -> Response {
         Vec::new()
     } else {
         vec![format!(
-            "stellar-operator has no rules for {} {:?}: remove this kind from the operator's webhook configuration",
+            "stellar-operator has no rules for {} in API group {:?}: remove this kind from the operator's webhook \
+             configuration",
             request.kind.kind, request.kind.group
         )]
     };

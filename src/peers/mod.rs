@@ -207,7 +207,7 @@ impl PeerList {
                 // The member is kept, and `Self::new` removes its invalid fields.
                 Ok(record) if record.port != 0 => {
                     members.push(record);
-                    "the address of the entry"
+                    "the address or history port of the entry"
                 }
                 Ok(_) | Err(_) => "the entry",
             };
