@@ -32,6 +32,8 @@ pub const VOLUME: &str = "volume";
 pub(crate) const COMMANDS: &str = "commands";
 /// Name of the archive through which the `history` sidecar serves the archives of all other members.
 const PEERS: &str = "peers";
+/// Name of the archive that a recovery catches up from, which has the network's newest ledgers.
+const CATCH_UP_SOURCE: &str = "newest";
 
 /// The maximum number of per-member archives in a config.
 const MAX_MEMBER_ARCHIVES: usize = 16;
@@ -71,12 +73,12 @@ pub(super) const IN_POD: GroupArchives<'static> = GroupArchives {
     cluster_domain: "cluster.local",
 };
 
-/// Returns where a validator publishes its history.
+/// Returns the validator's `history.publish` mode, or the default mode if the spec has none.
 ///
 /// Without a `history` field, a validator on a private network publishes to its volume unless the user has configured a
 /// readable archive. Any other validator publishes nowhere.
 pub fn publishes(config: &ValidatorConfig, network: &Network) -> Publish {
-    publish_mode(config, network, || has_readable_archive(&user_archive_settings(config)))
+    configured_or_default_mode(config, network, || has_readable_archive(&user_archive_settings(config)))
 }
 
 /// Returns where a validator publishes, and the warnings about the archives in its `quorumSet`.
@@ -85,11 +87,15 @@ pub fn publishes(config: &ValidatorConfig, network: &Network) -> Publish {
 pub(crate) fn examine_archives(config: &ValidatorConfig, network: &Network) -> (Publish, Vec<String>) {
     let settings = user_archive_settings(config);
     let warnings: Problems = pitfalls::validator_archive_warnings(&settings).collect();
-    let publish = publish_mode(config, network, || has_readable_archive(&settings));
+    let publish = configured_or_default_mode(config, network, || has_readable_archive(&settings));
     (publish, warnings.into_vec())
 }
 
-fn publish_mode(config: &ValidatorConfig, network: &Network, has_user_archive: impl Fn() -> bool) -> Publish {
+fn configured_or_default_mode(
+    config: &ValidatorConfig,
+    network: &Network,
+    has_user_archive: impl Fn() -> bool,
+) -> Publish {
     match &config.history {
         Some(history) => history.publish,
         None if network.is_private() && !has_user_archive() => Publish::Volume,
@@ -97,7 +103,9 @@ fn publish_mode(config: &ValidatorConfig, network: &Network, has_user_archive: i
     }
 }
 
-/// Returns the names of the archives that a validator publishes to. Each needs `stellar-core new-hist` once.
+/// Returns the names of all archives that a validator writes to, including the archive on its volume.
+///
+/// Each needs `stellar-core new-hist` once.
 pub fn published(config: &ValidatorConfig, network: &Network) -> Vec<String> {
     let mut names = match publishes(config, network) {
         Publish::Volume => vec![VOLUME.to_owned()],
@@ -115,6 +123,8 @@ pub fn published(config: &ValidatorConfig, network: &Network) -> Vec<String> {
 }
 
 /// Returns the name and commands of each archive that the user has set up for publishing, in `history` or `coreConfig`.
+///
+/// This is `external_archives` for a spec, so it omits the operator's archive on the volume.
 pub(crate) fn writable_archives(
     history: Option<&HistoryConfig>,
     core_config: Option<&str>,
@@ -143,7 +153,7 @@ pub(super) fn has_volume_archive(config: &Table) -> bool {
     config.get(HISTORY).and_then(|archives| archives.get(VOLUME)) == Some(&volume_archive(IN_POD.dir))
 }
 
-/// Returns the name and commands of each archive that a config publishes to, except for the archive on the volume.
+/// Returns the name and commands of each writable archive in a parsed config, except for the archive on the volume.
 pub(super) fn external_archives(config: &Table) -> impl Iterator<Item = (String, HistoryCommands)> {
     let external = archive_tables(config).filter(|(name, _)| {
         // The name alone is not enough, because a user's archive may also be called `volume`.
@@ -264,8 +274,12 @@ pub(crate) fn sidecar_url() -> String {
 /// release, which redirects each request to a member. A second redirect is refused, because that member could aim it at
 /// stellar-core's command port, where a GET request can ban peers or arm upgrades.
 pub(super) fn sidecar_archive() -> (String, Value) {
-    let options_and_url = format!("-L --max-redirs 1 {}", sidecar_url());
-    (PEERS.to_owned(), in_cluster_archive(&options_and_url))
+    let get = format!(
+        "{} -L --max-redirs 1 {}/{{0}} -o {{1}}",
+        in_cluster_curl(),
+        sidecar_url()
+    );
+    (PEERS.to_owned(), archive(&[("get", get)]))
 }
 
 /// Makes stellar-core catch up from the archive of one member.
@@ -305,7 +319,7 @@ pub(super) fn catch_up_from_external(config: &mut Table, name: &str, keep_publis
 fn replace_read_only_archives(config: &mut Table, source: Value) {
     if let Some(Value::Table(archives)) = config.get_mut(HISTORY) {
         archives.retain(|_, archive| archive.get("put").is_some());
-        archives.insert("newest".to_owned(), source);
+        archives.insert(CATCH_UP_SOURCE.to_owned(), source);
     }
 }
 
@@ -532,8 +546,13 @@ pub(crate) fn member_host(NodeId { namespace, name }: &NodeId, domain: &str) -> 
     Some(format!("{}.svc.{domain}.", labels::pod_host(name, namespace)))
 }
 
+/// Returns the start of a command that downloads from a pod.
+fn in_cluster_curl() -> String {
+    format!("curl -sf --connect-timeout 3 {CURL_STALL_TIMEOUT}")
+}
+
 fn in_cluster_archive(url: &str) -> Value {
-    let get = format!("curl -sf --connect-timeout 3 {CURL_STALL_TIMEOUT} {url}/{{0}} -o {{1}}");
+    let get = format!("{} {url}/{{0}} -o {{1}}", in_cluster_curl());
     archive(&[("get", get)])
 }
 

@@ -17,7 +17,7 @@ use crate::crd::Network;
 use crate::labels;
 
 /// History archives of SDF, from stellar/go `network/main.go`.
-const PUBLIC_ARCHIVES: [&str; 3] = [
+const MAINNET_ARCHIVES: [&str; 3] = [
     "https://history.stellar.org/prd/core-live/core_live_001",
     "https://history.stellar.org/prd/core-live/core_live_002",
     "https://history.stellar.org/prd/core-live/core_live_003",
@@ -186,10 +186,9 @@ pub(crate) fn captive_peer_port(text: &str) -> u16 {
         .unwrap_or_else(crate::crd::default_peer_port)
 }
 
-/// Returns the problems in `VALIDATORS` and `HOME_DOMAINS`.
+/// Returns the quorum problems that make a config invalid.
 ///
-/// The problems of a `QUORUM_SET` without `VALIDATORS` are left out, because they are only
-/// [warnings](captive_warnings).
+/// If the config has a `QUORUM_SET` but no `VALIDATORS`, that set's problems are only [warnings](captive_warnings).
 fn validator_list_problems(config: &Table) -> Vec<String> {
     let mut config = config.clone();
     if !config.contains_key("VALIDATORS") {
@@ -306,7 +305,7 @@ pub fn unlisted_keys(text: &str) -> Vec<String> {
 pub fn history_archives(network: &Network) -> &'static [&'static str] {
     let is_mainnet = network.is_public();
     if is_mainnet {
-        &PUBLIC_ARCHIVES
+        &MAINNET_ARCHIVES
     } else if network.is_testnet() {
         &TESTNET_ARCHIVES
     } else if network.is_futurenet() {

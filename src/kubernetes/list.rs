@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::api::{ApiError, PART, deadline};
 
-/// Lists the selected objects and passes each page to `on_page`.
+/// Lists the selected objects in pages of up to `PART` objects, and passes each page to `on_page`.
 ///
 /// Tenants control the number and size of the objects, so the whole list may not fit in memory.
 pub async fn list_in_parts<K>(api: &Api<K>, params: ListParams, mut on_page: impl FnMut(Vec<K>)) -> Result<(), ApiError>

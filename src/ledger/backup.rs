@@ -36,8 +36,8 @@ pub(crate) enum BackupContents {
     Holds {
         /// The last ledger of the newest complete checkpoint.
         ledger: Ledger,
-        /// Seconds until the next checkpoint is overdue, or 0 if it already is. An overdue checkpoint shows that no
-        /// validator is uploading to this backup any more.
+        /// Seconds until the backup is *at rest*, or 0 if it already is. A backup is at rest once its next checkpoint
+        /// is overdue, which shows that no validator is uploading to it any more.
         rests_in: u64,
     },
     /// The backup belongs to another network, or has diverged from the volume.
@@ -61,10 +61,13 @@ impl BackupContents {
 }
 
 /// The progress of a pod's uploads, or of its restore.
+///
+/// A restore first downloads the backup into the history archive on the volume (`fetched`). stellar-core then replays
+/// that archive into its database (`replayed`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Progress {
-    /// The newest ledger on the volume that the pod has verified in the backup, or 0 if there is none.
+    /// The newest ledger that the pod has verified to be both in the volume's archive and in the backup, or 0 if none.
     pub(crate) ledger: u32,
     /// The ledger from which the backup has every checkpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -74,8 +77,8 @@ pub(crate) struct Progress {
     /// The bytes that a restore has downloaded. Set only by the `await-ledger` container, before `health` takes over.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fetched: Option<u64>,
-    /// The ledger that stellar-core has reached while it is replaying a downloaded backup, or is otherwise behind the
-    /// `ledger` field. Set only by the `health` container.
+    /// The last ledger in stellar-core's database, while stellar-core is not voting and has yet to reach `ledger`. Set
+    /// only by the `health` container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replayed: Option<u32>,
     /// Why the last upload failed, if it did.

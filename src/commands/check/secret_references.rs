@@ -129,10 +129,10 @@ impl<'a> SecretIndex<'a> {
         // On a public network, all clusters of an organisation share one ID, and the user may have the Secrets of only
         // some clusters. So a Secret counts only if this node uses it, or if no node does.
         let has_unused_secret = self.unused.iter().any(|secret| has_same_network_id(secret, node));
-        let has_secret_of_cluster = self
+        let has_secret_used_by_node = self
             .network_secrets(node)
             .any(|secret| references(node).iter().any(|(_, name)| *name == secret.name()));
-        has_unused_secret || has_secret_of_cluster
+        has_unused_secret || has_secret_used_by_node
     }
 }
 

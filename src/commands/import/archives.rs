@@ -123,8 +123,8 @@ fn move_local_archives(config: &mut Table, node: &mut ImportedNode) {
             commands.retain(|_, command| command.as_str() != Some(""));
         }
 
-        let write_directory = lost_directory(string_field(&archive, "put"), "/{1}", node);
-        let read_directory = lost_directory(string_field(&archive, "get"), "/{0}", node);
+        let write_directory = directory_missing_from_new_pod(string_field(&archive, "put"), "/{1}", node);
+        let read_directory = directory_missing_from_new_pod(string_field(&archive, "get"), "/{0}", node);
         if let Some(path) = write_directory {
             local_archives += 1;
             if local_archives == 1 {
@@ -147,11 +147,13 @@ fn move_local_archives(config: &mut Table, node: &mut ImportedNode) {
 }
 
 /// Returns the local directory that a command uses, unless the new pod mounts that directory too.
-fn lost_directory(command: Option<&str>, suffix: &str, node: &ImportedNode) -> Option<String> {
+fn directory_missing_from_new_pod(command: Option<&str>, suffix: &str, node: &ImportedNode) -> Option<String> {
     local_directory(command?, suffix).filter(|path| !node.new_pod_has_path(path))
 }
 
-/// Returns the directory before `suffix` if the command is a local copy: `/a` for `cp /a/{0} {1}` and `/{0}`.
+/// Returns the directory that precedes `suffix` in a local copy command.
+///
+/// For example, `cp /a/{0} {1}` with the suffix `/{0}` gives `/a`.
 fn local_directory(command: &str, suffix: &str) -> Option<String> {
     let mut words = command.split_ascii_whitespace();
     let is_copy = matches!(words.next()?.rsplit('/').next()?, "cp" | "install" | "rsync");

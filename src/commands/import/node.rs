@@ -60,7 +60,7 @@ pub(super) enum SecretKind {
     Seed,
     Database,
     Archive,
-    /// Values of any form, each in a file of its own.
+    /// Scripts and variables that contain a password, and other values that each need a file of their own.
     Files,
 }
 

@@ -95,7 +95,7 @@ fn describe_damaged_file(node: &NodeId, path: &str, is_restoring: bool) -> Strin
     } else {
         format!("{path} is missing or damaged both in the backup and in this validator's archive")
     };
-    let advice = if !is_restoring && let Some(command) = packing_command(node, path) {
+    let advice = if !is_restoring && let Some(command) = rebuild_bucket_command(node, path) {
         format!("Rebuild the file from the data volume with `{command}`")
     } else {
         "Run `stellar-operator backup verify` to see what can be restored".to_owned()
@@ -109,7 +109,7 @@ fn describe_damaged_file(node: &NodeId, path: &str, is_restoring: bool) -> Strin
 /// A bucket is a file of ledger entries, named by its hash. stellar-core never publishes a bucket twice
 /// (`StateSnapshot.cpp`), but keeps an uncompressed copy of each current bucket, which the command compresses again.
 /// `path` comes from the pod and is untrusted, so only a validated hash goes into the command.
-fn packing_command(node: &NodeId, path: &str) -> Option<String> {
+fn rebuild_bucket_command(node: &NodeId, path: &str) -> Option<String> {
     let (_, hash) = path.strip_suffix(".xdr.gz")?.rsplit_once("/bucket-")?;
     if hash.len() != 64 || !hash.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return None;

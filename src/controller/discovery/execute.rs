@@ -42,7 +42,7 @@ use crate::peers::NodeId;
 use crate::util::error_chain;
 use crate::util::retry::Failures;
 
-/// How long the other writes wait for the membership records to be written.
+/// How long the other writes wait for the membership records (annotations on the StatefulSets) to be written.
 const RECORDS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The client, caches and configuration that the discovery loop runs with.
@@ -138,9 +138,9 @@ impl Execution<'_> {
             Write::Budget(step) => self.write_budget(step).boxed(),
             Write::Step(step) => self.run_rollout_step(step).boxed(),
             Write::Slots(network, slots) => self.write_slots(network, slots).boxed(),
-            Write::Order(permit) => self.write_start_permit(permit).boxed(),
+            Write::Order(start_permit) => self.write_start_permit(start_permit).boxed(),
             Write::Reminder(node) => self.remind_pod(node).boxed(),
-            Write::Guest(write) => self.patch_user_managed(write).boxed(),
+            Write::Guest(patch) => self.patch_user_managed(patch).boxed(),
             Write::Veto(write) => self.write_veto(write).boxed(),
             Write::Recall(stop) => self.stop_for_inspection(stop).boxed(),
         }
@@ -155,8 +155,8 @@ impl Execution<'_> {
     async fn write_peer_list(&self, write: &ListWrite) {
         let ListId { namespace, name } = &write.id;
         let config_map = format!("{namespace}/{name}");
-        let seen = self.observed.snapshot.list(&write.id);
-        let result = apply::list(&self.executor.client, write, seen, Some(&self.executor.settings)).await;
+        let stored = self.observed.snapshot.list(&write.id);
+        let result = apply::list(&self.executor.client, write, stored, Some(&self.executor.settings)).await;
 
         let metrics = &self.executor.config.metrics;
         if let Err(error) = result {
@@ -243,20 +243,20 @@ impl Execution<'_> {
     }
 
     async fn write_slots(&self, network: &str, write: &PlannedSlots) {
-        let seen = self.observed.snapshot.slots.get(network);
+        let stored = self.observed.snapshot.slots.get(network);
         let Executor { client, config, .. } = self.executor;
         let record = self.plan.rollout.records.get(network);
 
-        match apply::write_slots_with_record(client, &config.own_namespace, network, seen, write, record).await {
-            Ok(()) => log_slot_changes(seen.map_or(&[], |lease| &lease.slots), &write.slots),
+        match apply::write_slots_with_record(client, &config.own_namespace, network, stored, write, record).await {
+            Ok(()) => log_slot_changes(stored.map_or(&[], |lease| &lease.slots), &write.slots),
             Err(error) => {
                 let lease = labels::slots_lease_name(network);
-                let lines = if seen.is_some() {
+                let log_lines = if stored.is_some() {
                     &lines::SLOTS
                 } else {
                     &lines::FIRST_SLOTS
                 };
-                write_failures::log(self.failures, &error, Subject::Lease(&lease), lines);
+                write_failures::log(self.failures, &error, Subject::Lease(&lease), log_lines);
             }
         }
     }

@@ -138,7 +138,8 @@ fn validator_target(
 
     let pod = validator.pod.as_ref()?;
     let is_stopping = pod.started.is_some() && (pod.deleting || !validator.is_wanted());
-    if !pod.ready && !is_stopping {
+    let serves_peer_port = pod.ready;
+    if !serves_peer_port && !is_stopping {
         return None;
     }
 

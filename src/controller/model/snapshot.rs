@@ -177,8 +177,8 @@ impl Validator {
         let workload = self.workload.as_ref()?;
         let (refused_at, blocked) = workload.refused.as_ref()?;
 
-        // The API server's refusal to create the pod is read from an Event, which outlives its cause. If the validator
-        // has had a running pod since, the refusal is obsolete. Event timestamps have a resolution of one second.
+        // The refusal to create the pod is read from an Event, which outlives its cause. For a member, it counts only
+        // if it came after the member lost its last pod. Event timestamps have a resolution of one second.
         if let Some(member) = &workload.member {
             let pod_lost_at = member.lost?;
             if refused_at.as_second() < pod_lost_at.as_second() {
@@ -383,6 +383,7 @@ pub struct SlotLease {
 #[serde(rename_all = "camelCase")]
 pub struct Slot {
     pub node: NodeId,
+    /// The holder's `Validator::uid`.
     pub uid: String,
     pub group: ListId,
     /// When the slot was granted.

@@ -38,8 +38,8 @@ pub(crate) enum LedgerProgress {
     Stalled,
     /// The ledger number changed recently, or the pod has not been observed for long enough to call it stalled.
     Advancing,
-    /// The pod has closed ledgers while all the pods of its group that now wait for a start permit were already
-    /// waiting. This shows that the network runs without those pods.
+    /// The pod has closed ledgers since the last of its group's waiting pods began to wait for a start permit. This
+    /// shows that the network runs without those pods.
     AdvancedSinceWait,
 }
 

@@ -50,6 +50,7 @@ impl LostMachines {
         }
 
         let now = observed.snapshot.now;
+        // Include the user-managed nodes that are on no peer list, such as watchers.
         let unlisted = observed.roster.unlisted.iter().map(|record| &record.validator);
         for validator in observed.snapshot.validators.iter().chain(unlisted) {
             if let Some(pod) = validator.pod.as_ref().and_then(|pod| suspects.get(pod.uid.as_str())) {
@@ -88,6 +89,7 @@ impl LostMachines {
         }
     }
 
+    /// Records the symptom of a pod that passed `is_suspect`, or else the time at which to check it again.
     fn check(&mut self, node: &NodeId, suspect: &Pod, now: Timestamp) {
         let Some(machine) = extra_fields::machine_name(suspect) else {
             return;
@@ -101,6 +103,7 @@ impl LostMachines {
                 self.next_check = Some(self.next_check.unwrap_or(overdue_at).min(overdue_at));
                 return;
             }
+            // Every remaining suspect was marked unready, whether or not it is terminating.
             _ => "was marked not Ready by Kubernetes, although its containers were last reported ready",
         };
 

@@ -49,7 +49,7 @@ pub(super) struct RecoveryGroup<'a> {
     /// The peer list of the local validators.
     pub(super) list: &'a ListId,
     pub(super) network: &'a Network,
-    /// The local StellarNodes. Only these are written to, and only they can confirm a plan (rule R10).
+    /// The local StellarNodes. Other namespaces are untrusted, so only these are written to or can confirm a plan.
     pub(super) validators: &'a [&'a Validator],
     /// All validators of joined namespaces.
     remote: &'a [&'a Validator],
@@ -388,8 +388,8 @@ impl<'a> RecoveryGroup<'a> {
         }
 
         let volume = match member.start {
-            // A pod of format 3 may lose its report, but its template counts as up to date. The suffix forces its
-            // replacement.
+            // A pod from an older release (format 3) may lose its report, but its template counts as up to date. Adding
+            // a suffix to the volume name changes the template, and so replaces the pod.
             Some(start) if !member.is_running() && start.is_legacy => format!("{}.4", start.volume_name),
             // The pod has not started, so it is replaced only to apply the current spec.
             Some(start) if !member.is_running() => start.volume_name.clone(),

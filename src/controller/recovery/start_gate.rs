@@ -55,6 +55,7 @@ pub(super) fn issue_permits<'a>(
             group.starting_peers()
         }
     });
+    // A pod that is far behind the local voters' lowest ledger catches up from an archive before it starts.
     let network_ledger = group
         .voting()
         .filter(|member| member.validator.list == *group.list)
@@ -68,7 +69,7 @@ pub(super) fn issue_permits<'a>(
     for member in waiting {
         let role = match basis {
             StartBasis::Voters(_) if !archives::allow_join(group, member) => None,
-            StartBasis::Voters(_) if predates_markers(member) => Some(Role::Start),
+            StartBasis::Voters(_) if has_trusted_legacy_volume(member) => Some(Role::Start),
             StartBasis::Voters(voters) => role_for_join(group, member, voters, another_is_joining),
             StartBasis::Genesis => Some(Role::Start),
             StartBasis::Plan(plan) if plan.is_lossless || plan.is_confirmed => role_in_plan(group, member, plan),
@@ -116,8 +117,8 @@ fn role_for_join<'a>(
 
     // Unproven Ready pods also count as voting if they satisfy the set without the waiting validators.
     //
-    // A written set may need a new validator that has never voted, so that validator may count itself as Ready. Only one
-    // at a time may do so, because several new validators could be all that two quorums have in common.
+    // A written set may be unsatisfiable without a validator that has never voted, so that validator may count itself
+    // as Ready. Only one at a time may do so: two quorums that share only such validators could fork.
     let counts_itself = is_new_validator(member) && (!another_is_joining || !Clause::OneNewcomer.applies());
     let ready_pods_satisfy_set = is_satisfied(set, |key| {
         voters.is_ready(key) || (counts_itself && member.key() == Some(key))
@@ -126,14 +127,14 @@ fn role_for_join<'a>(
         voters.is_proven(key) || (ready_pods_satisfy_set && voters.is_ready(key))
     });
 
+    // The network could split if some validators form a quorum alone, while this validator's set does not need them.
     let independent_quorum = split::independent_quorum(group, member);
     let is_safe = has_voter_in_every_slice && independent_quorum.is_empty();
     if is_safe || (voters.has_proven_voter() && !Clause::VoterInEachSlice.applies()) {
         return Some(Role::Start);
     }
 
-    // Follow a proven voter from the validator's own set. If some validators form a quorum that is independent of this
-    // validator, prefer one of those.
+    // Follow a proven voter from the validator's own set, preferably one from the independent quorum.
     let trusted_keys = set.keys();
     let source = independent_quorum
         .into_iter()
@@ -165,7 +166,7 @@ fn role_in_plan(group: &RecoveryGroup<'_>, member: &Participant<'_>, plan: &Plan
     }
 }
 
-/// Returns the role of a follower of `source`. `halted_at` is the source's ledger, unless it is still closing ledgers.
+/// Returns the role of a follower of `source`. `halted_at` is the source's last ledger, or `None` if it is voting.
 fn follow(source: &Participant<'_>, halted_at: Option<u32>) -> Option<Role> {
     let backup_ledger = source.backup().and_then(BackupContents::ledger);
     Some(Role::Follow(Source {
@@ -188,7 +189,7 @@ fn is_new_validator(member: &Participant<'_>) -> bool {
 ///
 /// The validator still has its record of having voted, which a suspension would have cleared, and no comparison has
 /// stopped it. Its volume can therefore be trusted.
-fn predates_markers(member: &Participant<'_>) -> bool {
+fn has_trusted_legacy_volume(member: &Participant<'_>) -> bool {
     let Some(report) = member.volume_report() else {
         return false;
     };

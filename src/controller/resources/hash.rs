@@ -185,7 +185,7 @@ fn normalise_validator(config: &mut ValidatorConfig) {
     config.known_peers.sort();
     config.known_peers.dedup();
 
-    // The flag only decides whether the URLs are used.
+    // `enable_history_archive` only decides whether the URLs are used, so hash the URLs in use instead of the flag.
     if !config.enable_history_archive {
         config.history_archive_urls.clear();
     }

@@ -119,7 +119,7 @@ pub(crate) fn wait_if_not_serving(validator: &Validator) -> Option<Wait> {
     ))
 }
 
-/// Blocks a switch to a generated quorum set until that set exists. The new pod could only report its key and wait.
+/// Blocks a switch to a generated quorum set until that set exists, because a new pod cannot vote without the set.
 pub(crate) fn wait_for_generated_quorum(validator: &Validator) -> Option<Wait> {
     // `made_quorum` is set if the spec requests a generated set.
     let generated_set = &validator.made_quorum.as_ref()?.present;
@@ -129,7 +129,9 @@ pub(crate) fn wait_for_generated_quorum(validator: &Validator) -> Option<Wait> {
     Some(Wait::For("waiting for the group's quorum set to be generated".into()))
 }
 
-/// Blocks the restart if the existing StatefulSet cannot be updated to match the spec. The slot would never end.
+/// Blocks the restart if the existing StatefulSet cannot be updated to match the spec.
+///
+/// Otherwise the validator would get a slot, and keep it while waiting for a new pod that never comes.
 pub(crate) fn wait_if_not_convertible(workload: &Workload) -> Option<Wait> {
     if workload.convertible {
         return None;

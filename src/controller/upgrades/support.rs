@@ -8,7 +8,8 @@
 //! 2. The release has been seen to work: every node that should run is Ready with its current spec, and no validator is
 //!    restarting.
 //!
-//! The second precondition applies only to a protocol above the [`Baseline`], so ordinary restarts change no vote.
+//! A node that fails the second precondition is *unproven*. It delays only a protocol above the [`Baseline`], the
+//! protocol that the network has already reached, so ordinary restarts change no vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +26,7 @@ use crate::util::text::truncate;
 const MAX_NAMED_NODES: usize = 5;
 const MAX_QUOTED_TAG_LENGTH: usize = 40;
 
+// Clauses that follow a node's name in "protocol 23 waits for {node}, ...".
 const NOT_READY: &str = "which is not Ready: repair or suspend that node, or revert the version change";
 const OUTDATED: &str = "whose pods have yet to be replaced: if the rollout does not complete, fix or revert its spec";
 const SLOTS_UNREADABLE: &str =
@@ -100,10 +102,11 @@ impl ProtocolSupport {
     /// Returns the protocol to vote for now, or `None` if the vote has to wait.
     pub(super) fn allowed_protocol(&self, desired: Protocol) -> Option<u32> {
         let protocol = self.supported_by_all(desired)?;
-        if !self.awaits_proof(protocol) {
+        if !self.waits_for_unproven_nodes(protocol) {
             return Some(protocol);
         }
 
+        // Until every node is proven, `Newest` means the protocol that the network already has.
         match (desired, self.baseline) {
             (Protocol::Newest, Baseline::Protocol(current)) => Some(current),
             _ => None,
@@ -121,7 +124,7 @@ impl ProtocolSupport {
         }
 
         let blockers = match self.supported_by_all(desired) {
-            Some(protocol) if self.awaits_proof(protocol) => self.describe_unproven_nodes(),
+            Some(protocol) if self.waits_for_unproven_nodes(protocol) => self.describe_unproven_nodes(),
             _ => self.describe_nodes_below(target),
         };
         if blockers.is_empty() {
@@ -151,7 +154,7 @@ impl ProtocolSupport {
         }
     }
 
-    fn awaits_proof(&self, protocol: u32) -> bool {
+    fn waits_for_unproven_nodes(&self, protocol: u32) -> bool {
         !self.unproven.is_empty() && !self.baseline.covers(protocol)
     }
 

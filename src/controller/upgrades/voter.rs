@@ -154,8 +154,8 @@ impl Voter<'_> {
             .protocol_version
             .and_then(|desired| self.support.describe_wait(desired, ledger_protocol));
 
-        // With a blocked port, a lone validator's restart erases every trace of its vote. The vote then waits again,
-        // but may well have passed, so the reason stays the same.
+        // If the operator cannot reach the sidecar, it learns of a vote only from the pod's annotation, which a restart
+        // erases. A lone validator's vote then seems to wait again, although it may have passed. Keep `NotReported`.
         let may_have_passed =
             self.support.is_ledger_protocol_unknown() && self.stored_condition(UpgradedReason::NotReported).is_some();
         if parameters.protocol_version.is_none()

@@ -78,7 +78,8 @@ pub(super) fn requested_restart(
 /// The gate would treat the validator as not voting, and grant it a slot whatever the state of the others.
 fn wait_if_voting_unknown(validator: &Validator) -> Option<Wait> {
     let pod = validator.pod.as_ref()?;
-    if pod.started.is_none() || pod.ready {
+    let serves_peer_port = pod.ready;
+    if pod.started.is_none() || serves_peer_port {
         return None;
     }
     Some(Wait::For(
@@ -241,6 +242,7 @@ fn undelivered_list_need(
     let hash = link_hash(validator);
     // A peer list's version is the time of its last change.
     let undelivered_since = status.since.max(group.list.version);
+    // Allow time for the kubelet to mount the new list, and then for stellar-core to connect to its members.
     let timeout = options.propagation + options.live_wait;
     let wait = if is_past(undelivered_since, timeout, snapshot.now) {
         wait_for_user(snapshot, options, validator, node, &hash)

@@ -55,7 +55,7 @@ fn query_value(host: &Host, query: &str) -> Observation<String> {
     }
 }
 
-/// Counts the tables, which are `Absent` in an empty database. Returns `None` if the image has no `psql`.
+/// Counts the tables. Returns `Absent` if there are none, `Unknown` if the query fails, and `None` without `psql`.
 pub(super) fn count_tables(host: &Host) -> Option<Observation<u32>> {
     let query = "SELECT count(*) FROM pg_tables WHERE schemaname = ANY (current_schemas(false))";
     match run_sql(host, Operation::Read, query).map(|text| text.parse()) {

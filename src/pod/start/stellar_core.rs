@@ -1,4 +1,6 @@
 //! Runs the stellar-core subcommands that prepare or inspect a volume, such as `new-db`, `catchup` and `offline-info`.
+//!
+//! An inspection returns an `Observation`: `Present`, `Absent`, or `Unknown` if the inspection itself failed.
 
 use std::io;
 use std::process::{Command, Stdio};

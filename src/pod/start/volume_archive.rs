@@ -31,6 +31,7 @@ fn needs_initialisation(
     begun_marker: &Observation,
     network: &Network,
 ) -> Result<bool, StartError> {
+    // Fail if the file could not be read. `None` means that it is missing or empty.
     let Some(bytes) = root_state.require_known()? else {
         return Ok(true);
     };

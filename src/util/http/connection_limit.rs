@@ -74,12 +74,12 @@ impl ConnectionLimit {
         table.open.insert(id, connection);
         drop(table);
 
-        let inner = Inner {
+        let registration = Registration {
             limit: self.clone(),
             id,
             client,
         };
-        (Permit(Arc::new(inner)), closed)
+        (Permit(Arc::new(registration)), closed)
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {
@@ -141,10 +141,10 @@ fn client_key(client: IpAddr) -> IpAddr {
 
 /// Counts one connection against the limit until the last clone is dropped.
 #[derive(Clone, Debug)]
-pub struct Permit(Arc<Inner>);
+pub struct Permit(Arc<Registration>);
 
 #[derive(Debug)]
-struct Inner {
+struct Registration {
     limit: ConnectionLimit,
     id: u64,
     client: IpAddr,
@@ -175,7 +175,7 @@ impl Permit {
     }
 }
 
-impl Drop for Inner {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.limit.lock().open.remove(&self.id);
     }

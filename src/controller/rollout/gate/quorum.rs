@@ -34,7 +34,7 @@ use crate::util::text::plain;
 
 /// Refuses a restart that the quorum sets in the specs cannot spare.
 ///
-/// If those sets are not all known, every member that is not voting counts towards `--max-unavailable` instead.
+/// If those sets are not all known, the restart waits while `--max-unavailable` validators are down or not voting.
 pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if stop.may_restore_voting() {
         return None;
@@ -48,10 +48,11 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
         Verdict::Allow | Verdict::Unknown => {}
     }
 
-    let active = stop.active_slots();
-    let not_voting = members_not_voting(gate.snapshot, gate.options, group, stop.validator, &active);
+    let active_slots = stop.active_slots();
+    let not_voting = members_not_voting(gate.snapshot, gate.options, group, stop.validator, &active_slots);
     let first = not_voting.first()?;
-    let down_count = not_voting.len() + one_at_a_time::unavailable(stop).len() + active.len();
+    let down_without_slot = one_at_a_time::unavailable(stop);
+    let down_count = not_voting.len() + down_without_slot.len() + active_slots.len();
     if down_count < stop.max_unavailable() {
         return None;
     }
@@ -197,7 +198,7 @@ pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Returns `true` if stopping the pod may remove a vote. The observers' reports take precedence over the pod's status.
 fn costs_a_vote(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> bool {
-    // Repairs and reconnections restart a pod that is not voting, apart from the repair of a voter.
+    // Reconnections and repairs stop a pod that is not voting, unless a repaired pod votes with an unconfirmed key.
     if (stop.is_repair() && !stop.is_repair_of_a_voter()) || stop.is_reconnecting() {
         return false;
     }
@@ -347,18 +348,18 @@ impl<'a> Stop<'_, 'a> {
             return true;
         }
 
-        // The pod is down, so its restart costs no vote. If it went down while its update was already pending, however,
-        // that update may have broken other validators and cost this pod its quorum. Another pod must first show that
-        // it works.
+        // The pod is down, so its restart costs no vote. But if its update was already pending when it went down, that
+        // update may have broken other validators and cost this pod its quorum. Another pod must then first show that
+        // the update works.
         let went_down_with_update_pending = self.validator.is_outdated() && pod.has_same_revisions_as_when_up();
         went_down_with_update_pending
             && !self
                 .other_user_managed_pods()
-                .any(|other| self.proves_the_template(pod, other))
+                .any(|other| self.shows_that_update_works(pod, other))
     }
 
     /// Returns `true` if `other` has been up long enough with the update that `pod` is waiting for.
-    fn proves_the_template(&self, pod: UserManagedPod<'_>, other: &UserManagedPod<'_>) -> bool {
+    fn shows_that_update_works(&self, pod: UserManagedPod<'_>, other: &UserManagedPod<'_>) -> bool {
         let Some(since) = other.availability.up_since() else {
             return false;
         };

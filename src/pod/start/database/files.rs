@@ -55,8 +55,8 @@ impl Database {
 
     /// Returns the content of the marker file that is written before `new-db` runs.
     ///
-    /// The content is the SQLite path if that differs from the default, and otherwise empty. If the user configures
-    /// another path after an interrupted `new-db`, the old marker then does not make that database look half created.
+    /// The marker says that a database may be half created, so it must not apply to another database that the user
+    /// configures later. It therefore contains the SQLite path, and is empty for the default path or PostgreSQL.
     pub(super) fn marker_text(&self) -> &str {
         self.path().filter(|path| *path != DATABASE_FILE).unwrap_or_default()
     }
