@@ -25,7 +25,7 @@ const ENV_FILE: &str = "secrets/backup.env";
 /// The size limit for an env file, which is the same as for a Secret.
 const MAX_ENV_FILE_BYTES: usize = 1024 * 1024;
 
-/// How many files are named among those whose hash could not be checked. If stellar-core changes its file format, every
+/// The maximum number of files to list as not compared with their hash. If stellar-core changes its file format, every
 /// checkpoint has such files.
 const MAX_UNVERIFIED_LISTED: usize = 8;
 
@@ -183,7 +183,7 @@ fn parse_env_file(file: impl io::Read) -> io::Result<Settings> {
     Ok(Settings::new(variables))
 }
 
-/// Runs `work`, and periodically prints how much of `source` it has read.
+/// Runs `work`, and periodically prints how much of `source` it has read, along with `current_ledger` if it sets that.
 async fn with_progress<T>(
     mut work: impl Future<Output = T> + Unpin,
     source: &Archive,

@@ -19,7 +19,7 @@ use tracing::debug;
 
 use super::api::{deadline, is_watch_forbidden, watch_config};
 
-/// The maximum time to sleep without a change. Waking after this time only guards against bugs and lost events.
+/// The longest that a control loop should sleep without a change. Waking then only guards against bugs and lost events.
 pub const LONGEST_REST: Duration = Duration::from_secs(600);
 
 /// The delay before a failed list request is retried.

@@ -32,7 +32,8 @@ impl Quantity {
 
     /// Returns `true` if the quantity is positive but below 1Mi. For a size, that suggests a missing unit or `m` for `Mi`.
     pub(crate) fn is_tiny(self) -> bool {
-        (1..NANO << 20).contains(&self.0)
+        let one_mebibyte = NANO << 20;
+        (1..one_mebibyte).contains(&self.0)
     }
 
     /// Returns the number of whole units, such as bytes, saturating at `u64::MAX`.

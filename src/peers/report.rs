@@ -6,8 +6,9 @@
 //! FORMAT LENGTH VIEW VERSION PEERS PUBLIC_KEY
 //! ```
 //!
-//! `LENGTH` is the size of the whole message, which reveals a truncation by the kubelet. `PEERS` is `=` followed by a
-//! short hash of each peer. A missing value is written as `-`. Later releases may append more words.
+//! `LENGTH` is the size of the whole message, which reveals a truncation by the kubelet. `VIEW` is one hash of all the
+//! other members, and `VERSION` is the peer list's timestamp. `PEERS` is `=` followed by a short hash of each peer. A
+//! missing value is written as `-`. Later releases may append more words.
 
 use jiff::Timestamp;
 
@@ -18,7 +19,7 @@ const REPORT_FORMAT: &str = "1";
 /// The size limit of a report. The kubelet divides 12,288 bytes among all containers of a pod, and silently truncates
 /// messages that exceed their share.
 pub const REPORT_LIMIT: usize = 1024;
-/// The longest message that the kubelet keeps for any container (`MaxContainerTerminationMessageLength`).
+/// The size limit when reading, which is the kubelet's maximum (`MaxContainerTerminationMessageLength`).
 const MESSAGE_LIMIT: usize = 4096;
 /// The length of a peer's hash, in hexadecimal characters.
 const PEER_HASH_LENGTH: usize = 8;
@@ -96,7 +97,7 @@ impl Report {
     ///
     /// The operator does not restart a pod because of such a message.
     pub fn parse(message: &str) -> Option<Self> {
-        let mut words = words(message)?;
+        let mut words = body_words(message)?;
         let view = words.next()?;
         let version = words.next()?;
         let peers = words.next()?;
@@ -136,7 +137,8 @@ fn parse_peer_hashes(text: &str) -> Option<Vec<String>> {
 
 /// Returns the public key in a termination message, or `None` if the message is invalid or predates that field.
 pub fn reported_public_key(message: &str) -> Option<&str> {
-    let key = words(message)?.nth(3)?;
+    // The key follows `VIEW`, `VERSION` and `PEERS`.
+    let key = body_words(message)?.nth(3)?;
     let is_key = key.len() == KEY_LENGTH
         && key
             .bytes()
@@ -149,7 +151,7 @@ fn is_hex(text: &str) -> bool {
 }
 
 /// Checks the format and the length of a message, and returns the words that follow them.
-fn words(message: &str) -> Option<impl Iterator<Item = &str>> {
+fn body_words(message: &str) -> Option<impl Iterator<Item = &str>> {
     if message.len() > MESSAGE_LIMIT {
         return None;
     }

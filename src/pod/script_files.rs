@@ -1,4 +1,4 @@
-//! Lets `await-ledger` work in pods whose template was written by an older release of the operator.
+//! Lets the `await-ledger` init container, which waits for the start permit, work in an older release's pod template.
 //!
 //! The containers of a validator's pod normally communicate through one JSON file, the [`Handover`]. Older pod
 //! templates (formats 3 to 5) start stellar-core from shell scripts, which use several plain files instead. A

@@ -109,7 +109,10 @@ impl Certificate {
     pub fn until_changes(&self, now: Timestamp) -> [SignedDuration; 3] {
         let age = now.duration_since(self.issued);
         let life = self.expires.duration_since(self.issued);
-        [-age - BACKDATE, life / 3 * 2 - age, life - age]
+        let until_valid = -age - BACKDATE;
+        let until_old = life / 3 * 2 - age;
+        let until_expiry = life - age;
+        [until_valid, until_old, until_expiry]
     }
 
     fn block(&self) -> Result<Pem, CertificateError> {

@@ -9,7 +9,8 @@ use super::plan::Policy;
 
 /// Returns how long the result of [`plan`](super::plan::plan) will stay the same if only time passes.
 ///
-/// `trusted_since` is the time at which the current CA bundle was first seen in the webhook configurations.
+/// `material` is the content of the certificate Secret. `trusted_since` is the time at which the current CA bundle was
+/// first seen in the webhook configurations. The next CA may sign once `policy.settle` has passed since then.
 pub fn until_due(material: &Material, policy: &Policy, trusted_since: Option<Timestamp>, now: Timestamp) -> Duration {
     let certificates = material.authorities().chain([&material.leaf.certificate]);
     let until_certificate_changes = certificates.flat_map(|certificate| certificate.until_changes(now));

@@ -10,10 +10,10 @@
 //! - `settings` reads and validates the labels and annotations.
 //! - `template` makes and removes the additions.
 //! - `hold` forces the `OnDelete` strategy on a protected StatefulSet, so that only the operator replaces its pods.
-//!   Such a StatefulSet is *held*.
+//!   Such a StatefulSet is *held*, which is unrelated to the gate's hold on a restart.
 //!
 //! Throughout, `object` is the StatefulSet in the request and `old` is the stored StatefulSet. Both are read-only, so
-//! the webhook edits a copy, `set`, and derives the patch from that copy.
+//! the webhook edits a copy, `set`, and derives the patch from that copy. `old_set` is `old` without its additions.
 
 mod hold;
 #[cfg(test)]
@@ -80,6 +80,7 @@ pub(crate) fn without_additions(object: Value) -> Value {
 /// Fails if the patch would replace a pod and lose its ledger. The validating webhook cannot check that, because it
 /// cannot tell whether the user or the patch changed the template.
 pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sidecar) -> Result<Mutation, FieldError> {
+    // These two copies keep their additions, and are never edited.
     let requested = copy_relevant_fields(object)?;
     let stored = old.and_then(|old| copy_relevant_fields(old).ok());
     let previous_additions = old.and_then(read_record);
@@ -208,8 +209,9 @@ impl Change<'_> {
             return Ok(());
         };
 
-        // Validation only warns about a replica count that is already stored. Refuse that count if several pods were
-        // allowed until now, because the extra pods would stop and their replacements would be refused.
+        // The validating webhook only warns about an invalid replica count that is already stored. If the stored
+        // StatefulSet could run several pods, refuse the count here: the new template would stop the extra pods, and
+        // the operator's ValidatingAdmissionPolicy would refuse their replacements.
         let previously_allowed_several_pods = self.previous.is_none_or(|previous| previous.distinct_seeds);
         if self.desired.is_some() && previously_allowed_several_pods {
             check_replicas(self.object)?;

@@ -30,11 +30,12 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
 
     // The Service of a Horizon or RPC node is named after that node, so it can collide with this validator's Service.
     let service = labels::headless_service_name(name);
+    let consumer_name = &service;
     if context
-        .node(namespace, &service)
+        .node(namespace, consumer_name)
         .is_some_and(|node| node.spec.node_type != NodeType::Validator)
     {
-        verdict.error(service_name_in_use(&service, &service));
+        verdict.error(service_name_in_use(&service, consumer_name));
     }
 
     let mut other_networks = Vec::new();

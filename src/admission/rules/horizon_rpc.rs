@@ -35,7 +35,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
 
     check_core_url(node, block, context, verdict);
     check_captive_core(spec, block, verdict);
-    check_group(node, block, context, verdict);
+    check_validators_network(node, block, context, verdict);
     if runs_captive_core(spec) {
         check_captive_port(spec, verdict);
         check_mainnet_resources(spec, verdict);
@@ -95,6 +95,7 @@ fn check_mainnet_resources(spec: &Json<'_>, verdict: &mut Verdict) {
         return;
     }
 
+    // Appending `B` gives the recommendation in prose, and appending `i` a Kubernetes quantity that is large enough.
     let disk = if spec["nodeType"] == "Horizon" { "100G" } else { "350G" };
     if spec["storage"].is_object() && !storage::uses_empty_dir(spec) {
         let size = parse_quantity(&spec["storage"]["size"]).or_else(|| Quantity::parse(&StorageConfig::default().size));
@@ -178,7 +179,7 @@ fn check_rpc(spec: &Json<'_>, verdict: &mut Verdict) {
     if !config["enablePreflight"].is_null() {
         verdict.warn(
             "spec.sorobanConfig.enablePreflight: Stellar RPC always simulates transactions, so this field has \
-                   no effect: remove it",
+             no effect: remove it",
         );
     }
 
@@ -288,7 +289,7 @@ fn find_validator(context: &dyn Context, namespace: &str, predicate: impl Fn(&st
 }
 
 /// Returns `true` if the operator fills in the node's quorum set or archives from the validators in its namespace.
-fn follows_group(spec: &Json<'_>, block: &str) -> bool {
+fn depends_on_local_validators(spec: &Json<'_>, block: &str) -> bool {
     if !runs_captive_core(spec) || !raw::network(spec).is_private() {
         return false;
     }
@@ -309,9 +310,9 @@ fn follows_group(spec: &Json<'_>, block: &str) -> bool {
 ///
 /// There is no warning if the validators may still be created. That is the case in a namespace without validators, and
 /// for manifests from `stellar-operator init`, whose validators kubectl applies after this node.
-fn check_group(node: &Json<'_>, block: &str, context: &dyn Context, verdict: &mut Verdict) {
+fn check_validators_network(node: &Json<'_>, block: &str, context: &dyn Context, verdict: &mut Verdict) {
     let is_from_init = !node["spec"]["podAnnotations"][labels::NETWORK_ID].is_null();
-    if !follows_group(&node["spec"], block) || is_from_init {
+    if !depends_on_local_validators(&node["spec"], block) || is_from_init {
         return;
     }
 
@@ -365,7 +366,10 @@ fn check_captive_core(spec: &Json<'_>, block: &str, verdict: &mut Verdict) {
     let mut warnings = core_config::key_warnings(text, unknown_version);
     warnings.extend(core_config::unlisted_keys(text));
     warnings.extend(core_config::pitfalls::captive_archive_warnings(text));
-    warnings.extend(core_config::captive_warnings(text, follows_group(spec, block)));
+    warnings.extend(core_config::captive_warnings(
+        text,
+        depends_on_local_validators(spec, block),
+    ));
     for warning in warnings {
         verdict.warn(format!("spec.{block}.captiveCoreConfig: {warning}"));
     }

@@ -31,8 +31,8 @@ fn findings(report: &Report) -> Vec<String> {
 
     lines.extend(report.errors.iter().map(|error| format!("error: {error}")));
     lines.extend(report.warnings.iter().map(|warning| format!("warning: {warning}")));
-    if let Some(tolerance) = &report.tolerance {
-        lines.push(tolerance.to_string());
+    if let Some(quorum_fault_tolerance) = &report.tolerance {
+        lines.push(quorum_fault_tolerance.to_string());
     }
     lines
 }

@@ -2,6 +2,7 @@
 //!
 //! The seed and the database connection move to Secrets. Keys that have a field of their own move to that field, and
 //! quorum settings move to `quorumSet`. Keys that the operator manages are dropped, and the rest goes to `coreConfig`.
+//! A value that the config does not supply becomes the placeholder `FILL_IN`, which the user has to replace.
 
 use serde_json::{Value, json};
 use toml::Table;
@@ -66,8 +67,8 @@ pub(super) fn convert(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), 
 
 /// Remembers where each field came from, so that a later validation error can point at the user's config.
 fn record_source_lines(file: &ConfigFile, node: &mut ImportedNode) {
-    let converted_keys = [("HISTORY", "history"), ("NODE_SEED", "seedSecretRef")];
-    for (key, field) in COPIED_KEYS.into_iter().chain(converted_keys) {
+    let other_mapped_keys = [("HISTORY", "history"), ("NODE_SEED", "seedSecretRef")];
+    for (key, field) in COPIED_KEYS.into_iter().chain(other_mapped_keys) {
         if let Some(line) = imported::find_line(&file.input.text, key, None) {
             node.source_lines
                 .insert(format!("spec.validatorConfig.{field}"), file.input.lines_before + line);
@@ -182,12 +183,9 @@ fn convert_seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) 
             // already has the name `self`, the public key is used instead.
             if let Some(name) = name.filter(|name| *name != "self") {
                 // A name always ends a quoted string, as in `NAME="self"` or `"G... self"`.
-                let is_taken = core_config::write(config).contains("self\"");
-                core_config::substitute(
-                    config,
-                    &format!("${name}"),
-                    if is_taken { seed.public_key() } else { "$self" },
-                );
+                let is_self_taken = core_config::write(config).contains("self\"");
+                let replacement = if is_self_taken { seed.public_key() } else { "$self" };
+                core_config::substitute(config, &format!("${name}"), replacement);
             }
 
             node.public_key = Some(seed.public_key().to_owned());
@@ -196,10 +194,8 @@ fn convert_seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) 
     };
 
     node.set_validator_field("seedSecretRef", &reference["name"]);
-    node.set_validator_field(
-        "seedSecretKey",
-        Some(&reference["key"]).filter(|key| **key != labels::SEED_KEY),
-    );
+    let non_default_key = Some(&reference["key"]).filter(|key| **key != labels::SEED_KEY);
+    node.set_validator_field("seedSecretKey", non_default_key);
     Ok(())
 }
 
@@ -226,9 +222,9 @@ fn find_mounted_secret(path: &str, node: &ImportedNode) -> Option<Value> {
     Some(json!({ "name": volume["secret"].get("secretName")?, "key": key }))
 }
 
-/// Checks that the quorum settings are valid for a validator. An imported watcher becomes a validator too.
+/// Completes the quorum settings and checks that they suit a validator. An imported watcher becomes a validator too.
 fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
-    // A Stellar-K8s manifest may contain only a part of the config.
+    // A manifest for the Stellar-K8s operator may contain only a part of the config.
     let is_complete_config = !matches!(node.origin, Origin::StellarK8s);
     let is_watcher = is_complete_config && config.get("NODE_IS_VALIDATOR") != Some(&true.into());
     let has_home_domain = file.text("NODE_HOME_DOMAIN").is_some();
@@ -403,6 +399,7 @@ fn sqlite_files(path: &str) -> Vec<String> {
 
 /// Returns the libpq connection string, with a placeholder for the host if that was local to the old machine or pod.
 fn replace_local_host(keywords: &str, node: &mut ImportedNode) -> String {
+    // The service file format has one `keyword=value` per line, which `connection_value` can search.
     let settings = postgres::service_file(keywords).unwrap_or_default();
     let host_key = if connection_value(&settings, "hostaddr").is_some() {
         "hostaddr"

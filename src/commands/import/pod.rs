@@ -35,8 +35,8 @@ pub(super) fn remove_unsupported_settings(node: &mut ImportedNode) {
         }
     }
 
-    if let Some(spec) = crd::schema().and_then(|root| root.properties?.remove("spec")) {
-        for field in schema::remove_unknown(&spec, &mut node.spec, "spec") {
+    if let Some(spec_schema) = crd::schema().and_then(|root| root.properties?.remove("spec")) {
+        for field in schema::remove_unknown(&spec_schema, &mut node.spec, "spec") {
             node.record_dropped(field, "this operator has no such feature");
         }
     }

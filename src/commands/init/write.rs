@@ -57,9 +57,10 @@ pub(crate) fn new_directory(root: &Path, files: &[(String, String)]) -> Result<(
     }
 
     // The ignore rules are written first, so that git never sees a secret.
-    for secrets in directories.iter().filter(|directory| directory.ends_with(SECRETS)) {
-        let secrets = root.join(secrets);
-        ignore_in_clones(&secrets.with_file_name(".gitignore"))?;
+    for directory in directories.iter().filter(|directory| directory.ends_with(SECRETS)) {
+        let secrets = root.join(directory);
+        let parent_gitignore = secrets.with_file_name(".gitignore");
+        ignore_in_clones(&parent_gitignore)?;
         ignore_here(&secrets)?;
     }
 

@@ -34,11 +34,12 @@ pub(super) fn exclude_unsynced_namespaces(plan: &mut Plan, snapshot: &Snapshot, 
         user_managed,
         upgrades,
         reports,
+        // These three take effect only through `reports` and `budgets`.
         problems: _,
-        views: _,
-        // These two take effect only through `reports` and `budgets`.
         organisations: _,
         strict_budgets: _,
+        // These three are not writes.
+        views: _,
         group_metrics: _,
         wake: _,
     } = plan;

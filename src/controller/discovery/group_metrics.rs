@@ -25,7 +25,7 @@ pub fn of_group(
     // A validator with several reasons to restart is counted once, under the first.
     let mut pending = BTreeMap::new();
     for validator in &group.validators {
-        if let Some(need) = needs.get(&validator.id).and_then(|needs| needs.first()) {
+        if let Some(need) = needs.get(&validator.id).and_then(|reasons| reasons.first()) {
             *pending.entry(need.cause.as_str()).or_default() += 1;
         }
     }
@@ -41,7 +41,7 @@ pub fn of_group(
     let is_lease_unreadable = snapshot.slots.get(network).is_some_and(|lease| !lease.readable);
     let has_stalled_restart = slots
         .get(network)
-        .is_some_and(|slots| slots.stalled.keys().any(|list| group.includes(list)));
+        .is_some_and(|slot_plan| slot_plan.stalled.keys().any(|list| group.includes(list)));
 
     GroupMetrics {
         namespace: group.id.namespace.clone(),

@@ -3,9 +3,11 @@
 //! Most writes are independent and run concurrently, so that a slow or failed write does not delay the others. There
 //! are two exceptions:
 //!
-//! - Membership records go first. If a new validator were added to the peer list before its record was stored, a crash
-//!   in between could drop it from the list again. The wait is limited, so one slow StatefulSet cannot block every list.
-//! - A network's restart steps go before the update of its Lease, so that the next slot holder sees their effect.
+//! - Membership records (the annotations that mark a StatefulSet's validator as a member) go first. If a new validator
+//!   were added to the peer list before its record was stored, a crash in between could drop it from the list again.
+//!   The wait is limited, so one slow StatefulSet cannot block every list.
+//! - A network's restart steps go before the update of the Lease that stores its slots, so that the next slot holder
+//!   sees their effect.
 
 use std::future::ready;
 
@@ -101,8 +103,8 @@ fn write_steps_then_lease<'a, 'w>(network: &'a str, plan: &'a SlotPlan, write: W
     }
 
     Box::pin(async {
-        for write in writes {
-            write.await;
+        for pending_write in writes {
+            pending_write.await;
         }
     })
 }

@@ -38,6 +38,8 @@ const RESIZE_HINT: &str = "raise spec.storage.size";
 const UPGRADE_HINT: &str = "raise spec.version";
 
 /// Returns the problems of each node that has any.
+///
+/// `polled` has no entry for a pod that has not been polled yet, and has `None` for a pod that did not respond.
 pub(super) fn find<'a>(
     targets: impl IntoIterator<Item = &'a DiagnosticsTarget> + Clone,
     polled: &DiagnosticsByPod,

@@ -11,7 +11,9 @@ use k8s_openapi::api::core::v1::EnvVar;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
-use super::{Exclusive, ExclusiveResource, Holder, configured_resource, secret_of, secret_reference};
+use super::{
+    Exclusive, ExclusiveResource, Holder, configured_resource, secret_of as seed_secret_reference, secret_reference,
+};
 use crate::controller::resources;
 use crate::core_config::pod_paths;
 use crate::crd::{GuardedNode, Network, SecretKeyRef, SeedSource, StellarNode};
@@ -21,7 +23,7 @@ use crate::labels;
 /// Maximum length of a label or annotation value to keep in memory. The longest expected value is a 64-character hash.
 const MAX_VALUE_LENGTH: usize = 256;
 
-/// The existing StatefulSets and pods that may be using a seed or a database.
+/// The StatefulSets and pods that are present in the cluster and may be using a seed or a database.
 #[derive(Clone, Debug, Default)]
 pub struct Present {
     /// StatefulSets with the `app.kubernetes.io/instance` label, which names a StellarNode.
@@ -49,15 +51,16 @@ impl Present {
 
     /// Finds another pod or StatefulSet that uses the seed or database of `node`, or could begin to at any time.
     ///
-    /// `own_set` is the metadata of the node's own StatefulSet.
+    /// `kind` selects which of the two to check. `own_set` is the metadata of the node's own StatefulSet. `nodes` is
+    /// used to look up the network of a pod that has no network label.
     pub fn holder(
         &self,
         node: &StellarNode,
-        what: Exclusive,
+        kind: Exclusive,
         own_set: Option<&ObjectMeta>,
         nodes: &[Arc<GuardedNode>],
     ) -> Option<Holder> {
-        let resource = configured_resource(node, what)?;
+        let resource = configured_resource(node, kind)?;
 
         // The node's own pod (`NAME-0`) is no conflict, because its replacement has the same name and cannot start until
         // it is gone. Another pod of the same StatefulSet (`NAME-1`) would run at the same time, and is a conflict.
@@ -151,10 +154,10 @@ pub(crate) fn network_hash(
     }
 
     // Older releases set no label. Use the StellarNode's network instead, provided that the pod was built from the
-    // current spec. `node.spec` lacks the added fields, but those releases did not have them either.
+    // current spec. Hashing `node.spec` is enough: it omits only fields that were added after those releases.
     let owner = owner?;
-    let mut nodes = nodes.iter().filter_map(|guarded| guarded.0.as_ref().ok());
-    let node = nodes.find(|node| node.metadata.uid.as_ref() == Some(owner))?;
+    let mut parsed_nodes = nodes.iter().filter_map(|parse_result| parse_result.0.as_ref().ok());
+    let node = parsed_nodes.find(|node| node.metadata.uid.as_ref() == Some(owner))?;
     let pod_spec_hash = metadata.annotations.as_ref()?.get(labels::SPEC_HASH)?;
     if *pod_spec_hash != resources::spec_hash(&node.spec) {
         return None;
@@ -278,13 +281,15 @@ fn retain_and_shrink<T>(mut items: Vec<T>, keep: impl FnMut(&T) -> bool) -> Vec<
     items
 }
 
+/// Returns `true` if the pod uses `resource`. Any variable can hold a database, but only one with a seed's conventional
+/// variable name or Secret key counts as a seed.
 fn is_used(resource: &ExclusiveResource, pod: Option<&PodSpec>) -> bool {
     let Some(pod) = pod else { return false };
 
     match resource {
         ExclusiveResource::Seed { source, .. } => match source {
             SeedSource::Secret(key) => env_vars(pod)
-                .filter_map(secret_of)
+                .filter_map(seed_secret_reference)
                 .any(|secret| secret.name == key.name && secret.key == key.key),
             SeedSource::Driver { .. } => csi_seed(pod).as_ref() == Some(source),
         },
@@ -301,7 +306,7 @@ fn env_vars(pod: &PodSpec) -> impl Iterator<Item = &EnvVar> {
 
 /// Returns the sources of all seeds that the pod uses.
 pub fn seeds_of(pod: &PodSpec) -> Vec<SeedSource> {
-    let secrets = env_vars(pod).filter_map(secret_of).map(|secret| {
+    let secrets = env_vars(pod).filter_map(seed_secret_reference).map(|secret| {
         SeedSource::Secret(SecretKeyRef {
             name: secret.name.clone(),
             key: secret.key.clone(),

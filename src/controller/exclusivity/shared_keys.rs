@@ -1,7 +1,9 @@
 //! Detects a seed that is in use twice by comparing the public keys that pods report.
 //!
 //! The operator never reads seeds, so it cannot tell in advance that two Secrets contain the same one. However, each
-//! pod's `render-config` init container writes its public key into its termination message.
+//! pod's `render-config` init container writes its public key into its termination message. That key is called
+//! *reported* if the pod is running, and *announced* if the pod is waiting for a quorum set or a start permit. The
+//! `unchecked_` functions read a key without validating its checksum.
 //!
 //! Anyone who can run a pod can make it report someone else's key. A shared key therefore only raises a status
 //! condition, and never stops a validator.
@@ -50,7 +52,7 @@ pub fn find(
         .collect();
     let ids_by_uid: HashMap<String, NodeId> = nodes
         .iter()
-        .filter_map(|guarded| guarded.0.as_ref().ok())
+        .filter_map(|parse_result| parse_result.0.as_ref().ok())
         .filter_map(|node| Some((node.uid()?, NodeId::new(node.namespace()?, node.name_any()))))
         .collect();
 

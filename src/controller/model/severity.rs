@@ -4,8 +4,8 @@
 //! with a [`Severity`]. The `Stalled` condition and the `peers` and `wait` commands all use this rating, so they agree on
 //! when the user has to act.
 //!
-//! Most conditions arrive as a [`Finding`]. The `Ledger` and `Upgraded` conditions and each [`Problem`] have their own
-//! types.
+//! Most conditions arrive as a [`Finding`]: a reason, a boolean status and a message. The `Ledger` and `Upgraded`
+//! conditions have their own types, as does a [`Problem`] such as a full volume or a failing backup.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -54,7 +54,7 @@ impl<'a> Condition<'a> {
     }
 
     /// Summarises this condition for kstatus, which GitOps tools use to judge health: as `Stalled` if the user has to
-    /// act, and as `Reconciling` otherwise.
+    /// act, and as `Reconciling` otherwise. The original type becomes the summary's reason.
     pub(crate) fn as_kstatus(self) -> Self {
         let r#type = if self.severity == NeedsUser {
             ConditionType::Stalled

@@ -1,8 +1,8 @@
-//! Groups objects by StellarNode, and tracks which groups have changed since the previous snapshot.
+//! Collects the objects of each StellarNode, and tracks which have changed since the previous snapshot.
 //!
 //! An *instance* is a StellarNode together with the StatefulSets and pods whose `app.kubernetes.io/instance` label
 //! names it. The reflector caches allocate a new `Arc` whenever an object changes, so changes are detected by comparing
-//! addresses, without reading the unchanged objects.
+//! pointers, without reading the unchanged objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -89,7 +89,7 @@ fn id_from_label<K: ResourceExt>(object: &K) -> Option<NodeId> {
     Some(NodeId::new(object.namespace()?, object.labels().get(labels::INSTANCE)?))
 }
 
-/// The known objects of one kind, keyed by address.
+/// The known objects of one kind, keyed by the memory address of their `Arc`.
 #[derive(Debug)]
 struct ChangeTracker<K>(AHashMap<usize, Tracked<K>>);
 

@@ -2,8 +2,8 @@
 //!
 //! The watches receive many pods, StatefulSets and ConfigMaps that have nothing to do with Stellar. Such an object
 //! matters only if its instance label matches a StellarNode's name or, for a ConfigMap, if its name matches a peer
-//! list's. That can happen at any time, and peer discovery's very next decision must then see the object (rule R5). The
-//! cache therefore cannot discard the object and fetch it again later.
+//! list's. That can happen at any time, and peer discovery's very next *decision* (the planning step of a cycle) must
+//! then see the object (rule R5). The cache therefore cannot discard the object and fetch it again later.
 //!
 //! Instead, the object is [packed](Packed) and filed under the name that would make it relevant. Until a decision
 //! requests that name, the object is not unpacked, and changes to it do not trigger a decision.
@@ -195,7 +195,7 @@ struct Contents<K> {
     index: HashMap<Id, IndexEntry>,
     /// The packed objects, ordered so that those under the same name are adjacent.
     entries: BTreeMap<(NameDigest, Id), Entry<K>>,
-    /// One shared copy of each JSON skeleton that the packed objects use.
+    /// One shared copy of each *skeleton*: a packed object's JSON text without its string values and integers.
     skeletons: HashSet<Arc<[u8]>>,
 }
 

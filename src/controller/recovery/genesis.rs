@@ -14,7 +14,7 @@ use crate::ledger::Ledger;
 
 /// Returns `true` if no volume, archive, backup, PVC, StatefulSet or status shows that the network has closed a ledger.
 pub(super) fn is_new_network(group: &RecoveryGroup<'_>) -> bool {
-    let Some(volumes) = group.volumes_with_history() else {
+    let Some(pvcs_that_may_have_ledgers) = group.volumes_with_history() else {
         // The PVCs have not been read yet.
         return false;
     };
@@ -23,13 +23,16 @@ pub(super) fn is_new_network(group: &RecoveryGroup<'_>) -> bool {
     }
 
     user_managed::allow_genesis(group)
-        && volumes.iter().all(|volume| is_proven_empty(group, volume))
+        && pvcs_that_may_have_ledgers
+            .iter()
+            .all(|volume| is_proven_empty(group, volume))
         && group.participants.iter().all(|member| {
             has_no_history(group, member) && archives::allow_genesis(member) && backup::allows_genesis(member)
         })
 }
 
-/// Returns `true` if no vote is recorded on the PVC, and its validator has reported it as empty.
+/// Returns `true` if the PVC's validator has reported it as empty, and the PVC lacks the record that the operator adds
+/// when a validator votes.
 fn is_proven_empty(group: &RecoveryGroup<'_>, volume: &Volume) -> bool {
     volume.record.is_none()
         && group

@@ -44,6 +44,7 @@ pub(super) struct Participant<'a> {
 pub(super) struct RequestState<'a> {
     /// A digest of the `stellar.org/recover` annotation, which tells requests apart.
     pub(super) digest: &'a str,
+    /// Whether the request is still to be acted on.
     pub(super) is_open: bool,
 }
 
@@ -84,7 +85,10 @@ impl<'a> Participant<'a> {
 
     /// Returns `true` if the pod is blocked by a problem that is not expected to resolve itself.
     pub(super) fn is_stuck(&self) -> bool {
-        self.validator.blocked().is_some_and(|blocked| !blocked.passes)
+        self.validator.blocked().is_some_and(|blocker| {
+            let is_transient = blocker.passes;
+            !is_transient
+        })
     }
 
     /// Returns `true` if the quorum set comes from the spec instead of being generated.
@@ -194,7 +198,9 @@ impl<'a> Participant<'a> {
         match self.start {
             Some(start) => start.started.is_some() || start.permit.is_some(),
             // A pod without `await-ledger` never waits, so it counts as running once it has rendered its config.
-            None => self.pod.is_some_and(|pod| pod.rendered.or(pod.started).is_some()),
+            None => self
+                .pod
+                .is_some_and(|pod| pod.rendered.is_some() || pod.started.is_some()),
         }
     }
 
@@ -269,6 +275,7 @@ impl<'a> Participant<'a> {
 
     /// Returns `true` if the data is still on the PVC on which the validator last ran with its own quorum set.
     pub(super) fn has_original_pvc(&self) -> bool {
+        // The reported UID comes from a file on the volume, so it does not match once the data is on another PVC.
         let reported_uid = self.volume_report().and_then(|report| report.claim.as_ref());
         reported_uid.is_some() && reported_uid == self.volume.map(|volume| &volume.uid)
     }
@@ -282,10 +289,11 @@ impl<'a> Participant<'a> {
             return self.is_running() && self.startup_ledger().is_none();
         }
 
-        // After rolling back a volume, the user requests a comparison before resuming the validator. A validator that
-        // the comparison did not stop itself may therefore have been rolled back, even if no live ledger reveals that.
-        let was_already_stopped = self.start.is_some_and(|start| !start.is_for_inspection());
-        if self.is_comparison_requested() && was_already_stopped && Clause::RequestShowsRollback.applies() {
+        // After rolling back a volume, the user requests a comparison before resuming the validator. A pod that the
+        // operator did not create for the comparison (an *inspection*) may therefore have a rolled-back volume, even if
+        // no live ledger reveals that.
+        let may_be_rolled_back = self.start.is_some_and(|start| !start.is_for_inspection());
+        if self.is_comparison_requested() && may_be_rolled_back && Clause::RequestShowsRollback.applies() {
             return false;
         }
 
@@ -305,7 +313,8 @@ impl<'a> Participant<'a> {
         ledger_before_stop.is_none_or(|ledger| ledger.number < volume_ledger.number || ledger == volume_ledger)
     }
 
-    fn request(&self) -> Option<&'a ComparisonRequest> {
+    /// Returns the request that is currently in the `stellar.org/recover` annotation.
+    fn annotated_request(&self) -> Option<&'a ComparisonRequest> {
         self.details.volume.comparison_request.as_ref()
     }
 
@@ -314,7 +323,7 @@ impl<'a> Participant<'a> {
     /// A request is closed by a start permit, or by the validator voting. Removing the annotation does not close it.
     pub(super) fn last_request(&self) -> Option<RequestState<'a>> {
         let stored = self.stored_status().and_then(|status| status.request.as_ref());
-        let digest = match self.request() {
+        let digest = match self.annotated_request() {
             Some(request) => &request.digest,
             None if Clause::RequestLasts.applies() => &stored?.digest,
             None => return None,
@@ -325,7 +334,7 @@ impl<'a> Participant<'a> {
         let closed_by_permit = permit.is_some_and(|permit| permit.request.as_ref() == Some(digest));
         let closed_by_vote = self.is_active() && self.validator.is_voting() && !self.request_forces_stop();
         let is_open = !(closed_earlier || closed_by_permit || closed_by_vote);
-        if !is_open && self.request().is_none() {
+        if !is_open && self.annotated_request().is_none() {
             return None;
         }
 
@@ -337,14 +346,14 @@ impl<'a> Participant<'a> {
     }
 
     fn request_names_current_pod(&self) -> bool {
-        match (self.request(), self.pod) {
+        match (self.annotated_request(), self.pod) {
             (Some(request), Some(pod)) => request.pod_uid == pod.uid,
             _ => false,
         }
     }
 
     fn request_forces_stop(&self) -> bool {
-        self.request_names_current_pod() && self.request().is_some_and(|request| request.stops_voters)
+        self.request_names_current_pod() && self.annotated_request().is_some_and(|request| request.stops_voters)
     }
 
     /// Returns `true` if the user has asked to stop this particular pod.

@@ -36,7 +36,8 @@ pub(super) fn voting_keys<'a>(group: &RecoveryGroup<'a>) -> Vec<&'a str> {
         .collect()
 }
 
-/// Returns `true` if the node is closing ledgers. If pods are waiting, it must have done so since they began to wait.
+/// Returns `true` if the node is closing ledgers. If any pods are waiting for a start permit, the node must have closed
+/// a ledger since they began to wait.
 fn is_advancing(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
     match member.progress() {
         Some(LedgerProgress::AdvancedSinceWait) => true,

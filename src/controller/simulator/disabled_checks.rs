@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::controller::rollout::gate::CHECKS;
-use crate::controller::rollout::gate::disabled_checks::VARIABLE;
+use crate::controller::rollout::gate::disabled_checks::VARIABLE as DISABLED_CHECK_ENV;
 
 /// Names a safeguard outside the gate that tests can also disable: checking that a pod without a sidecar has a PVC.
 pub(super) const OWN_VOLUMES: &str = "own volumes";
@@ -11,6 +11,7 @@ pub(super) const OWN_VOLUMES: &str = "own volumes";
 #[test]
 #[ignore = "make simulation"]
 fn a_test_fails_without_each_check_of_the_gate() {
+    // The name of each check, and a filter that selects the test which depends on it.
     #[rustfmt::skip]
     let tests = [
         ("stalled slot",      "a_stalled_slot_holds_its_own_group"),
@@ -33,7 +34,7 @@ fn a_test_fails_without_each_check_of_the_gate() {
     for (check, test) in tests {
         let run = Command::new(std::env::current_exe().unwrap())
             .arg(test)
-            .envs([(VARIABLE, check), ("RUST_BACKTRACE", "0")])
+            .envs([(DISABLED_CHECK_ENV, check), ("RUST_BACKTRACE", "0")])
             .output();
         let output = String::from_utf8(run.unwrap().stdout).unwrap();
         assert!(output.contains("0 passed; 1 failed"), "{check}: {output}");

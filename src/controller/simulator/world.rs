@@ -165,7 +165,7 @@ impl World {
     ///
     /// The network has a user-managed StatefulSet (`s0`, `s1`, …) for each replica count in `sizes`, then `nodes`
     /// StellarNodes, and `outside` validators outside the cluster. Each quorum set needs 67% of all these validators.
-    /// `edit` can change the values of each release.
+    /// `edit` can change the manifest (`Values`) of each release.
     pub(super) fn new(sizes: &[u8], nodes: u8, outside: u8, edit: impl Fn(&mut Values)) -> Self {
         let options = Options {
             min_ready: Duration::from_secs(10),
@@ -243,7 +243,8 @@ impl World {
 
     /// Runs one step of at most `max_length`. Steps get longer while nothing changes.
     pub(super) fn step(&mut self, max_length: Millis) {
-        let step = match self.now - self.changed {
+        let quiet_for = self.now - self.changed;
+        let step = match quiet_for {
             ..10_000 => self.timing.step,
             10_000..60_000 => 5_000,
             _ => 15_000,
@@ -319,7 +320,10 @@ impl World {
     fn is_rolled_out(&self, values: &Values) -> bool {
         let are_pods_current = (0..values.replicas).all(|ordinal| {
             let process = self.processes.get(&values.pod(ordinal));
-            process.is_some_and(|process| process.follows && process.program.version == values.version)
+            process.is_some_and(|process| {
+                let is_closing_ledgers = process.follows;
+                is_closing_ledgers && process.program.version == values.version
+            })
         });
 
         let set = self.api.sets.get(&values.id);

@@ -74,8 +74,7 @@ impl Running<'_> {
     fn ready(&self) -> Finding {
         let is_rolled_out = self.progressing().reason == Progressing::RolloutComplete.into();
 
-        let is_suspension_delayed = is_suspended_but_needed(self.node);
-        if is_suspension_delayed {
+        if is_suspended_but_needed(self.node) {
             let message = "the validator is suspended, and will stop once its group can keep a quorum without it";
             Finding::new(Ready::Suspended, false, message)
         } else if self.node.spec.suspended {
@@ -133,13 +132,14 @@ impl Running<'_> {
         };
 
         let status = stored.status.clone().unwrap_or_default();
-        let is_observed = status.observed_generation >= stored.metadata.generation;
+        let controller_has_seen_spec = status.observed_generation >= stored.metadata.generation;
         let has_new_revision = status.current_revision != status.update_revision;
         let is_updated_manually = convert::leaves_updates_to_a_person(stored);
         // With `OnDelete`, `currentRevision` never catches up, so only the pod count shows that an update is complete.
         let has_outdated_pod = has_new_revision && status.updated_replicas.unwrap_or(0) < self.replicas;
 
-        if !is_observed || status.replicas != self.replicas || (has_new_revision && !is_updated_manually) {
+        let is_replacing_pod = has_new_revision && !is_updated_manually;
+        if !controller_has_seen_spec || status.replicas != self.replicas || is_replacing_pod {
             Finding::new(Progressing::RollingOut, true, "waiting for the pod to become ready")
         } else if has_outdated_pod {
             let message = "the StatefulSet's updateStrategy does not replace the pod automatically: delete the pod to \

@@ -71,7 +71,7 @@ pub(super) fn evaluate(
 ) -> (ConnectedCondition, Option<Timestamp>) {
     let snapshot = &observed.snapshot;
 
-    // The status of a pod on an unreachable machine is stale. A key that runs twice is still more urgent.
+    // The status of a pod on an unreachable machine is stale, so report the machine. Only a shared key is more urgent.
     if let Some(problem) = observed.lost_machines.problems.get(&validator.id) {
         let lost_machine = ConnectedCondition::new(NeedsUser, problem.reason.as_str(), &problem.message);
         return (check_shared_key(observed, validator).unwrap_or(lost_machine), None);
@@ -88,7 +88,7 @@ pub(super) fn evaluate(
         return (restart.condition.clone(), None);
     }
 
-    // For a node that restarts by pod deletion, `restart` supersedes discovery's findings about restarts.
+    // A node that restarts by pod deletion has its restarts described by `restart`, so keep only its reachability.
     let findings = report
         .iter()
         .flat_map(|report| &report.conditions)
@@ -224,7 +224,7 @@ fn check_stateful_set(validator: &Validator, node: &UserManagedNode) -> Option<C
     }
 
     if workload.replicas == 0 {
-        // The first ordinal represents a stopped StatefulSet. The others disappear with their pods.
+        // Ordinal 0 remains, to report that the StatefulSet is stopped. The other nodes disappear with their pods.
         if node.ordinal > 0 {
             return Some(leaving());
         }
@@ -358,6 +358,7 @@ fn describe_core_state(
         return (ConnectedCondition::new(Waiting, "Starting", message), None);
     };
 
+    // Ports should answer soon after a start, whereas booting and catching up can take minutes.
     let short_timeout = options.propagation;
     let long_timeout = options.catch_up.saturating_mul(2);
     let (reason, timeout, message) = match status.state {

@@ -53,6 +53,7 @@ pub(super) fn update(
     }
 
     // A restart request marks every existing pod for replacement, so it is accepted only once all pods are visible.
+    // `RESTART_SEEN` records the accepted request, so that the replacements are not marked again.
     if let Some(request) = &node.stateful_set.requested_restart
         && node.restarts_by_pod_deletion()
         && !node.stateful_set.has_unseen_pods
@@ -92,8 +93,9 @@ fn next_proven_state(validator: &Validator, node: &UserManagedNode, is_status_cu
         proven.role = node.role();
     }
 
-    // While the node is up, record its pod's `revision`, the `earlier` revision that it replaced, and the StatefulSet's
-    // latest revision (`template`). After a failure, they show whether a new template is a revert or a correction.
+    // While the node is up, record three revisions: its pod's (`revision`), the one before that (`earlier`), and the
+    // StatefulSet's latest (`template`). If the node later fails, comparing a new template with them shows whether the
+    // user has reverted or corrected the change.
     let is_up = is_status_current && node.availability(pod).is_up();
     let controller_has_seen_spec = workload.observed;
     if is_up

@@ -1,6 +1,7 @@
 //! Checks the value of a single config key.
 //!
-//! A [`Row`] of the key table gives the expected type and range. Some keys have further rules, which mirror the
+//! The *key table* lists the config keys of each stellar-core release, and a `Keys` value names the version to check
+//! against. A [`Row`] of that table gives the expected type and range. Some keys have further rules, which mirror the
 //! stellar-core functions named in the comments.
 
 use stellar_strkey::ed25519::PublicKey;

@@ -17,7 +17,7 @@ use super::BackupError;
 use super::archive::{Archive, FileStatus};
 use crate::pod::history::layout::{checkpoint_path, state_path};
 
-/// The directory of the states.
+/// The directory of the state files. Each lists the buckets (the files of ledger entries) of one checkpoint.
 pub(super) const STATES_DIR: &str = "history";
 /// The directory of the ledger headers.
 pub(super) const HEADERS_DIR: &str = "ledger";
@@ -36,6 +36,7 @@ impl Archive {
         let had_complete_checkpoint = match self.root_state().await? {
             FileStatus::Valid(root) => {
                 let newest = newest_state.max(Some(root.content.ledger));
+                // The state of ledger 0 only marks the archive as initialised.
                 return Ok(newest.filter(|number| *number > 0));
             }
             FileStatus::Damaged => true,

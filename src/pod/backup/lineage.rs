@@ -83,6 +83,8 @@ impl Archive {
     }
 
     /// Claims the backup's next checkpoint by writing its headers. Returns `false` if another history has won.
+    ///
+    /// If this takes over an expired claim, the other writer's files are overwritten with those from `source`.
     pub(super) async fn claim_headers(&self, source: &Self, headers: &Parsed<Headers>) -> Result<bool, BackupError> {
         let HeadersWrite::Conflict { written_at: claimed_at } = self.try_write_headers(headers).await? else {
             return Ok(true);
@@ -94,7 +96,7 @@ impl Archive {
             return Ok(false);
         }
 
-        // The claim has expired, but a third writer may have taken it over already.
+        // The claim has expired. If its write time has changed, a third writer has taken it over already.
         if let HeadersWrite::Conflict { written_at } = self.try_write_headers(headers).await?
             && written_at != claimed_at
         {
@@ -165,6 +167,7 @@ impl Backup {
         match longer.contains_ledger(headers.last).await? {
             Some(true) => Ok(headers),
             Some(false) => Err(BackupError::Foreign),
+            // The longer archive has no hash for that ledger, so only the passphrase can reveal another history.
             None if self.passphrases_differ(volume_end, backup_end).await? => Err(BackupError::Foreign),
             None => Err(BackupError::Gap),
         }

@@ -451,8 +451,8 @@ async fn poll_info(core: &StellarCore, mut judge: VotingJudge, started_at: Insta
             Ok(body) => {
                 let now = started_at.elapsed();
                 let mut verdict = judge.answer(now, &body);
-                // `/info` can say `Synced!` for a validator that is behind. Its queued consensus messages reveal the
-                // lag.
+                // `/info` can say `Synced!` for a validator that is behind. If the judge needs more evidence, judge the
+                // response again with stellar-core's queue of consensus (SCP) messages, which reveals the lag.
                 if judge.needs_queue() {
                     verdict = judge.answer_with_queue(now, &body, core.scp_queue().await);
                 }

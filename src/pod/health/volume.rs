@@ -35,10 +35,11 @@ fn measure(directory: &Path) -> Option<(Capacity, Capacity)> {
 }
 
 /// Computes a capacity as `df` does: space that is reserved for root counts neither as free nor towards the total.
-fn capacity(all: u64, unused: u64, available: u64, unit: u64) -> Capacity {
-    let total = all.saturating_sub(unused).saturating_add(available);
+fn capacity(all: u64, free_for_root: u64, free_for_others: u64, unit: u64) -> Capacity {
+    let used = all.saturating_sub(free_for_root);
+    let total = used.saturating_add(free_for_others);
     Capacity {
-        free: available.saturating_mul(unit),
+        free: free_for_others.saturating_mul(unit),
         total: total.saturating_mul(unit),
     }
 }

@@ -10,7 +10,10 @@
 //!   a private network, is ahead of the volume.
 //!
 //! An *unverified* volume (one that is new, restored or resumed) may legitimately be behind its archive. Its pod waits
-//! for a start permit anyway, so the findings are recorded in the [`Handover`] and the operator decides.
+//! for a start permit anyway, so the operator decides. The findings go into the [`Handover`], the file through which
+//! the pod's containers communicate.
+//!
+//! Each read yields an `Observation`: a value that is present, absent, or unknown because the read itself failed.
 
 use super::archive::{Archive, INITIAL_STATE};
 use super::error::StartError;
@@ -27,6 +30,7 @@ use crate::util::clock;
 /// How many more times the root state must fail to download before the archive counts as empty.
 const MAX_RETRIES: u32 = 3;
 
+/// What is known so far about the archive and the volume.
 struct Facts {
     /// Whether the archive has passed this check with this volume before.
     was_checked_before: bool,
@@ -170,7 +174,8 @@ fn next_action(facts: &Facts, archive: &Archive, network: &Network) -> Result<Ac
         let Some(observation) = facts.volume_ledger.clone() else {
             return Ok(Action::ReadLedger);
         };
-        let volume_ledger = observation.require_known()?.ok_or(StartError::VolumeUnreadable)?.number;
+        let ledger_if_present = observation.require_known()?;
+        let volume_ledger = ledger_if_present.ok_or(StartError::VolumeUnreadable)?.number;
         if checkpoint > volume_ledger {
             return Err(StartError::ArchiveAhead {
                 name,

@@ -123,7 +123,8 @@ impl Execution<'_> {
         self.validator(id)?.pod.as_ref()
     }
 
-    /// Returns the value of a successful write. A failure is logged and left for the next cycle to retry.
+    /// Returns the value of a successful write. A failure is logged with the wording in `lines`, and left for the next
+    /// cycle to retry.
     pub(super) fn ok_or_log<T>(&self, result: Result<T, ApplyError>, node: &NodeId, lines: &LogLines) -> Option<T> {
         if let Err(error) = &result {
             write_failures::log(self.failures, error, Subject::Validator(node), lines);

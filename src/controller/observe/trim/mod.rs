@@ -83,7 +83,8 @@ pub(crate) trait Cached: Resource<DynamicType = ()> {
     /// Whether trimming depends on which nodes exist. If so, the watch starts only once their caches are complete.
     const DEPENDS_ON_NODES: bool = false;
 
-    /// Whether an update can make [`concerns`](Self::concerns) false. If so, the previous version is checked as well.
+    /// Whether an update can make [`concerns`](Self::concerns) false. If so, the watch calls it on the previous version
+    /// too, so that such an update is not missed.
     const CAN_BECOME_IRRELEVANT: bool = false;
 
     /// Drops the fields that no code reads.

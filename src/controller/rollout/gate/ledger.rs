@@ -1,4 +1,6 @@
 //! Stops a drain from evicting a user-managed pod whose update is being held back to protect its ledger (rule R12).
+//!
+//! An evicted pod is recreated from the latest template, so the eviction would carry out that update.
 
 use super::stop::Stop;
 use super::{Refusal, Remedy};

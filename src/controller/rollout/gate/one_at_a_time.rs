@@ -39,9 +39,8 @@ pub(super) fn free_slot(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let active = stop.active_slots();
 
     // Restarts that reconnect a group run in sequence, because each pod must read the previous pod's new address.
-    if stop.cause() == Some(Cause::NotLinked)
-        && let Some(slot) = active.iter().find(|slot| stop.list.includes(&slot.group))
-    {
+    let is_for_reconnection = stop.cause() == Some(Cause::NotLinked);
+    if is_for_reconnection && let Some(slot) = active.iter().find(|slot| stop.list.includes(&slot.group)) {
         return Some(wait_for_slot(stop, slot));
     }
 
@@ -72,21 +71,24 @@ pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
     };
 
     // A peer list has a Lease of its own until a sidecar reports its network. A restart that began before then still
-    // has its slot in that other Lease. Only the slots of user-managed nodes delete a pod.
+    // has its slot in that other Lease. `deletes_pod` selects the slots of user-managed nodes, since a StellarNode is
+    // restarted through its pod template.
     let other_leases = stop.gate.snapshot.slots.iter().filter(|(key, _)| *key != lease);
     let slots_elsewhere = other_leases.flat_map(|(_, lease)| &lease.slots);
     for slot in slots_elsewhere.filter(|slot| slot.deletes_pod()) {
+        let is_own_slot = slot.uid == stop.validator.uid;
         let yields_to_repair = stop.is_repair() && stop.is_overdue(slot);
-        if slot.uid == stop.validator.uid || (slot.group == *stop.list.id && !yields_to_repair) {
+        if is_own_slot || (slot.group == *stop.list.id && !yields_to_repair) {
             return Some(wait_for_slot(stop, slot));
         }
     }
 
-    if !stop.waits_for_user_managed_pods() {
+    let may_cost_a_vote = stop.waits_for_user_managed_pods();
+    if !may_cost_a_vote {
         return None;
     }
 
-    // Two StellarNodes may still restart together.
+    // Wait only if this node or the slot's holder is user-managed. Two StellarNodes may still restart together.
     let slot = stop
         .slots
         .iter()
@@ -97,7 +99,8 @@ pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Counts other groups' stalled restarts, and pods that Kubernetes is about to replace, towards `--max-unavailable`.
 pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    if stop.may_restore_voting() || stop.list.group.is_none() {
+    let has_known_validators = stop.list.group.is_some();
+    if stop.may_restore_voting() || !has_known_validators {
         return None;
     }
 
@@ -112,7 +115,7 @@ pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Refuses a restart for changed peers while the group is halted. Reconnecting or recovering the group comes first.
 pub(super) fn another_voter(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // The only restart that gets past this test is one for changed peers, of a validator that is not voting.
+    // For a validator that is not voting, `may_restore_voting` is true unless the restart is for changed peers.
     if stop.validator.is_voting() || stop.may_restore_voting() {
         return None;
     }
