@@ -91,7 +91,7 @@ pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem>
 
 fn describe_damaged_file(node: &NodeId, path: &str, is_restoring: bool) -> String {
     let problem = if is_restoring {
-        format!("{path} is missing or damaged in the backup, and the restore will continue once the file is repaired")
+        format!("{path} is missing or damaged in the backup, and the restore will continue once you repair the file")
     } else {
         format!("{path} is missing or damaged both in the backup and in this validator's archive")
     };

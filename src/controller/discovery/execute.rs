@@ -340,8 +340,8 @@ impl Execution<'_> {
             && quorum_reports::is_group_unresponsive(self.observed, self.plan, slot)
         {
             message.push_str(
-                "; no pod of the group reported whose votes it receives, so the operator relied on pod readiness and \
-                 the specs to check the quorum",
+                "; no pod of the group told the operator which validators are voting, so the quorum was checked \
+                 against pod readiness and the specs instead",
             );
         }
 

@@ -97,7 +97,7 @@ pub(crate) fn wait_if_manual_strategy(validator: &Validator) -> Option<Wait> {
         return None;
     }
 
-    let message = "the StatefulSet's updateStrategy requires pods to be restarted manually";
+    let message = "the StatefulSet's updateStrategy (OnDelete or a partition) requires pods to be restarted manually";
     Some(Wait::ForPerson(message.into()))
 }
 
