@@ -160,7 +160,7 @@ fn load_env_file(path: &Path, err: &mut dyn Write) -> Result<Settings, BackupCom
     for key in settings.unused_variables() {
         writeln!(
             err,
-            "warning: ignoring the unknown key {key:?}: see docs/backup.md for the supported keys"
+            "warning: ignoring the unknown key {key:?} in the env file: see docs/backup.md for the supported keys"
         )?;
     }
     Ok(settings)

@@ -159,7 +159,7 @@ fn config_map_name_in_use(name: &str) -> FieldError {
         "metadata.name",
         format!(
             "the config of {name:?} would be in ConfigMap {config_map:?}, which is the list of known peers of \
-             validators: use another name"
+             validators in this namespace: use another name"
         ),
     )
 }

@@ -266,8 +266,8 @@ fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<
 
     if stateful_set.replicas > MAX_PODS && node.has_distinct_seeds() {
         let message = format!(
-            "the StatefulSet has more replicas than the operator supports: kubectl scale statefulset {name} \
-             --namespace {namespace} --replicas {MAX_PODS}"
+            "the StatefulSet has more replicas than the operator supports, so scale it down: \
+             kubectl scale statefulset {name} --namespace {namespace} --replicas {MAX_PODS}"
         );
         return Some(ConnectedCondition::new(NeedsUser, "TooManyPods", &message));
     }
@@ -399,7 +399,7 @@ fn describe_core_state(
         State::Undelivered => (
             "ListNotDelivered",
             short_timeout + options.live_wait,
-            "stellar-core has no peers and has not received the peer list: check the log of container health"
+            "stellar-core has no peers and has not received the peer list: check the log of the health container"
                 .to_owned(),
         ),
         State::InSync if node.is_watcher() => {
