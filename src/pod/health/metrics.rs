@@ -160,7 +160,7 @@ pub(super) fn render(
     if let Some(file) = damaged_backup_file {
         let family = Family::<Labels, Gauge>::default();
         family.get_or_create(&vec![("file", file.into())]).set(1);
-        let help = "1 for a missing or damaged file of the backup that the validator cannot replace; the label file has its path";
+        let help = "1 for a missing or damaged file of the backup that the validator cannot replace; the `file` label has its path";
         sidecar.register("backup_damaged", help, family);
     }
 
