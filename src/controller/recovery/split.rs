@@ -5,11 +5,12 @@
 //! sides would close different ledgers. Recovery uses this check to keep the new validators as followers instead.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::ptr;
 
 use super::group::{RecoveryGroup, is_satisfied};
 use super::participant::Participant;
 use super::voters::MAX_ROUNDS;
+use crate::core_config::QuorumSet;
 use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 
 /// The advice for quorum sets that would split the network.
@@ -17,8 +18,8 @@ pub(super) const SAME_SET_HINT: &str = "Set the same spec.validatorConfig.quorum
 
 /// Finds validators that form a quorum among themselves, while `member` can satisfy its written set without them.
 ///
-/// Returns an empty list if there are none, or if the search gives up. Tenants choose the quorum sets and this runs for
-/// every waiting validator, so the number of candidates and of rounds is limited.
+/// Returns an empty list if there are none. Tenants choose the quorum sets and this runs for every waiting validator, so
+/// the number of candidates and of rounds is limited.
 pub(super) fn independent_quorum<'a, 'b>(
     group: &'b RecoveryGroup<'a>,
     member: &Participant<'a>,
@@ -31,7 +32,7 @@ pub(super) fn independent_quorum<'a, 'b>(
     // The candidates are the validators in this namespace that `member` trusts and whose quorum set may differ from its
     // own.
     let trusted_keys: BTreeSet<&str> = set.keys().into_iter().collect();
-    let mut candidates: Vec<&Participant<'a>> = group
+    let candidates = group
         .local()
         .filter(|other| other.is_active() && !other.is_follower())
         .filter(|other| {
@@ -44,25 +45,44 @@ pub(super) fn independent_quorum<'a, 'b>(
         })
         .filter(|other| other.key().is_some_and(|key| trusted_keys.contains(key)))
         .take(MAX_GENERATED_VALIDATORS)
+        .map(|other| Candidate {
+            validator: other,
+            key: other.key().unwrap_or_default(),
+            set: if is_source_with_unknown_set(other, member) {
+                None
+            } else {
+                other.validator.quorum_set.as_deref()
+            },
+        })
         .collect();
 
+    let quorum = find_quorum_apart_from(set, candidates);
+    quorum.into_iter().map(|candidate| candidate.validator).collect()
+}
+
+struct Candidate<'a, T> {
+    validator: T,
+    key: &'a str,
+    /// `None` if the set is unknown, in which case the validator may be a quorum by itself.
+    set: Option<&'a QuorumSet>,
+}
+
+/// Returns the largest quorum among `candidates`, provided that `set` can be satisfied without that quorum.
+fn find_quorum_apart_from<'a, T>(set: &QuorumSet, mut candidates: Vec<Candidate<'a, T>>) -> Vec<Candidate<'a, T>> {
     // Repeatedly drop each candidate whose quorum set needs a validator outside `candidates`. What remains is a quorum.
     for _ in 0..MAX_ROUNDS {
-        let keys: BTreeSet<&str> = candidates.iter().filter_map(|other| other.key()).collect();
+        let keys: BTreeSet<&str> = candidates.iter().map(|candidate| candidate.key).collect();
         let previous_count = candidates.len();
 
-        // Validators with equal sets share an `Arc`, so caching by pointer evaluates each set once.
+        // Validators with equal sets share an allocation, so caching by address evaluates each set once.
         let mut cache = BTreeMap::new();
-        candidates.retain(|other| {
-            if is_source_with_unknown_set(other, member) {
+        candidates.retain(|candidate| {
+            let Some(candidate_set) = candidate.set else {
                 return true;
-            }
-            let Some(other_set) = &other.validator.quorum_set else {
-                return false;
             };
             *cache
-                .entry(Arc::as_ptr(other_set))
-                .or_insert_with(|| is_satisfied(other_set, |key| keys.contains(key)))
+                .entry(ptr::from_ref(candidate_set))
+                .or_insert_with(|| is_satisfied(candidate_set, |key| keys.contains(key)))
         });
 
         if candidates.len() == previous_count {
@@ -71,7 +91,8 @@ pub(super) fn independent_quorum<'a, 'b>(
         }
     }
 
-    Vec::new()
+    // The search did not settle, so the remaining candidates may contain such a quorum. Assume that they do.
+    candidates
 }
 
 /// Returns `true` if `follower` joined a running network by following `other`, whose pod still has an older quorum set.
@@ -98,4 +119,35 @@ pub(super) fn explain<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -
         "the quorum sets of {id} and {other_id} allow two quorums with no validator in common, so the network could \
          fork. {SAME_SET_HINT}"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn trusting(key: &str) -> QuorumSet {
+        QuorumSet {
+            threshold: 1,
+            validators: vec![key.to_owned()],
+            ..QuorumSet::default()
+        }
+    }
+
+    #[test]
+    fn a_long_chain_of_trust_does_not_hide_a_split() {
+        for length in [1, MAX_ROUNDS, 2 * MAX_ROUNDS] {
+            // The last link trusts a validator that is not a candidate, so each round drops a single link.
+            let mut sets = BTreeMap::from([("alone".to_owned(), trusting("alone"))]);
+            sets.extend((0..length).map(|link| (link.to_string(), trusting(&(link + 1).to_string()))));
+            let candidates = sets.iter().map(|(key, set)| Candidate {
+                validator: (),
+                key,
+                set: Some(set),
+            });
+
+            let quorum = find_quorum_apart_from(&trusting("new"), candidates.collect());
+
+            assert!(quorum.iter().any(|candidate| candidate.key == "alone"), "{length}");
+        }
+    }
 }
