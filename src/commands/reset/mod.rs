@@ -72,6 +72,11 @@ pub(crate) enum ResetError {
          docs/backup.md"
     )]
     InUse(String),
+    #[error(
+        "StellarNode {0} cannot be read and may use the same database, so nothing was deleted: fix or delete that \
+         StellarNode, and run `stellar-operator reset` again"
+    )]
+    UnreadableNode(String),
     #[error("--timeout expired while waiting for {0}")]
     Timeout(String),
     #[error(
@@ -237,7 +242,7 @@ impl Reset {
         self.wait_for(description, async || {
             let nodes = self.nodes().await?;
             let node = nodes.iter().find(|node| node.name_any() == name);
-            Ok(node.and_then(describe_final_state))
+            Ok(node.and_then(|node| describe_final_state(node.0.as_ref().ok()?)))
         })
         .await
     }
@@ -322,18 +327,38 @@ impl Reset {
         }
     }
 
-    async fn targets(&self) -> Result<Vec<Target>, ApiError> {
-        Ok(target::find(&self.nodes().await?, self.networks.as_deref()))
+    async fn targets(&self) -> Result<Vec<Target>, ResetError> {
+        find_targets(self.nodes().await?, self.networks.as_deref())
     }
 
-    async fn nodes(&self) -> Result<Vec<CompleteNode>, ApiError> {
+    async fn nodes(&self) -> Result<Vec<DeserializeGuard<CompleteNode>>, ApiError> {
         let api = self.api::<DeserializeGuard<CompleteNode>>();
-        let nodes = deadline(api.list(&ListParams::default())).await?;
-        Ok(nodes.into_iter().filter_map(|node| node.0.ok()).collect())
+        Ok(deadline(api.list(&ListParams::default())).await?.items)
     }
 
     fn api<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>>(&self) -> Api<K> {
         Api::namespaced(self.client.clone(), &self.namespace)
+    }
+}
+
+/// Returns the nodes to reset. Fails if that would empty a database which an unreadable StellarNode may be using.
+fn find_targets(
+    nodes: Vec<DeserializeGuard<CompleteNode>>,
+    networks: Option<&[Network]>,
+) -> Result<Vec<Target>, ResetError> {
+    let unreadable = nodes
+        .iter()
+        .find(|node| node.0.is_err())
+        .map(DeserializeGuard::name_any);
+    let nodes: Vec<CompleteNode> = nodes.into_iter().filter_map(|node| node.0.ok()).collect();
+    let targets = target::find(&nodes, networks);
+
+    let empties_database = targets
+        .iter()
+        .any(|target| matches!(target.data, Data::Database { .. }));
+    match unreadable {
+        Some(name) if empties_database => Err(ResetError::UnreadableNode(name)),
+        _ => Ok(targets),
     }
 }
 
@@ -353,5 +378,33 @@ fn describe_final_state(CompleteNode { base, added }: &CompleteNode) -> Option<&
         Some("serving requests")
     } else {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_node_protects_databases_but_not_volumes() {
+        let ledger = json!({ "number": 7, "hash": "0" });
+        for (node_type, is_refused) in [("Horizon", true), ("SorobanRpc", false)] {
+            let nodes = json!([
+                {
+                    "metadata": { "name": "stopped" },
+                    "spec": {
+                        "nodeType": node_type, "network": "A b", "version": "27",
+                        "horizonConfig": { "databaseSecretRef": "database" },
+                    },
+                    "status": { "recovery": { "hold": { "plan": "p", "ledger": ledger, "needsReset": true } } },
+                },
+                { "metadata": { "name": "unreadable" }, "spec": { "nodeType": 7 } },
+            ]);
+
+            match find_targets(serde_json::from_value(nodes).unwrap(), None) {
+                Err(ResetError::UnreadableNode(name)) => assert!(is_refused && name == "unreadable"),
+                other => assert!(!is_refused && other.unwrap().len() == 1, "{node_type}"),
+            }
+        }
     }
 }
