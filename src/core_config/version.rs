@@ -9,8 +9,7 @@ use super::keys;
 
 /// The version of stellar-core against which config keys are checked.
 ///
-/// Despite its released name, this type contains no keys. It selects which part of the key table applies, and displays
-/// as the version's name for use in messages.
+/// It selects which keys of the key table apply, and displays as the version's name for use in messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Keys {
     /// No version was given, as in a pod created by an older operator. A key is accepted if the key table lists it for
@@ -62,7 +61,7 @@ impl Keys {
     /// For a specific release, the table must have that release, or a later release with the same major version.
     pub(super) fn is_fully_known(self) -> bool {
         match self {
-            // The release is unknown, but is assumed to be one of those in the table.
+            // The release is assumed to be in the table. `knows` still cannot answer, because it could be any of them.
             Self::Listed => true,
             Self::PerhapsMore => false,
             Self::Of { release, .. } => keys::releases()
@@ -150,7 +149,7 @@ pub(crate) fn supported_protocol(tag: &str) -> Option<u32> {
 }
 
 /// Parses the version numbers at the start of an image tag such as `26.0.1-3109.e78c97ed0.jammy`, `v26.0.0rc1` or
-/// `26.0.1@sha256:…`.
+/// `26.0.1@sha256:…`. Unlike a `Release`, the result has exactly as many numbers as the tag.
 pub fn release(tag: &str) -> Option<Vec<u32>> {
     let numbers = tag.strip_prefix('v').unwrap_or(tag).split(['-', '@', '_']).next()?;
     let numbers = numbers.split("rc").next()?.trim_end_matches('.');

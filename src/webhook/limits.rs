@@ -52,15 +52,23 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
+        const KIB: usize = 1024;
+        const MIB: usize = 1024 * KIB;
+
         Self {
-            body: 4 << 20,
-            small: 64 << 10,
-            small_budget: 4 << 20,
-            large_budget: 12 << 20,
+            // Memory.
+            body: 4 * MIB,
+            small: 64 * KIB,
+            small_budget: 4 * MIB,
+            large_budget: 12 * MIB,
+
+            // Concurrency.
             connections: 512,
             per_client: 256,
             small_reviews: 2,
             large_reviews: 2,
+
+            // Timeouts.
             queue: Duration::from_secs(1),
             answer_time: Duration::from_secs(5),
             handshake: Duration::from_secs(5),

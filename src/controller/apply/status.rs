@@ -60,12 +60,12 @@ impl StatusPatcher {
         Self(client)
     }
 
-    /// Applies the part of the status that the StellarNode controller owns.
+    /// Writes the part of the status that the StellarNode controller owns.
     pub async fn controllers_part(&self, node: &ObjectMeta, part: &Value) -> Result<WrittenStatus, ApplyError> {
         self.patch(node, labels::MANAGER_NODE_STATUS, Some(part), None).await
     }
 
-    /// Applies the part of the status that discovery owns.
+    /// Writes the part of the status that discovery owns.
     ///
     /// Fails with a conflict if `expected_version` is given and the node has a different resource version.
     pub async fn discoverys_part(
@@ -78,7 +78,7 @@ impl StatusPatcher {
             .await
     }
 
-    /// Like [`Self::discoverys_part`], but also returns the newer status fields.
+    /// Makes the same write as [`Self::discoverys_part`]. Use this if you need the response's `AddedStatus` as well.
     pub(crate) async fn patch_discovery_status(
         &self,
         node: &ObjectMeta,

@@ -46,9 +46,10 @@ impl RolloutPlanner<'_, '_> {
             let lease = restarts::without_stuck_slots(stored, self.groups, recovery);
             let mut slot_plan = slots::plan_with_gate(self.gate, key, &lease, needs, &mut plan.rollout);
 
-            // `Cow::Owned` means that stuck slots were removed, so the Lease must be written even if nothing else
-            // changed.
-            if let Cow::Owned(lease) = lease {
+            let removed_stuck_slots = matches!(lease, Cow::Owned(_));
+            if removed_stuck_slots {
+                // Write the removal even if nothing else changed, and carry the Lease's other records over.
+                let lease = lease.into_owned();
                 slot_plan.write.get_or_insert(PlannedSlots {
                     slots: lease.slots,
                     served: lease.served,
@@ -130,29 +131,30 @@ impl RolloutPlanner<'_, '_> {
             .flat_map(|write| &write.slots);
         let slots: Vec<&Slot> = stored.chain(planned).collect();
 
-        // If the gate refuses, the budget allows no evictions and the reason is kept for the log.
+        // If the gate refuses, the budget allows no evictions, and `drain_holds` keeps the reason for the log.
+        let drain_holds = &mut plan.rollout.drain_holds;
         let mut allowed_evictions = |list: &ListId, limit: u32| {
             self.gate.allowed_evictions(list, limit, &slots).unwrap_or_else(|hold| {
-                plan.rollout.drain_holds.insert(list.clone(), *hold);
+                drain_holds.insert(list.clone(), *hold);
                 0
             })
         };
 
         // Groups with user-managed nodes get their budgets from `drains`, and the remaining groups from `budgets`.
-        // A strict budget also protects pods that are not Ready.
         let drains = drains::plan(
             self.snapshot,
             self.options,
             &self.gate.user_managed,
             &mut allowed_evictions,
         );
+        let has_user_managed = |list: &ListId| drains.budgets.contains_key(list);
         (plan.budgets, plan.strict_budgets) = budgets::plan_with(
             self.snapshot,
             self.options,
             self.groups,
             &self.gate.organisation_plan.lists,
             &self.observed.strict_budgets,
-            |list| drains.budgets.contains_key(list),
+            has_user_managed,
             &mut allowed_evictions,
         );
         plan.budgets.extend(drains.steps(self.observed));

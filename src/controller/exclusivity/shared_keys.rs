@@ -1,9 +1,9 @@
 //! Detects a seed that is in use twice by comparing the public keys that pods report.
 //!
 //! The operator never reads seeds, so it cannot tell in advance that two Secrets contain the same one. However, each
-//! pod's `render-config` init container writes its public key into its termination message. That key is called
-//! *reported* if the pod is running, and *announced* if the pod is waiting for a quorum set or a start permit. The
-//! `unchecked_` functions read a key without validating its checksum.
+//! pod's `render-config` init container reports its public key in its termination message. `reported_key` reads that
+//! message from a running pod, and `announced_key` from a pod that is waiting for a quorum set or a start permit.
+//! Their `unchecked_` forms do not validate the key's checksum.
 //!
 //! Anyone who can run a pod can make it report someone else's key. A shared key therefore only raises a status
 //! condition, and never stops a validator.
@@ -64,17 +64,17 @@ pub fn find(
             .collect();
         let examples = ExamplePods::new(&networks);
 
-        for (index, pod) in pods.iter().enumerate() {
+        for (index, (pod, network)) in pods.iter().zip(&networks).enumerate() {
             let Some(id) = node_uid(pod, &owners).and_then(|uid| ids_by_uid.get(uid)) else {
                 continue;
             };
 
             let other_pods: Vec<String> = examples
-                .possibly_on(networks[index].as_deref())
+                .possibly_on(network.as_deref())
                 .into_iter()
-                .filter(|other| *other != index)
+                .filter(|other_index| *other_index != index)
                 .take(MAX_NAMED_PODS)
-                .map(|other| qualified_name(pods[other]))
+                .map(|other_index| qualified_name(pods[other_index]))
                 .collect();
             if !other_pods.is_empty() {
                 let shared = SharedKey {

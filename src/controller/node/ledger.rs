@@ -4,9 +4,9 @@
 //!
 //! - Once the validator has voted, a [`LedgerRecord`] on its PVC stores the network, public key and quorum set. The
 //!   record survives the deletion of the StellarNode.
-//! - The pod template contains a token, the *volume name*, which a pod saves in a marker file on the volume. If the
+//! - An annotation in the pod template contains a token, which a pod saves in a marker file on the volume. If the
 //!   marker differs from the template's token, the volume is unverified: the pod reports its ledger and waits for a
-//!   start permit.
+//!   start permit. The token is called the *volume name*, but is unrelated to the names in the pod's `spec.volumes`.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -41,9 +41,12 @@ pub(super) fn record(
     }
 
     let public_key = node.status.as_ref()?.peers.as_ref()?.public_key.clone()?;
-    // `MadeQuorum` exists if the spec requests a generated set. No record is written until that set is present.
     let (generated_set, written_set) = match MadeQuorum::of(node) {
-        Some(generated) => (Some(generated.present?), None),
+        Some(generated) => {
+            // The spec requests a generated quorum set, so there is nothing to record until that set exists.
+            let generated_set = generated.present?;
+            (Some(generated_set), None)
+        }
         None => (None, QuorumSet::of_validator(&node.spec, &public_key)),
     };
     let record = LedgerRecord {

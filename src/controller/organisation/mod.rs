@@ -3,6 +3,8 @@
 //! The rest of a network typically needs two of an organisation's three validators, so only one may be down at a time.
 //! These validators often run in different clusters, under operators that cannot talk to each other. Each operator
 //! therefore polls its own pods for a maintenance report, which says which of the other members are in consensus.
+//!
+//! Here, a *member* is a validator of the organisation, whether or not it is on a peer list.
 //! A member is *local* if it is a StellarNode in the validator's namespace or group, and otherwise *remote*. On a
 //! private network, a local member that was suspended or deleted is *retired*, and nothing waits for it.
 //!
@@ -197,8 +199,8 @@ struct Organisation<'a> {
 impl Organisation<'_> {
     /// Returns `true` if the pod is Ready, or is unready but still voting according to its maintenance report.
     fn is_validator_voting(&self) -> bool {
-        let reports_ledger = self.poll.report().is_some_and(|report| report.ledger.is_some());
-        self.validator.pod.is_some() && (self.validator.is_voting() || reports_ledger)
+        let reports_voting = self.poll.report().is_some_and(|report| report.ledger.is_some());
+        self.validator.pod.is_some() && (self.validator.is_voting() || reports_voting)
     }
 
     /// Returns `true` if there are remote members, and the validator's pod is able to report on its organisation.
@@ -257,6 +259,8 @@ impl Organisation<'_> {
     /// Windows are assigned by position in the member list, so two clusters with different lists could use the same
     /// window.
     fn check_membership_change(&self) -> Option<Blocker> {
+        // Windows coordinate with members that another operator may restart. A remote member has a `node()` only if
+        // this operator sees its StellarNode in another namespace, and no report covers it.
         let needs_window = self
             .members
             .iter()
@@ -358,6 +362,7 @@ impl Organisation<'_> {
             .pod
             .as_ref()
             .is_some_and(|pod| pod.running && !pod.deleting);
+        // A report has a ledger only while the validator is voting.
         is_running && (self.validator.is_voting() || self.poll.report().is_none_or(|report| report.ledger.is_some()))
     }
 

@@ -11,6 +11,7 @@ use crate::controller::model::budget::{ExpectedPods, covers};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Snapshot};
 
+// A simpler form of `plan_with` that ignores organisations. It remains because it is public API.
 pub use crate::released::plan;
 
 /// A change to a group's PodDisruptionBudget.
@@ -66,8 +67,12 @@ pub(crate) fn plan_with(
         // A strict budget lets Kubernetes evict an unready pod only while another pod is Ready. If all pods may be
         // unavailable, as with a single validator, that could block a drain forever, so the budget stays ordinary.
         let is_strict = organisations.contains(id) && expected_pods.count(id) > max_unavailable;
-        let stored_limit = if is_strict {
+        if is_strict {
             strict_lists.insert(id.clone());
+        }
+
+        // Each source has a limit only for its own kind of budget, so a change of kind always causes a write.
+        let stored_limit = if is_strict {
             stored_strict_limits.get(id).copied()
         } else {
             stored.and_then(|budget| budget.max_unavailable)

@@ -37,9 +37,10 @@ pub(crate) fn adjust(
 ) {
     let has_work = !recovery.without_slot.is_empty()
         || !recovery.conditions.is_empty()
-        || input
-            .roster
-            .any(|details| details.volume.start.is_some() || details.volume.is_ephemeral);
+        || input.roster.any(|details| {
+            let uses_start_permits = details.volume.start.is_some();
+            uses_start_permits || details.volume.is_ephemeral
+        });
     if !has_work {
         return;
     }
@@ -142,14 +143,18 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
 ///
 /// Restarting too early would make the next pod a follower again, and the restarts would never end.
 fn can_stop_following(member: &Participant<'_>, set: &QuorumSet, voters: &Voters<'_>) -> bool {
-    // A follower that joined a running network needs another start permit, so the others must satisfy its set alone.
+    let is_other_and_ready = |key: &str| voters.is_ready(key) && member.key() != Some(key);
+
+    // A follower of a voting validator has no fixed ledger to reach, so its volume stays unverified. Its next pod
+    // therefore waits for a start permit, and the others must satisfy the set without it.
     if member.follows_a_voter() {
-        return is_satisfied(set, |key| voters.is_ready(key) && member.key() != Some(key));
+        return is_satisfied(set, is_other_and_ready);
     }
 
-    // A follower from a recovery plan needs no further permit. It is enough that every slice of its set (every way to
-    // satisfy the set) contains another Ready validator, or that the set names only one validator.
-    set.keys().len() == 1 || every_slice_has(set, |key| voters.is_ready(key) && member.key() != Some(key))
+    // A follower in a recovery plan has a fixed ledger to reach, and needs no further permit. If every way to satisfy
+    // its set includes another Ready validator, it cannot close a ledger without one of them. A validator that is
+    // alone in its set has nobody to wait for.
+    set.keys().len() == 1 || every_slice_has(set, is_other_and_ready)
 }
 
 /// Returns the restart that gives a follower its own quorum set back.
@@ -174,7 +179,7 @@ fn follower_need(input: Input<'_>, member: &Participant<'_>, recovery: &Recovery
     }
 
     Some(Need {
-        // This is the general cause for a restart that leaves the pod template unchanged.
+        // Followers have no cause of their own. As with a change of peers, the pod template stays the same.
         cause: Cause::PeersChanged,
         hash: pending_hash("follower", &pod.uid),
         wait,
@@ -231,5 +236,6 @@ fn is_stuck(slot: &Slot, groups: &[Group<'_>], recovery: &Recovery) -> bool {
         .iter()
         .filter(|group| group.id == slot.group)
         .flat_map(|group| &group.members);
-    recovery.without_slot.contains(&slot.node) && !members.any(|member| member.validator.is_voting())
+    let is_replaced_by_recovery = recovery.without_slot.contains(&slot.node);
+    is_replaced_by_recovery && !members.any(|member| member.validator.is_voting())
 }
