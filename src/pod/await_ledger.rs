@@ -120,7 +120,10 @@ pub(crate) enum AwaitError {
     Config(#[from] ConfigError),
     #[error("the backup cannot be restored")]
     Backup(#[from] BackupError),
-    #[error("the operator requested a restore, but this pod has no backup to restore from: delete this pod")]
+    #[error(
+        "the operator requested a restore, but this pod has no backup to restore from. To make the operator decide \
+         again, delete this pod"
+    )]
     NoBackup,
     #[error("the file in which init container new-db describes the volume is missing or damaged: delete this pod")]
     NoHandover,

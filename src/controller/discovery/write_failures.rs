@@ -98,7 +98,7 @@ pub(super) mod lines {
         conflict: Some("conflict while annotating the waiting pod; will retry"),
         first_failure: "failed to write the start permit to the waiting pod; will retry. Check that the operator may \
                         patch pods",
-        repeated_failure: "still failing to write the start permit to the waiting pod",
+        repeated_failure: "still failing to write the start permit to the waiting pod, which delays its validator",
     };
     pub(crate) const STOP_FOR_INSPECTION: LogLines = LogLines {
         level: Level::WARN,

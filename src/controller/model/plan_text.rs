@@ -81,8 +81,8 @@ pub(crate) fn describe_risks(plan: &RecoveryPlan) -> Vec<String> {
     let is_seed_running_elsewhere = plan.original_runs;
     if is_seed_running_elsewhere {
         risks.push(
-            "Another namespace runs a validator with the same seed as a validator in this plan. Stop the validator in \
-             that namespace first, or the network will fork."
+            "Another namespace runs a validator with the same seed as a validator in this plan (both have the same \
+             status.peers.publicKey). Stop the validator in that namespace first, or the network will fork."
                 .to_owned(),
         );
     }

@@ -259,7 +259,8 @@ pub(crate) fn user_managed_disruption_budget(list: &str, min_available: u32) -> 
         "unhealthyPodEvictionPolicy": if min_available > 0 { labels::STRICT_EVICTION } else { "AlwaysAllow" },
     });
     budget["metadata"]["annotations"] = json!({ "kubernetes.io/description":
-        "A drain waits while another validator does not vote. `stellar-operator peers` names it. To move a pod anyway, delete it."
+        "A drain waits while any other validator does not vote. `stellar-operator peers` names that validator. \
+         Deleting a pod skips this check, and may cost the quorum. To move a pod anyway, delete it."
     });
     budget
 }

@@ -259,7 +259,8 @@ impl<'a> Context<'a> {
         }
 
         if self.has_stale_read {
-            let message = "a pod loaded an outdated peer list; waiting for the current list to reach every machine";
+            let message = "a pod in this group loaded an outdated peer list; waiting for the current list to reach \
+                           every Kubernetes node";
             return self.timed_wait(self.last_list_activity, self.options.propagation * 2, message);
         }
         None

@@ -27,7 +27,10 @@ pub(super) enum StartError {
     // The volume has an SQLite ledger that is incomplete or in the wrong place. `found` lists where its files are.
     #[error("the volume has {found} without {}, and nothing was deleted. {layout}, or use an empty volume", .layout.main)]
     NoDatabase { found: String, layout: Layout },
-    #[error("the volume has {found} from a database that was moved without its write-ahead log. {layout}")]
+    #[error(
+        "the volume has {found} from a database that was moved without its write-ahead log, which may hold the \
+         newest ledgers. {layout}"
+    )]
     LogLeftBehind { found: String, layout: Layout },
     #[error("the volume has its buckets in {found} and none directly in buckets/. {layout}")]
     BucketsElsewhere { found: String, layout: Layout },
