@@ -146,7 +146,7 @@ pub const QUORUM_FLAG: &str = "--quorum-set";
 
 // Exit codes.
 
-/// The exit code of `render-config` with [`ONLY_KEY_FLAG`] but without [`SUCCEED_FLAG`] (`EX_TEMPFAIL` of
+/// The exit code of `render-config` with [`ONLY_KEY_FLAG`] but without `SUCCEED_FLAG` (`EX_TEMPFAIL` of
 /// `sysexits.h`).
 pub const KEY_REPORTED: u8 = 75;
 /// The exit code with which a container blocks its pod's start (`EX_CONFIG`). The termination message has the reason.

@@ -1,6 +1,6 @@
 //! Finds out which stellar-core is listening at an address, and whether it belongs to a given network.
 //!
-//! [`handshake`] performs the first step of Stellar's peer-to-peer (*overlay*) protocol: it connects as a peer would,
+//! `handshake` performs the first step of Stellar's peer-to-peer (*overlay*) protocol: it connects as a peer would,
 //! sends a HELLO message and reads the HELLO in response. It uses a throwaway key, so it needs no validator's seed.
 
 mod hello;
