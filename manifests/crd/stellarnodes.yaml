@@ -71,17 +71,17 @@ spec:
             properties:
               affinity:
                 description: >-
-                  Affinity of the pods, as in a pod's spec; it replaces the default, by which the
-                  operator keeps nodes off each other's machines. With Stellar's own images, a
-                  preference for amd64 is added unless it names an architecture. An empty one switches
-                  both off.
+                  Affinity of the pods, as in a pod's spec. It replaces the default
+                  anti-affinity, which spreads nodes across machines. With Stellar's own images, a preference
+                  for amd64 is added unless the affinity names an architecture. An empty object
+                  disables both.
                 nullable: true
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               env:
                 description: >-
-                  Further environment of the main container, and of the commands of archives;
-                  names that the operator sets are refused.
+                  Additional environment variables for the main container and for history archive
+                  commands. Names that the operator sets are not allowed.
                 items:
                   description: EnvVar represents an environment variable present in a Container.
                   properties:
@@ -162,23 +162,25 @@ spec:
                   type: object
                 type: array
               horizonConfig:
-                description: Settings of a Horizon server; exactly the block of the node's type is given.
+                description: >-
+                  Settings of a Horizon server. Required if nodeType is Horizon, and not allowed
+                  otherwise.
                 nullable: true
                 properties:
                   autoMigration:
                     default: true
-                    description: >-
-                      Whether a Horizon that ingests brings the database's schema up to its version
-                      when it starts.
+                    description: Whether an ingesting Horizon migrates the database schema when it starts.
                     type: boolean
                   captiveCoreConfig:
                     description: >-
-                      Settings of the captive core, as stellar-core's TOML. Whom it trusts has a
+                      Settings of the captive core, as stellar-core's TOML. The quorum set has a
                       default on testnet, and on a private network with validators in this namespace.
                     nullable: true
                     type: string
                   databaseSecretKey:
-                    description: Key of that Secret. Default DATABASE_URL.
+                    description: >-
+                      The key that holds the URL, in the Secret named by databaseSecretRef. Default
+                      DATABASE_URL.
                     nullable: true
                     type: string
                   databaseSecretRef:
@@ -187,11 +189,11 @@ spec:
                   enableIngest:
                     default: true
                     description: >-
-                      Whether it reads the ledger, with a captive core in its own pod, and writes it
-                      into the database.
+                      Whether Horizon ingests ledgers into its database, using a captive core in its
+                      own pod.
                     type: boolean
                   helperResources:
-                    description: "Resources of each of the operator's sidecars, which a server has that follows the validators of its namespace. Default: 50m of CPU and 64Mi of memory, as request and as limit."
+                    description: "Resources for each of the operator's sidecars, which are added if this node follows the validators in its namespace. Default: 50m of CPU and 64Mi of memory, as both request and limit."
                     properties:
                       claims:
                         description: |-
@@ -311,14 +313,14 @@ spec:
                       type: string
                     type: array
                   ingestWorkers:
-                    description: "Accepted and without effect: Horizon has no such setting any more."
+                    description: Ignored, because Horizon no longer has this setting.
                     format: int32
                     maximum: 2147483647.0
                     minimum: -2147483648.0
                     nullable: true
                     type: integer
                   stellarCoreUrl:
-                    description: "URL of the stellar-core to submit transactions to. Default: the captive core in the same pod, which a Horizon that ingests has."
+                    description: "URL of the stellar-core to submit transactions to. Default: the captive core in the same pod, if ingestion is enabled."
                     nullable: true
                     type: string
                 required:
@@ -344,22 +346,22 @@ spec:
                 type: array
               maxUnavailable:
                 description: >-
-                  Number or percentage of pods of a Horizon or SorobanRpc that may go while nodes
-                  are drained; not with minAvailable.
+                  Number or percentage of a Horizon's or SorobanRpc's pods that may be
+                  unavailable while machines are drained. Cannot be combined with minAvailable.
                 maximum: 2147483647.0
                 minimum: 0.0
                 nullable: true
                 x-kubernetes-int-or-string: true
               minAvailable:
                 description: >-
-                  Number or percentage of pods of a Horizon or SorobanRpc that must stay while
-                  nodes are drained; not with maxUnavailable.
+                  Number or percentage of a Horizon's or SorobanRpc's pods that must stay
+                  available while machines are drained. Cannot be combined with maxUnavailable.
                 maximum: 2147483647.0
                 minimum: 0.0
                 nullable: true
                 x-kubernetes-int-or-string: true
               network:
-                description: "The network: mainnet (also Public), testnet, futurenet, or the passphrase of a private network. It never changes."
+                description: "The network: mainnet (also Public), testnet, futurenet, or the passphrase of a private network. Cannot be changed."
                 minLength: 1
                 type: string
               nodeSelector:
@@ -369,7 +371,7 @@ spec:
                 nullable: true
                 type: object
               nodeType:
-                description: "What the node is: Validator takes part in consensus, Horizon and SorobanRpc serve APIs. It never changes."
+                description: "The type of node: a Validator takes part in consensus, while Horizon and SorobanRpc serve APIs. Cannot be changed."
                 enum:
                 - Validator
                 - Horizon
@@ -385,8 +387,8 @@ spec:
                 additionalProperties:
                   type: string
                 description: >-
-                  Labels to add to the pods; those of the operator, app.kubernetes.io/name,
-                  instance, component and managed-by, are refused.
+                  Labels to add to the pods. The operator's own labels (app.kubernetes.io/name,
+                  instance, component and managed-by) are not allowed.
                 nullable: true
                 type: object
               priorityClassName:
@@ -394,13 +396,13 @@ spec:
                 nullable: true
                 type: string
               probes:
-                description: Probes of the main container, each in place of the operator's own.
+                description: Probes for the main container. Each replaces the operator's default.
                 nullable: true
                 properties:
                   liveness:
                     description: >-
-                      When the container is restarted; a validator has none by default, and one that
-                      depends on consensus restarts validators together.
+                      The liveness probe. A validator has none by default, because a probe that
+                      depends on consensus would restart all validators at once.
                     nullable: true
                     properties:
                       exec:
@@ -549,8 +551,8 @@ spec:
                     type: object
                   readiness:
                     description: >-
-                      When the container is Ready; the lists of peers are made from which validators
-                      are.
+                      The readiness probe. Its result decides which validators are added to peer
+                      lists.
                     nullable: true
                     properties:
                       exec:
@@ -698,7 +700,7 @@ spec:
                         type: integer
                     type: object
                   startup:
-                    description: When the container has started; the other probes wait for it.
+                    description: The startup probe. The other probes begin once it has succeeded.
                     nullable: true
                     properties:
                       exec:
@@ -855,9 +857,9 @@ spec:
                 type: integer
               resources:
                 description: >-
-                  CPU and memory of the main container. A new validator without them requests 6
-                  CPUs and 12Gi on mainnet, 250m and 2Gi on testnet and futurenet, 100m and 256Mi on
-                  a private network; {} requests nothing.
+                  CPU and memory of the main container. If unset, a new validator requests 6 CPUs
+                  and 12Gi on mainnet, 250m and 2Gi on testnet and futurenet, 100m and 256Mi on a
+                  private network; {} requests nothing.
                 nullable: true
                 properties:
                   claims:
@@ -978,9 +980,9 @@ spec:
                 type: string
               sidecars:
                 description: >-
-                  Further containers of the pods, as in a pod's spec; they may mount the volumes
-                  data and tmp, and those of spec.volumes. The pod is Ready only while each of them
-                  is.
+                  Additional containers for the pods, as in a pod's spec. They may mount the data
+                  and tmp volumes, and those in spec.volumes. The pod is Ready only while all of
+                  them are.
                 items:
                   description: A container, as in a pod's spec.
                   properties:
@@ -988,7 +990,9 @@ spec:
                       description: Image of the container, with its tag.
                       type: string
                     name:
-                      description: Name of the container; none that the operator uses.
+                      description: >-
+                        Name of the container. It must differ from the names of the operator's
+                        containers.
                       type: string
                   required:
                   - image
@@ -997,25 +1001,27 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                 type: array
               sorobanConfig:
-                description: Settings of a Stellar RPC server; exactly the block of the node's type is given.
+                description: >-
+                  Settings of a Stellar RPC server. Required if nodeType is SorobanRpc, and not
+                  allowed otherwise.
                 nullable: true
                 properties:
                   captiveCoreConfig:
                     description: >-
-                      Settings of the captive core, as stellar-core's TOML. Whom it trusts has a
+                      Settings of the captive core, as stellar-core's TOML. The quorum set has a
                       default on testnet, and on a private network with validators in this namespace.
                     nullable: true
                     type: string
                   enablePreflight:
-                    description: "Accepted and without effect: Stellar RPC always simulates."
+                    description: Ignored, because Stellar RPC always supports transaction simulation.
                     nullable: true
                     type: boolean
                   friendbotUrl:
-                    description: "URL of the friendbot that getNetwork names. Default: that of SDF, on its test networks."
+                    description: "URL of the friendbot that getNetwork returns. Default: SDF's friendbot, on SDF's test networks."
                     nullable: true
                     type: string
                   helperResources:
-                    description: "Resources of each of the operator's sidecars, which a server has that follows the validators of its namespace. Default: 50m of CPU and 64Mi of memory, as request and as limit."
+                    description: "Resources for each of the operator's sidecars, which are added if this node follows the validators in its namespace. Default: 50m of CPU and 64Mi of memory, as both request and limit."
                     properties:
                       claims:
                         description: |-
@@ -1136,7 +1142,7 @@ spec:
                     type: array
                   maxEventsPerRequest:
                     default: 10000
-                    description: Most events of one getEvents response.
+                    description: Maximum number of events in a getEvents response.
                     format: int32
                     maximum: 2147483647.0
                     minimum: 1.0
@@ -1148,14 +1154,14 @@ spec:
                 type: object
               storage:
                 description: >-
-                  The volume for the database and the buckets. Without it, Horizon and SorobanRpc
-                  keep them in the pod and lose them with it.
+                  The volume for the database and the buckets. If unset, a Horizon or SorobanRpc
+                  loses this data whenever its pod is deleted.
                 nullable: true
                 properties:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Annotations of the volume claim.
+                    description: Annotations to add to the PVC.
                     nullable: true
                     type: object
                   mode:
@@ -1167,7 +1173,7 @@ spec:
                     type: string
                   retentionPolicy:
                     default: Retain
-                    description: "What happens to the volume when the StellarNode is deleted: Retain (default) or Delete. It is in force once status.storage says so. A Horizon server's goes with its pod."
+                    description: "What happens to the volume when the StellarNode is deleted: Retain (default) or Delete. A change takes effect once status.storage shows it. A Horizon server's volume is always deleted with its pod."
                     enum:
                     - Delete
                     - Retain
@@ -1350,7 +1356,9 @@ spec:
                   type: object
                 type: array
               validatorConfig:
-                description: Settings of a validator; exactly the block of the node's type is given.
+                description: >-
+                  Settings of a validator. Required if nodeType is Validator, and not allowed
+                  otherwise.
                 nullable: true
                 properties:
                   catchupComplete:
@@ -1361,14 +1369,14 @@ spec:
                     type: boolean
                   coreConfig:
                     description: >-
-                      Further settings of stellar-core as TOML, merged into its config; keys that the
-                      operator owns are refused.
+                      Additional stellar-core settings as TOML, merged into the generated config.
+                      Keys that the operator manages are not allowed.
                     nullable: true
                     type: string
                   database:
                     description: >-
-                      A database of the validator's own in place of SQLite on the volume. It is given
-                      from the start or never.
+                      A dedicated external database to use instead of SQLite on the volume. Cannot be
+                      added or removed after creation.
                     nullable: true
                     properties:
                       secretKeyRef:
@@ -1392,7 +1400,7 @@ spec:
                     description: Whether stellar-core fetches history from the archives in historyArchiveUrls.
                     type: boolean
                   helperResources:
-                    description: "Resources of the operator's containers in the pod: render-config, await-ledger, health and history, each. With history.backup, await-ledger has those of stellar-core. What it does not name keeps its default: cpu 50m and memory 64Mi, as request and as limit."
+                    description: "Resources for each of the operator's containers in the pod: render-config, await-quorum-set, report-ledger, await-ledger, health and history. With history.backup, await-ledger uses stellar-core's resources instead. Unset values default to cpu 50m and memory 64Mi, as both request and limit."
                     nullable: true
                     properties:
                       claims:
@@ -1508,33 +1516,38 @@ spec:
                         type: object
                     type: object
                   history:
-                    description: "Where this validator publishes history. Default: on its own volume if its network is a private one and no archive is named to read from, else nowhere."
+                    description: >-
+                      Where this validator publishes history. By default, it publishes to its own
+                      volume if the network is private and no archive is configured to read from.
+                      Otherwise it does not publish.
                     nullable: true
                     properties:
                       backup:
-                        description: "With publish: Volume on a private network, an object store that gets a copy of each checkpoint. The network can be restored from it alone."
+                        description: "An object store to which every checkpoint is backed up. The network can be restored from this backup alone. Requires publish: Volume and a private network."
                         properties:
                           credentialsSecretRef:
                             description: "Name of a Secret, in the same namespace, with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and, for a store other than Amazon's, AWS_ENDPOINT_URL. The operator does not read it. Default: the role of the pod."
                             type: string
                           url:
                             description: >-
-                              s3://BUCKET/PREFIX. All validators of a network share one, and no other network
-                              may use it.
+                              Location of the backup, as s3://BUCKET/PREFIX. All validators of a network
+                              share one URL, and no other network may use it.
                             maxLength: 512
                             type: string
                         required:
                         - url
                         type: object
                       commands:
-                        description: "The commands that reach the archive, with publish: Commands."
+                        description: "The commands that read and write the external archive, with publish: Commands."
                         nullable: true
                         properties:
                           get:
                             description: "Fetches the archive's file {0} into the local file {1}, for example: aws s3 cp s3://bucket/{0} {1}"
                             type: string
                           mkdir:
-                            description: Creates the archive's directory {0}, where it needs that.
+                            description: >-
+                              Creates the directory {0} in the archive. Omit it if the store has no
+                              directories.
                             nullable: true
                             type: string
                           put:
@@ -1552,13 +1565,13 @@ spec:
                         nullable: true
                         type: string
                       keepLedgers:
-                        description: "With publish: Volume, how many of the newest ledgers the archive keeps. Older checkpoints are deleted for good, and a node that was away for longer needs an empty volume. Default: nothing is deleted."
+                        description: "The number of recent ledgers to keep in the archive, with publish: Volume. Older checkpoints are deleted permanently, so a node that falls further behind must restart with an empty volume. Default: keep everything."
                         format: int32
                         maximum: 2147483647.0
                         minimum: 1000.0
                         type: integer
                       publish:
-                        description: "Volume: an archive on the validator's own volume, which the operator creates and serves to the other validators of its group. Commands: an archive that history.commands reach. None: no archive."
+                        description: "Where to publish history. Volume: to an archive on the validator's volume, which the operator creates and serves to the other validators of its group. Commands: to an external archive, using history.commands. None: do not publish."
                         enum:
                         - Volume
                         - None
@@ -1568,9 +1581,9 @@ spec:
                     - publish
                     type: object
                     x-kubernetes-validations:
-                    - message: history.commands is given exactly when history.publish is Commands
+                    - message: history.commands must be set if, and only if, history.publish is Commands
                       rule: has(self.commands) == (self.publish == 'Commands')
-                    - message: "history.credentialsSecretRef is for history.publish: Commands"
+                    - message: "history.credentialsSecretRef requires history.publish: Commands"
                       rule: "!has(self.credentialsSecretRef) || self.publish == 'Commands'"
                   historyArchiveUrls:
                     description: URLs of history archives to fetch from, with enableHistoryArchive.
@@ -1589,11 +1602,14 @@ spec:
                     - KMS
                     type: string
                   kmsConfig:
-                    description: Where the seed's file is, with keySource KMS.
+                    description: The location of the seed file, with keySource KMS.
                     nullable: true
                     properties:
                       csi:
-                        description: "The CSI driver that provides the file, as an inline volume of the pod: it is mounted at the directory of seedPath, read-only, for the program that writes stellar-core's config and for nothing else. Without it an agent is to put the file there."
+                        description: >-
+                          The inline CSI volume that provides the seed file. It is mounted read-only at
+                          the directory of seedPath, and only for the program that writes stellar-core's
+                          config. If unset, an agent must inject the file.
                         nullable: true
                         properties:
                           driver:
@@ -1643,14 +1659,14 @@ spec:
                     - seedPath
                     type: object
                   knownPeers:
-                    description: Further peers of the user's own, host or host:port, beside the discovered ones.
+                    description: Peers to use in addition to the discovered ones, as host or host:port.
                     items:
                       type: string
                     type: array
                   knownPeersRef:
                     description: >-
-                      The ConfigMap in which the operator keeps the addresses of the validators that
-                      belong together. Default stellar-peers, key KNOWN_PEERS.
+                      The ConfigMap in which the operator keeps the peer list of this validator's
+                      group. Default stellar-peers, key KNOWN_PEERS.
                     nullable: true
                     properties:
                       key:
@@ -1659,7 +1675,7 @@ spec:
                         maxLength: 253
                         type: string
                         x-kubernetes-validations:
-                        - message: the key is always KNOWN_PEERS
+                        - message: the key must be KNOWN_PEERS
                           rule: self == 'KNOWN_PEERS'
                       name:
                         default: stellar-peers
@@ -1670,13 +1686,13 @@ spec:
                     type: object
                   peerGroup:
                     description: >-
-                      Joins this validator's group with those of other namespaces. It takes effect
-                      only where both namespaces list each other, the operator watches both, and it runs
-                      with --cross-namespace-groups.
+                      Joins this validator's group with those of other namespaces. Two namespaces are
+                      joined only if each lists the other. The operator must watch both, and run with
+                      --cross-namespace-groups.
                     nullable: true
                     properties:
                       name:
-                        description: "Name of the group: the same in every namespace of it."
+                        description: Name of the group, which must be the same in all of its namespaces.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1709,17 +1725,17 @@ spec:
                     type: string
                   quorum:
                     description: >-
-                      The operator makes the quorum set, in place of quorumSet. For private networks
-                      only.
+                      Has the operator generate the quorum set, as an alternative to quorumSet. For
+                      private networks only.
                     nullable: true
                     properties:
                       from:
-                        description: "Whom the quorum set consists of. Group: the validators that have the same knownPeersRef."
+                        description: "Which validators form the quorum set. Group: the validators that have the same knownPeersRef."
                         enum:
                         - Group
                         type: string
                       thresholdPercent:
-                        description: How many percent of them must agree. Default 67.
+                        description: The percentage of the set's validators that must agree. Default 67.
                         format: int32
                         maximum: 100.0
                         minimum: 51.0
@@ -1729,11 +1745,13 @@ spec:
                     - from
                     type: object
                   quorumSet:
-                    description: "Whom this validator trusts, as stellar-core's TOML: a QUORUM_SET table, or arrays of HOME_DOMAINS and VALIDATORS."
+                    description: "The validators that this validator trusts, as stellar-core's TOML: a QUORUM_SET table, or arrays of HOME_DOMAINS and VALIDATORS."
                     nullable: true
                     type: string
                   seedSecretKey:
-                    description: Key of that Secret. Default STELLAR_CORE_SEED.
+                    description: >-
+                      The key that holds the seed, in the Secret named by seedSecretRef. Default
+                      STELLAR_CORE_SEED.
                     nullable: true
                     type: string
                   seedSecretRef:
@@ -1743,12 +1761,12 @@ spec:
                     type: string
                   upgrades:
                     description: >-
-                      The upgrades of the network that this validator votes for. A change restarts
-                      nothing. With this field the operator replaces what was armed by hand; without it,
-                      it arms nothing.
+                      The network upgrades that this validator votes for. Changing them causes no
+                      restart. If set, this replaces any upgrades that were configured manually in
+                      stellar-core; if unset, the operator configures none.
                     properties:
                       baseFee:
-                        description: The least fee of an operation, in stroops.
+                        description: The minimum fee per operation, in stroops.
                         format: int32
                         maximum: 2147483647.0
                         minimum: 1.0
@@ -1760,13 +1778,16 @@ spec:
                         minimum: 1.0
                         type: integer
                       maxTxSetSize:
-                        description: The most operations in a ledger.
+                        description: The maximum number of operations in a ledger.
                         format: int32
                         maximum: 2147483647.0
                         minimum: 1.0
                         type: integer
                       protocolVersion:
-                        description: "The protocol version: a number, or on a private network Newest, the newest that all its nodes support. An upgrade cannot be undone."
+                        description: >-
+                          The protocol version to vote for. On a private network, Newest selects the
+                          newest version that all nodes support; otherwise use a number. An upgrade cannot be
+                          undone.
                         x-kubernetes-int-or-string: true
                       sorobanSettingsKey:
                         description: >-
@@ -1775,7 +1796,9 @@ spec:
                         maxLength: 88
                         type: string
                       time:
-                        description: "When the vote begins, such as 2027-01-20T17:00:00Z. Default on a private network: at once. Other networks need it."
+                        description: >-
+                          When the vote begins, such as 2027-01-20T17:00:00Z. On a private network the
+                          default is immediately. Required on other networks.
                         format: date-time
                         type: string
                     type: object
@@ -1786,8 +1809,8 @@ spec:
                 type: string
               volumeMounts:
                 description: >-
-                  Where the main container mounts those volumes. A validator's container new-db
-                  mounts them too.
+                  Where the main container mounts the volumes in spec.volumes. A validator's
+                  new-db init container mounts them too.
                 items:
                   description: Where a container mounts a volume.
                   properties:
@@ -1798,11 +1821,11 @@ spec:
                       description: Name of a volume in spec.volumes.
                       type: string
                     readOnly:
-                      description: Whether the container may only read it.
+                      description: Whether the volume is mounted read-only.
                       nullable: true
                       type: boolean
                     subPath:
-                      description: "The file or directory of the volume that is mounted. Default: all of it."
+                      description: "The file or directory within the volume to mount. Default: the whole volume."
                       nullable: true
                       type: string
                   required:
@@ -1813,13 +1836,13 @@ spec:
                 type: array
               volumes:
                 description: >-
-                  Further volumes of the pods, as in a pod's spec. Each is a secret, configMap,
-                  projected, downwardAPI, emptyDir or csi.
+                  Additional volumes for the pods, as in a pod's spec. Each must be a secret,
+                  configMap, projected, downwardAPI, emptyDir or csi volume.
                 items:
                   description: A volume, as in a pod's spec.
                   properties:
                     name:
-                      description: Name of the volume; none that the operator uses.
+                      description: Name of the volume. It must differ from the names of the operator's volumes.
                       type: string
                   required:
                   - name
@@ -1833,58 +1856,58 @@ spec:
             - version
             type: object
             x-kubernetes-validations:
-            - message: "nodeType never changes: create another StellarNode"
+            - message: "nodeType cannot be changed: create another StellarNode"
               rule: self.nodeType == oldSelf.nodeType
-            - message: validatorConfig is given exactly when nodeType is Validator
+            - message: validatorConfig must be set if, and only if, nodeType is Validator
               rule: has(self.validatorConfig) == (self.nodeType == 'Validator')
-            - message: horizonConfig is given exactly when nodeType is Horizon
+            - message: horizonConfig must be set if, and only if, nodeType is Horizon
               rule: has(self.horizonConfig) == (self.nodeType == 'Horizon')
-            - message: sorobanConfig is given exactly when nodeType is SorobanRpc
+            - message: sorobanConfig must be set if, and only if, nodeType is SorobanRpc
               rule: has(self.sorobanConfig) == (self.nodeType == 'SorobanRpc')
-            - message: "replicas is 1 for a Validator: two nodes with one seed harm consensus"
+            - message: "replicas must be 1 for a Validator: two nodes with one seed harm consensus"
               rule: self.nodeType != 'Validator' || self.replicas <= 1
-            - message: "replicas is 1 for a Validator: to stop it, write suspended: true"
+            - message: "replicas must be 1 for a Validator: to stop it, set suspended: true"
               rule: self.nodeType != 'Validator' || self.replicas != 0 || oldSelf.replicas == 0
-            - message: "replicas is 1 for a SorobanRpc with a volume: pods cannot share it"
+            - message: "replicas must be at most 1 for a SorobanRpc with a volume: pods cannot share it"
               rule: >-
                 self.nodeType != 'SorobanRpc' || self.replicas <= 1 || self.replicas <=
                 oldSelf.replicas || !has(self.storage) || (has(self.storage.mode) && self.storage.mode
                 == 'EmptyDir')
-            - message: "storage.mode of a Validator never changes: create another StellarNode"
+            - message: "storage.mode of a Validator cannot be changed: create another StellarNode"
               rule: >-
                 self.nodeType != 'Validator' || (has(self.storage) && has(self.storage.mode) &&
                 self.storage.mode == 'EmptyDir') == (has(oldSelf.storage) &&
                 has(oldSelf.storage.mode) && oldSelf.storage.mode == 'EmptyDir')
-            - message: "validatorConfig.database is neither added nor removed later: create another StellarNode"
+            - message: "validatorConfig.database cannot be added or removed after creation: create another StellarNode"
               rule: "!has(self.validatorConfig) || !has(oldSelf.validatorConfig) || has(self.validatorConfig.database) == has(oldSelf.validatorConfig.database)"
           status:
             default: {}
-            description: What the operator last saw and did.
+            description: The most recently observed state of the StellarNode.
             nullable: true
             properties:
               backup:
                 description: >-
-                  What history.backup has made safe outside of the cluster. Absent while the pod
-                  does not tell.
+                  The ledgers that have been backed up to history.backup. Absent until the pod
+                  reports them.
                 properties:
                   firstLedger:
                     description: >-
-                      The backup has every checkpoint from this ledger on. It falls while older
-                      history is copied.
+                      The ledger from which the backup has every checkpoint. It decreases as older
+                      history is uploaded.
                     format: int64
                     maximum: 9.223372036854775e+18
                     minimum: 0.0
                     type: integer
                   ledger:
-                    description: The newest ledger of this validator that its pod has checked in the backup.
+                    description: The newest ledger of this validator that its pod has verified in the backup.
                     format: int64
                     maximum: 9.223372036854775e+18
                     minimum: 0.0
                     type: integer
                   uncopiedCheckpoints:
                     description: >-
-                      The number of older checkpoints that cannot be copied, because they are damaged
-                      or lie below a hole. They stay on the volume.
+                      The number of older checkpoints that cannot be uploaded, because they are
+                      damaged or precede a gap in the archive. They stay on the volume.
                     format: int64
                     maximum: 9.223372036854775e+18
                     minimum: 0.0
@@ -1906,7 +1929,7 @@ spec:
                       type: string
                     message:
                       default: ""
-                      description: One sentence that says why, for people.
+                      description: A human-readable explanation of the status.
                       type: string
                     observedGeneration:
                       description: Generation of the spec that the condition was computed from.
@@ -1917,13 +1940,13 @@ spec:
                       type: integer
                     reason:
                       default: ""
-                      description: One word that says why.
+                      description: A machine-readable reason for the status.
                       type: string
                     status:
                       description: True, False or Unknown.
                       type: string
                     type:
-                      description: What the condition is about.
+                      description: The type of the condition.
                       type: string
                   required:
                   - status
@@ -1934,14 +1957,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endpoint:
-                description: "Where it is reached inside the cluster: the URL of a Horizon or SorobanRpc, name and peer port of a validator's pod."
+                description: "The node's address inside the cluster: the URL of a Horizon or SorobanRpc, or the host name and peer port of a validator's pod."
                 nullable: true
                 type: string
               ledger:
-                description: What the validator's stellar-core last said of its ledger.
+                description: >-
+                  The protocol version and pending upgrades, as last reported by the validator's
+                  stellar-core.
                 properties:
                   armed:
-                    description: The upgrades that stellar-core votes for, in its own words.
+                    description: >-
+                      The upgrades that stellar-core is set to vote for, as stellar-core describes
+                      them.
                     type: string
                   protocolVersion:
                     description: The protocol version of the last closed ledger.
@@ -1961,48 +1988,49 @@ spec:
                 nullable: true
                 type: integer
               organisation:
-                description: What the operator knows of the other validators of its home domain.
+                description: The state of the other validators with the same home domain.
                 properties:
                   hosted:
                     description: >-
-                      On a private network, the public keys of those that are or were StellarNodes
-                      beside it. No restart waits for a deleted one.
+                      On a private network, the public keys of the organisation's validators that
+                      run, or once ran, as StellarNodes alongside this one. Restarts do not wait for those
+                      that have been deleted.
                     items:
                       type: string
                     type: array
                   missing:
                     description: >-
-                      Those outside its group that are not known to take part in consensus. While
-                      there is one, the disruption budget allows no eviction.
+                      Validators with the same home domain, outside this group, that are not known to
+                      be in consensus. While there are any, the PodDisruptionBudget allows no eviction.
                     items:
                       type: string
                     type: array
                   waitingSpec:
                     description: >-
-                      The hash of a changed spec that came while the validator voted. That spec waits
-                      for its turn even if the validator stops voting.
+                      The hash of a spec change that was made while the validator was voting. That
+                      change waits for its turn to restart, even if the validator stops voting.
                     type: string
                 type: object
               peers:
-                description: What this validator knows of its peers, and whether a restart is pending.
+                description: The validator's peers, and whether a restart is pending.
                 nullable: true
                 properties:
                   address:
-                    description: The address at which the others dial this validator.
+                    description: The address at which other validators connect to this one.
                     nullable: true
                     type: string
                   known:
                     default: 0
                     description: >-
-                      Number of other members of its group. In a large group it may follow some two
-                      minutes later.
+                      Number of other members in the validator's group. In a large group, this can
+                      lag by about two minutes.
                     format: int32
                     maximum: 2147483647.0
                     minimum: -2147483648.0
                     type: integer
                   loaded:
                     description: >-
-                      Number of other members that its running pod loaded at its start; absent where
+                      Number of other members that the running pod loaded when it started. Absent if
                       the pod does not report it.
                     format: int32
                     maximum: 2147483647.0
@@ -2011,15 +2039,17 @@ spec:
                     type: integer
                   lost:
                     description: >-
-                      Where it was last dialled, while it has no running pod and no StatefulSet of
-                      the operator's own remembers this.
+                      The validator's last known address. Present while it has no running pod, and no
+                      operator-managed StatefulSet records the address.
                     nullable: true
                     properties:
                       address:
                         description: The address, with the port.
                         type: string
                       since:
-                        description: Since when; the others are told the address for a grace period from then.
+                        description: >-
+                          When the address was lost. It stays in the peer list for a grace period after
+                          this time.
                         format: date-time
                         type: string
                     required:
@@ -2028,8 +2058,8 @@ spec:
                     type: object
                   pendingHash:
                     description: >-
-                      Hash of the pending change, the value that the annotation
-                      stellar.org/approve-restart must have with --restart manual.
+                      Hash of the pending change. If the operator runs with --restart manual, set the
+                      annotation stellar.org/approve-restart to this value to approve the restart.
                     nullable: true
                     type: string
                   pendingRestart:
@@ -2037,25 +2067,25 @@ spec:
                     nullable: true
                     type: string
                   publicKey:
-                    description: Its public key (G…), as its pod last reported it.
+                    description: The validator's public key (G…), as last reported by its pod.
                     nullable: true
                     type: string
                   quorum:
-                    description: The quorum set that the operator made, with spec.validatorConfig.quorum.
+                    description: The generated quorum set, if spec.validatorConfig.quorum is set.
                     nullable: true
                     properties:
                       since:
-                        description: Since when it is this one.
+                        description: When this quorum set was generated.
                         format: date-time
                         type: string
                       thresholdPercent:
-                        description: How many percent of its validators must agree.
+                        description: The percentage of the set's validators that must agree.
                         format: int32
                         maximum: 100.0
                         minimum: 51.0
                         type: integer
                       validators:
-                        description: Public keys (G…) of its validators.
+                        description: Public keys (G…) of the validators in the set.
                         items:
                           type: string
                         type: array
@@ -2065,7 +2095,9 @@ spec:
                     - validators
                     type: object
                   quorumHeld:
-                    description: Why that quorum set does not follow the validators of the group yet.
+                    description: >-
+                      Why the generated quorum set cannot yet be updated to match the group's
+                      validators.
                     nullable: true
                     type: string
                 type: object
@@ -2078,20 +2110,24 @@ spec:
                 type: integer
               recovery:
                 description: >-
-                  What the operator knows of this validator's ledger on a private network, and
-                  what it plans.
+                  The state of this validator's ledger on a private network, and any recovery
+                  plan.
                 properties:
                   follows:
-                    description: The public key of the only validator that its pod trusts.
+                    description: >-
+                      The public key of the only validator that this validator temporarily trusts
+                      while it catches up.
                     type: string
                   fork:
-                    description: A ledger of this validator for which another validator has another hash.
+                    description: >-
+                      A ledger of this validator for which another validator has a different hash,
+                      which indicates a fork.
                     properties:
                       hash:
-                        description: The first 16 digits of its hash.
+                        description: The first 16 hexadecimal digits of the ledger's hash.
                         type: string
                       number:
-                        description: Its number. An empty volume holds ledger 1.
+                        description: The ledger number. An empty volume is at ledger 1.
                         format: int64
                         maximum: 9.223372036854775e+18
                         minimum: 0.0
@@ -2102,20 +2138,22 @@ spec:
                     type: object
                   hasVoted:
                     description: >-
-                      Whether it has voted before, as its volume or its StatefulSet showed. Its
-                      network has begun, also if those are lost.
+                      Whether the validator's volume or StatefulSet has shown that it voted before.
+                      This keeps the network from being treated as new if those are lost.
                     type: boolean
                   hold:
-                    description: "Of a Horizon or SorobanRpc: it has no pods while this is present."
+                    description: >-
+                      Keeps a Horizon or SorobanRpc stopped during a recovery. The node has no pods
+                      while this is present.
                     properties:
                       ledger:
-                        description: The ledger from which the network goes on.
+                        description: The ledger from which the network resumes.
                         properties:
                           hash:
-                            description: The first 16 digits of its hash.
+                            description: The first 16 hexadecimal digits of the ledger's hash.
                             type: string
                           number:
-                            description: Its number. An empty volume holds ledger 1.
+                            description: The ledger number. An empty volume is at ledger 1.
                             format: int64
                             maximum: 9.223372036854775e+18
                             minimum: 0.0
@@ -2126,11 +2164,11 @@ spec:
                         type: object
                       needsReset:
                         description: >-
-                          Whether its data may hold lost ledgers. It then starts only once its annotation
-                          stellar.org/reset has the hash of the plan.
+                          Whether the node's data may contain lost ledgers. If so, it starts only once
+                          its stellar.org/reset annotation is set to the plan's hash.
                         type: boolean
                       plan:
-                        description: The hash of that plan.
+                        description: The hash of the recovery plan.
                         type: string
                     required:
                     - ledger
@@ -2139,14 +2177,14 @@ spec:
                     type: object
                   lastReported:
                     description: >-
-                      The last ledger that its running stellar-core reported. A volume that holds
-                      less was rolled back.
+                      The last ledger that stellar-core reported while running. A volume with an
+                      older ledger has been rolled back.
                     properties:
                       hash:
-                        description: The first 16 digits of its hash.
+                        description: The first 16 hexadecimal digits of the ledger's hash.
                         type: string
                       number:
-                        description: Its number. An empty volume holds ledger 1.
+                        description: The ledger number. An empty volume is at ledger 1.
                         format: int64
                         maximum: 9.223372036854775e+18
                         minimum: 0.0
@@ -2157,11 +2195,11 @@ spec:
                     type: object
                   mayCloseLedgers:
                     description: >-
-                      Whether its ledgers may still rise although its pod is not Ready. Only a person
-                      stops such a validator.
+                      Whether the validator may still be closing ledgers although its pod is not
+                      Ready. The operator stops such a validator only on request.
                     type: boolean
                   phase:
-                    description: How far a recovery is.
+                    description: The phase of a recovery.
                     enum:
                     - Comparing
                     - NeedsConfirmation
@@ -2171,10 +2209,10 @@ spec:
                     - Forked
                     type: string
                   plan:
-                    description: The plan, once all volumes were compared.
+                    description: The recovery plan. Present once all volumes have been compared.
                     properties:
                       fromBackup:
-                        description: Whether only the backup holds that ledger.
+                        description: Whether the plan's ledger is on no volume, and must be restored from the backup.
                         type: boolean
                       hash:
                         default: ""
@@ -2184,14 +2222,14 @@ spec:
                         type: string
                       lacks:
                         description: >-
-                          Validators that the written quorum sets need, and that do not take part. The
-                          plan cannot vote without them. At most ten are named.
+                          Absent validators that the quorum sets in the specs require. The network cannot
+                          resume without them. At most ten are listed.
                         items:
                           type: string
                         type: array
                       ledger:
                         default: 0
-                        description: The number of that ledger. With 1 the network starts over.
+                        description: The ledger number from which the network resumes. 1 means that it starts over.
                         format: int64
                         maximum: 9.223372036854775e+18
                         minimum: 0.0
@@ -2202,8 +2240,9 @@ spec:
                         type: boolean
                       lostUpTo:
                         description: >-
-                          The highest ledger that a validator, Horizon or RPC reported, if it is above
-                          the plan's. The ledgers up to it are lost.
+                          The highest ledger that a validator, Horizon or RPC reported, if that is later
+                          than the plan's ledger. All ledgers after the plan's, up to and including this
+                          ledger, are lost.
                         format: int64
                         maximum: 9.223372036854775e+18
                         minimum: 0.0
@@ -2217,20 +2256,24 @@ spec:
                         type: array
                       notCompared:
                         description: >-
-                          Validators and claims that were not compared, and may hold newer ledgers. At
-                          most ten are named.
+                          Validators and PVCs that were not compared, and may have newer ledgers. At most
+                          ten are listed.
                         items:
                           type: string
                         type: array
                       originalRuns:
-                        description: Whether a pod of another namespace runs with the key of one of these validators.
+                        description: >-
+                          Whether a pod in another namespace is running with the key of one of these
+                          validators, which suggests that they are a restored copy.
                         type: boolean
                       replacesQuorumSet:
-                        description: Whether the generated quorum set becomes that of the present validators.
+                        description: >-
+                          Whether the generated quorum set will be replaced by a set of the remaining
+                          validators.
                         type: boolean
                       role:
                         default: Continue
-                        description: What this validator does.
+                        description: This validator's role in the plan.
                         enum:
                         - Continue
                         - Follow
@@ -2243,26 +2286,30 @@ spec:
                         type: string
                     type: object
                   request:
-                    description: The last request for a comparison, by the annotation stellar.org/recover.
+                    description: >-
+                      The latest request to compare the validators' volumes, made with the
+                      stellar.org/recover annotation.
                     properties:
                       digest:
                         description: A digest of the annotation's value.
                         type: string
                       open:
-                        description: Whether it still waits for its answer.
+                        description: Whether the request is still pending.
                         type: boolean
                     required:
                     - digest
                     - open
                     type: object
                   volume:
-                    description: The last ledger on its volume, as its pod reported it before its start.
+                    description: >-
+                      The last ledger on the validator's volume, as reported by its pod before
+                      starting.
                     properties:
                       hash:
-                        description: The first 16 digits of its hash.
+                        description: The first 16 hexadecimal digits of the ledger's hash.
                         type: string
                       number:
-                        description: Its number. An empty volume holds ledger 1.
+                        description: The ledger number. An empty volume is at ledger 1.
                         format: int64
                         maximum: 9.223372036854775e+18
                         minimum: 0.0
@@ -2280,7 +2327,9 @@ spec:
                 nullable: true
                 type: integer
               restore:
-                description: How far the restore from the backup is. Present only while the pod restores.
+                description: >-
+                  The progress of a restore from the backup. Present only while the pod is
+                  restoring.
                 properties:
                   fetchedBytes:
                     description: The bytes that the pod has read so far. Present during the download.
@@ -2296,20 +2345,20 @@ spec:
                     type: integer
                 type: object
               selector:
-                description: Selects its pods, for whoever scales it.
+                description: Label selector for the node's pods, used by the scale subresource.
                 nullable: true
                 type: string
               storage:
-                description: >-
-                  The volume claim, and what would happen to it now if the StellarNode were
-                  deleted.
+                description: The node's PVC, and what would happen to it if the StellarNode were deleted now.
                 nullable: true
                 properties:
                   claim:
-                    description: Name of the claim.
+                    description: Name of the PVC.
                     type: string
                   retentionPolicy:
-                    description: The policy that is in force, which storage.retentionPolicy asks for.
+                    description: >-
+                      The retention policy that is currently in effect. It follows
+                      storage.retentionPolicy.
                     enum:
                     - Delete
                     - Retain
@@ -2324,7 +2373,9 @@ spec:
         title: StellarNode
         type: object
         x-kubernetes-validations:
-        - message: "metadata.name must be at most 52 of a-z, 0-9 and -, first a letter, last no -: it names a Service and pods"
+        - message: >-
+            metadata.name must be at most 52 lowercase letters, digits or hyphens, start
+            with a letter and end with a letter or digit, because it names a Service and pods
           rule: >-
             size(self.metadata.name) <= 52 &&
             self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
