@@ -50,13 +50,13 @@ fn what_only_the_old_machine_has_is_named() {
         (put("aws --profile mine s3 cp {0} s3://b/{1}"), "~/.aws"),
         (
             put("az storage blob upload --account-key /hunter2 -f {0} -n {1}"),
-            "needs az ",
+            "needs az,",
         ),
         (
             put("env TOKEN=hunter2 timeout 60 rclone copyto {0} a:{1}"),
-            "needs rclone ",
+            "needs rclone,",
         ),
-        (put("sshpass -p hunter2 scp {0} a.example:{1}"), "needs scp "),
+        (put("sshpass -p hunter2 scp {0} a.example:{1}"), "needs scp,"),
         (put("aws s3api put-object --body {0} --key {1}"), "archive.env:1: AWS_"),
         (
             put("swift -K hunter2 upload a {0} --object-name {1}"),
@@ -75,7 +75,7 @@ fn what_only_the_old_machine_has_is_named() {
         written.says_before_stop(words);
         written.omits("hunter2");
     }
-    import(&config(0, "").replace("curl -sf https://h5", "fetch https://h5")).says("needs fetch ");
+    import(&config(0, "").replace("curl -sf https://h5", "fetch https://h5")).says("needs fetch,");
     let usual = import(&config(0, &put("aws s3 cp --quiet {0} s3://b/{1}")));
     usual.omits(" needs ");
     usual.omits("password");
@@ -224,7 +224,8 @@ fn a_workload_takes_the_config_of_its_running_pod() {
         written.says(stop);
 
         old.set["metadata"] = json!({ "name": "second", "namespace": "other" });
-        import(&format!("{}---\n{}", Old::usual().text(), old.set))
-            .says(&format!("not imported: the {kind} \"second\""));
+        import(&format!("{}---\n{}", Old::usual().text(), old.set)).says(&format!(
+            "not imported: no usable stellar-core config was found for the {kind} \"second\""
+        ));
     }
 }

@@ -200,7 +200,7 @@ fn each_key_becomes_a_field_stays_or_is_listed() {
     assert_eq!(spec, expected);
     assert_eq!(written.object("peers.yaml")["spec"]["ports"][0]["port"], 11700);
     for words in [
-        "HTTP_PORT: the operator",
+        "HTTP_PORT: the HTTP port is always 11626",
         "KNOWN_CURSORS: ",
         "INVARIANT_CHECKS: ",
         ": storageClass",

@@ -154,8 +154,12 @@ fn alone_in_its_cluster_it_goes_early_in_its_window_while_the_others_take_part()
     let cases: [(&str, Change, &str); 12] = [
         ("its first ledger", |it| _ = it.reports(48, &[]), ""),
         ("its fourth", |it| _ = it.reports(51, &[]), ""),
-        ("its fifth", |it| _ = it.reports(52, &[]), ": ledgers 84 to 87"),
-        ("another's window", |it| _ = it.reports(36, &[]), ": ledgers 48 to 51"),
+        ("its fifth", |it| _ = it.reports(52, &[]), "covers ledgers 84 to 87"),
+        (
+            "another's window",
+            |it| _ = it.reports(36, &[]),
+            "covers ledgers 48 to 51",
+        ),
         (
             "one is missing",
             |it| _ = it.reports(48, &[('c', Presence::Missing)]),
