@@ -10,7 +10,7 @@ ARG REVISION=
 ENV STELLAR_OPERATOR_REVISION=$REVISION
 # The build of the allocator needs make.
 RUN apt-get update && apt-get install --yes --no-install-recommends make
-RUN image/cargo build --release --locked && image/sbom target/stellar-operator.cdx.json && \
+RUN image/cargo build --package stellar-k8s --release --locked && image/sbom target/stellar-operator.cdx.json && \
   image/root target/release/stellar-operator /root-of-image target/stellar-operator.cdx.json
 
 FROM scratch

@@ -40,7 +40,7 @@ jobs:
         run: |
           docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/build" --workdir /build \
             --env "STELLAR_OPERATOR_REVISION=${GITHUB_SHA:0:12}" docker.io/library/rust:1.95-bullseye \
-            image/cargo build --profile dist --locked
+            image/cargo build --package stellar-k8s --profile dist --locked
       - run: make release
         env:
           STELLAR_OPERATOR_BIN: target/dist/stellar-operator
