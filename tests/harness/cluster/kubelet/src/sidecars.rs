@@ -1,6 +1,7 @@
 //! Runs the real `health` container of a pod that joined by the label or asks for it, beside a simulated stellar-core.
 //!
 //! It listens at the pod's address, which is one of loopback (`stages/`).
+//! Any other pod with such a container answers only the operator's check of a restarted validator's ledger.
 
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
@@ -8,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use axum::extract::{Path as Route, Query};
+use axum::extract::{Path as Route, Query, RawQuery};
+use axum::http::StatusCode;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use kube::{Client, ResourceExt as _};
 use tokio::net::TcpListener;
@@ -39,8 +41,7 @@ impl Sidecars {
             .as_ref()
             .is_some_and(|status| status.phase.as_deref() == Some("Running"));
         let is_stopped = pod.metadata.deletion_timestamp.is_some() || pod.annotations().contains_key(BLOCKED);
-        let is_wanted = pod.annotations().contains_key("stellar.org/added") || pod.annotations().contains_key(WANTED);
-        if !runs || is_stopped || !is_wanted {
+        if !runs || is_stopped || sidecar_of(pod).is_none() {
             return self.forget(pod);
         }
         let sender = self.pods.entry(pod.uid().unwrap_or_default()).or_insert_with(|| {
@@ -67,6 +68,32 @@ fn sidecar_of(pod: &Pod) -> Option<&Container> {
     containers.find(|one| one.name == "health")
 }
 
+fn runs_real_sidecar(pod: &Pod) -> bool {
+    pod.annotations().contains_key("stellar.org/added") || pod.annotations().contains_key(WANTED)
+}
+
+/// Serves a rising ledger number, without which each restart would take 45 s longer.
+///
+/// A request with a query compares the ledgers of several pods. It fails, because these numbers are unrelated to the
+/// ledgers on the simulated volumes.
+async fn serve_rising_ledger(address: &str) -> std::io::Result<()> {
+    let started = std::time::Instant::now();
+    let answer = async move |RawQuery(query): RawQuery| match query {
+        Some(_) => Err(StatusCode::NOT_FOUND),
+        None => Ok(format!(
+            r#"{{"ledger":"{}:0","protocol":0}}"#,
+            started.elapsed().as_millis() / 250
+        )),
+    };
+
+    let listener = TcpListener::bind((address, 11628)).await?;
+    axum::serve(
+        listener,
+        axum::Router::new().route("/ledger", axum::routing::get(answer)),
+    )
+    .await
+}
+
 async fn live(
     client: &Client,
     arguments: &Arguments,
@@ -82,6 +109,16 @@ async fn live(
         .as_ref()
         .and_then(|status| status.pod_ip.as_ref())
         .context("it has no address")?;
+
+    if !runs_real_sidecar(&pod) {
+        tokio::select! {
+            served = serve_rising_ledger(address) => return Ok(served?),
+            has_ended = async { changes.wait_for(runs_real_sidecar).await.is_err() } => if has_ended {
+                return Ok(());
+            },
+        }
+    }
+
     let prepared = run::prepare(
         &pod,
         sidecar,
