@@ -117,6 +117,8 @@ pub const LOADED_PEERS: &str = "stellar.org/loaded-peers";
 /// Annotation of a StatefulSet (metadata): when the validator last restarted to reload the peer list, and for which set
 /// of peers, see `LastRestart`.
 pub const LAST_RESTART: &str = "stellar.org/last-restart";
+/// Annotation of a pod template: a hash of everything that the pod runs, apart from its peers and its quorum set.
+pub(crate) const SOFTWARE_HASH: &str = "stellar.org/software-hash";
 /// Annotation of a StatefulSet (metadata): the time of a restart slot that was released unused, see `Step::GiveBack`.
 pub const SLOT_GIVEN_BACK: &str = "stellar.org/turn-given-back";
 /// Annotation of a StellarNode or a user-managed StatefulSet: approves the pending change with this hash. That can be a
@@ -206,6 +208,7 @@ pub(crate) fn is_operator_annotation(name: &str) -> bool {
     ANNOTATIONS.contains(&name)
         || JOIN_ANNOTATIONS.contains(&name)
         || [
+            SOFTWARE_HASH,
             VOLUME,
             START,
             RECOVER,

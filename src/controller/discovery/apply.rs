@@ -558,7 +558,7 @@ pub async fn delete_pod(
     Ok(())
 }
 
-fn slot_holder<'a>(snapshot: &'a Snapshot, slot: &Slot) -> Result<&'a Validator, ApplyError> {
+pub(super) fn slot_holder<'a>(snapshot: &'a Snapshot, slot: &Slot) -> Result<&'a Validator, ApplyError> {
     match snapshot.validators.iter().find(|validator| validator.uid == slot.uid) {
         Some(holder) => Ok(holder),
         None => Err(ApplyError::Outdated),

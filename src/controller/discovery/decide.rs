@@ -39,8 +39,8 @@ use crate::controller::recovery::{self, Input, Recovery, restarts};
 use crate::controller::resources;
 use crate::controller::rollout::gate::Gate;
 use crate::controller::rollout::needs::{self, Need};
-use crate::controller::rollout::older_sets;
 use crate::controller::rollout::plan::{RolloutPlan, SlotPlan};
+use crate::controller::rollout::{generated_sets, older_sets};
 use crate::controller::status::peers::{self, PeersReport};
 use crate::controller::status::readiness::pod_matches_spec;
 use crate::controller::status::report::Report;
@@ -132,6 +132,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         user_managed_budgets: _,
         rollouts: _,
         quorum_reports: _,
+        holder_ledgers: _,
         node_versions,
         probes,
         shared_keys,
@@ -229,7 +230,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
     let gate = Gate::new(observed, snapshot, options, &groups);
     let mut needs = find_restart_needs(snapshot, roster, options, &groups, &gate);
 
-    // Recovery changes which restarts are needed, so it is planned before any slot is granted.
+    // Recovery and generated quorum sets change which restarts are needed, so they are planned before the slots.
     let input = Input {
         snapshot,
         roster,
@@ -238,6 +239,14 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
         options,
     };
     let recovery = recovery::plan(input, &groups);
+    let generator = Generator::new(snapshot, roster, volumes, &departing, &recovery.compared, options);
+    let quorum_sets: Vec<_> = groups.iter().map(|group| generator.generate(group)).collect();
+
+    for (group, outcome) in groups.iter().zip(&quorum_sets) {
+        if let Some(Ok(generated)) = outcome {
+            generated_sets::adjust(snapshot, roster, options, group, generated, &mut needs);
+        }
+    }
     restarts::adjust(input, &groups, &recovery, &mut needs);
     // A validator that has left the quorum set is about to stop, so restarting it would be pointless.
     needs.retain(|node, _| !departing.has_left_the_set(node));
@@ -252,12 +261,11 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
     rollouts.plan_slots(&recovery, &needs, &mut plan);
     let drains = rollouts.plan_budgets(&mut plan);
     plan.add_reports_and_metrics(snapshot, options, &groups, &gate, &needs);
+    rollouts.report_blocked_drains(&mut plan);
 
     // A generated quorum set reaches its validators through their status.
-    let generator = Generator::new(snapshot, volumes, &departing, &recovery.compared, options);
     let mut quorum_blockers = QuorumBlockers::new();
-    for group in &groups {
-        let outcome = generator.generate(group);
+    for (group, outcome) in groups.iter().zip(&quorum_sets) {
         quorum_blockers.extend(report_quorum(group, outcome.as_ref(), &departing, &mut plan.reports));
     }
     report_followers(&recovery, observed, &mut plan.reports);
@@ -654,12 +662,14 @@ fn next_timer(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>], plan
         expected_by.into_iter().chain(left_behind_from)
     });
     let slot_timers = plan.slots.values().filter_map(|slots| slots.wake);
+    let drain_timers = plan.rollout.drain_holds.values().filter_map(|hold| hold.wait.end());
     let change_window_ends = groups
         .iter()
         .filter_map(|group| change_window_end(snapshot, options, &group.validators));
 
     address_expiries
         .chain(slot_timers)
+        .chain(drain_timers)
         .chain(join_deadlines)
         .chain(catch_up_deadlines)
         .chain(first_quorum::requeue_at(snapshot, options))

@@ -21,7 +21,7 @@ use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, lists_with_outdat
 use super::order::{self, Write, run_concurrently};
 use super::probing::ProbeResults;
 use super::write_failures::{self, FailureKind, Subject, lines};
-use super::{apply, identity_reports, maintenance, quorum_reports};
+use super::{apply, identity_reports, maintenance, quorum_reports, quorum_set_restart};
 use crate::controller::ControllerConfig;
 use crate::controller::apply::{ApplyError, StatusPatcher, recorder};
 use crate::controller::model::options::Spacing;
@@ -409,6 +409,15 @@ impl Execution<'_> {
         let Executor {
             client, caches, config, ..
         } = self.executor;
+        if self.observed.roster.get(&slot.node).loads_only_quorum_set(slot.cause) {
+            return Box::pin(quorum_set_restart::restart(
+                client,
+                &self.observed.snapshot,
+                self.plan,
+                slot,
+            ))
+            .await;
+        }
         if slot.cause != Cause::SpecChanged {
             return apply::restart(client, &self.observed.snapshot, self.plan, slot).await;
         }
@@ -451,6 +460,11 @@ impl Execution<'_> {
             Step::Restart(slot) if self.is_following(&slot.node) => (
                 "RestartForQuorumSet",
                 "the validator has caught up after a recovery: restarting it with its normal quorum set".to_owned(),
+            ),
+            Step::Restart(slot) if self.observed.roster.get(&slot.node).loads_only_quorum_set(slot.cause) => (
+                "RestartForQuorumSet",
+                "the group has a new quorum set: restarting the validator to load that set before its spec change"
+                    .to_owned(),
             ),
             Step::Restart(_) => (
                 "RestartForPeers",

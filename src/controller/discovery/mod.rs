@@ -19,6 +19,7 @@ mod decide_tests;
 mod diagnostics;
 mod execute;
 pub mod group_metrics;
+mod holder_ledgers;
 mod horizon_rpc;
 mod identity_reports;
 mod ledger_progress;
@@ -31,6 +32,7 @@ pub mod order;
 mod probing;
 mod problems;
 mod quorum_reports;
+pub(crate) mod quorum_set_restart;
 mod rollouts;
 pub(crate) mod shared_seeds;
 mod sidecars;
@@ -96,6 +98,7 @@ struct Background {
     maintenance: Scheduler<maintenance::MaintenancePoller>,
     identities: Scheduler<identity_reports::IdentityPoller>,
     quorums: Scheduler<quorum_reports::QuorumReportPoller>,
+    holder_ledgers: Scheduler<holder_ledgers::HolderLedgerPoller>,
     diagnostics: Scheduler<diagnostics::DiagnosticsPoller>,
 }
 
@@ -145,6 +148,7 @@ pub async fn run(executor: Executor) {
         maintenance: Scheduler::spawn(&mut tasks, replan.clone()),
         identities: Scheduler::spawn(&mut tasks, replan.clone()),
         quorums: Scheduler::spawn(&mut tasks, replan.clone()),
+        holder_ledgers: Scheduler::spawn(&mut tasks, replan.clone()),
         diagnostics: Scheduler::spawn(&mut tasks, replan),
     };
 
@@ -245,6 +249,9 @@ async fn run_cycle(
     background
         .quorums
         .set_targets(quorum_reports::targets(&observed, &plan));
+    background
+        .holder_ledgers
+        .set_targets(plan.rollout.holders_to_poll.clone());
 
     let reports = Arc::new(plan.take_reports(&observed));
     publish_metrics(executor, &observed.snapshot, &mut plan);
@@ -286,6 +293,7 @@ fn observe(executor: &Executor, now: Timestamp, volume_reader: &mut VolumeReader
     );
     background.identities.set_targets(identity_reports::targets(&observed));
     observed.quorum_reports = Some(background.quorums.results());
+    observed.holder_ledgers = Some(background.holder_ledgers.results());
     observed.diagnostics = background.diagnostics.results();
     background
         .diagnostics

@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::decide::Plan;
+use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Slot, SlotLease, Snapshot};
 use crate::controller::observe::observed::Observed;
@@ -160,5 +161,30 @@ impl RolloutPlanner<'_, '_> {
         plan.budgets.extend(drains.steps(self.observed));
 
         drains
+    }
+
+    /// Adds the reason to each `PeersReady` condition if a missing validator keeps drains from evicting a group's pods.
+    pub(super) fn report_blocked_drains(&self, plan: &mut Plan) {
+        for group in self.groups {
+            let Some(hold) = plan
+                .rollout
+                .drain_holds
+                .get(&group.id)
+                .filter(|hold| hold.veto.is_some())
+            else {
+                continue;
+            };
+
+            for validator in &group.nodes {
+                let Some(report) = plan.reports.get_mut(&validator.id) else {
+                    continue;
+                };
+                for finding in &mut report.conditions {
+                    if finding.condition() == ConditionType::PeersReady && finding.status {
+                        finding.message = format!("{}. Node drains are {}", finding.message, hold.wait.reason()).into();
+                    }
+                }
+            }
+        }
     }
 }

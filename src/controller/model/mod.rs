@@ -18,6 +18,7 @@
 pub(crate) mod budget;
 pub mod conditions;
 pub(crate) mod consumer;
+pub(crate) mod holder_ledger;
 pub(crate) mod ledger_condition;
 pub(crate) mod node;
 pub mod options;

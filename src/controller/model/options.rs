@@ -13,6 +13,8 @@ use crate::util::durations::{self, duration};
 const DEFAULT_PROBE_INTERVAL: Duration = Duration::from_secs(60);
 const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
+pub(crate) const DEFAULT_MIN_READY: Duration = Duration::from_secs(30);
+
 /// Which changes restart a validator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -119,7 +121,8 @@ pub struct Options {
     #[arg(long, env = "CATCH_UP", default_value = "6m", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub catch_up: Duration,
-    /// How long a restarted validator must vote before the next validator may restart
+    /// How long a restarted validator must vote before the next validator may restart; with the default value, a
+    /// restart that changes only peers or a generated quorum set needs just two ledgers
     #[arg(long, env = "MIN_READY", default_value = "30s", value_parser = duration)]
     #[serde(with = "durations::text")]
     pub min_ready: Duration,
@@ -217,7 +220,7 @@ impl Default for Options {
             grace: seconds(300),
             join_wait: seconds(600),
             catch_up: seconds(360),
-            min_ready: seconds(30),
+            min_ready: DEFAULT_MIN_READY,
             rollout_deadline: seconds(900),
             restart_fuse: seconds(600),
             look_again: seconds(60),

@@ -24,8 +24,8 @@ pub(crate) struct TrackedQuorumReport {
     pub(crate) missing: BTreeSet<String>,
     /// For each key that was once missing, when its votes began to arrive again.
     pub(crate) returned_at: BTreeMap<String, Timestamp>,
-    /// Whether the pod has stopped responding since this report.
-    pub(crate) is_stale: bool,
+    /// When the pod stopped responding, if it has not responded since this report.
+    pub(crate) stale_since: Option<Timestamp>,
 }
 
 impl TrackedQuorumReport {
@@ -46,7 +46,7 @@ impl TrackedQuorumReport {
             // unresponsive. Any other report expires.
             let previous = previous.filter(|previous| !previous.missing.is_empty())?;
             return Some(Self {
-                is_stale: true,
+                stale_since: previous.stale_since.or(Some(now)),
                 ..previous.clone()
             });
         };
@@ -57,7 +57,7 @@ impl TrackedQuorumReport {
                 quorum_set: Arc::new(quorum_set),
                 missing,
                 returned_at: BTreeMap::new(),
-                is_stale: false,
+                stale_since: None,
             });
         };
 
@@ -69,7 +69,7 @@ impl TrackedQuorumReport {
             quorum_set: Arc::clone(&previous.quorum_set),
             missing,
             returned_at,
-            is_stale: false,
+            stale_since: None,
         })
     }
 }
@@ -137,9 +137,9 @@ mod tests {
         let set = json!({ "t": 1, "v": [key(1), { "t": 1, "v": [key(2)] }] });
         let missed = TrackedQuorumReport::after_poll(None, report(&set, &[key(2)]), at(0));
         let silent = TrackedQuorumReport::after_poll(missed.as_ref(), None, at(1)).unwrap();
-        assert!(silent.is_stale && silent.missing.contains(&key(2)));
+        assert!(silent.stale_since.is_some() && silent.missing.contains(&key(2)));
         let back = TrackedQuorumReport::after_poll(Some(&silent), report(&set, &[]), at(2)).unwrap();
-        assert_eq!((back.is_stale, back.returned_at[&key(2)]), (false, at(2)));
+        assert_eq!((back.stale_since, back.returned_at[&key(2)]), (None, at(2)));
         assert_eq!(TrackedQuorumReport::after_poll(Some(&back), None, at(3)), None);
     }
 

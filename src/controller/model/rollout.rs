@@ -4,6 +4,8 @@
 //! enforce that alone, because a slot is removed when the restart ends or its validator is deleted. So the Lease also
 //! records which validators received a change, and which were deleted.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +22,10 @@ pub(crate) struct RolloutRecord {
     /// The start times of the slots that this record accounts for. Any other slot was granted by an older release, which
     /// does not update the record.
     pub(crate) slots: Vec<Timestamp>,
+    /// For each validator that holds a slot to load a generated quorum set, the
+    /// [`SOFTWARE_HASH`](crate::labels::SOFTWARE_HASH) of its template before the restart. Keyed by the validator's UID.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) software: BTreeMap<String, String>,
 }
 
 impl RolloutRecord {
@@ -63,4 +69,13 @@ pub(crate) struct PendingUpdate {
     /// `None` if the current template was built by an older release.
     pub(crate) from: Option<String>,
     pub(crate) to: String,
+    /// Whether the current template has an earlier generated quorum set.
+    pub(crate) changes_generated_set: bool,
+}
+
+impl PendingUpdate {
+    /// Returns `true` if the update is known to change more than the peers and the quorum set.
+    pub(crate) fn changes_software(&self) -> bool {
+        self.from.as_ref().is_some_and(|from| *from != self.to)
+    }
 }

@@ -13,7 +13,7 @@ use super::organisation::{MaintenancePoll, OrgMembership};
 use super::problems::DiagnosticsTarget;
 use super::quorum_report::Veto;
 use super::rollout::PendingUpdate;
-use super::snapshot::Validator;
+use super::snapshot::{Cause, Validator};
 use super::starts::{ComparisonRequest, LedgerProgress, StartState};
 use super::upgrade_votes::UpgradeState;
 use super::user_managed::UserManagedNode;
@@ -62,7 +62,34 @@ pub(crate) struct Details {
     pub(crate) veto: Option<Arc<Veto>>,
     /// Set if the pod template of a StellarNode was built from an older spec.
     pub(crate) pending_update: Option<Arc<PendingUpdate>>,
+    /// The [`SOFTWARE_HASH`](crate::labels::SOFTWARE_HASH) of the stored pod template. Older releases wrote none.
+    pub(crate) software_hash: Option<Arc<str>>,
+    /// The `homeDomain` in a StellarNode's spec.
+    pub(crate) home_domain: Option<Arc<str>>,
     pub(crate) polled: PollResults,
+}
+
+impl Details {
+    /// Returns `true` if the pod of a StellarNode or of a user-managed node has a sidecar to poll.
+    pub(crate) fn runs_sidecar(&self) -> bool {
+        match &self.user_managed {
+            Some(node) => node.is_sidecar_running,
+            None => self.has_sidecar,
+        }
+    }
+
+    /// Returns `true` if both a new generated quorum set and a spec change are waiting. The validator then loads the
+    /// set first, in a restart that keeps its images and the rest of its config.
+    pub(crate) fn loads_quorum_set_first(&self) -> bool {
+        self.pending_update
+            .as_ref()
+            .is_some_and(|update| update.changes_generated_set && update.changes_software())
+    }
+
+    /// Returns `true` if a restart for `cause` is that first restart.
+    pub(crate) fn loads_only_quorum_set(&self, cause: Cause) -> bool {
+        cause == Cause::PeersChanged && self.loads_quorum_set_first()
+    }
 }
 
 /// What a validator's spec, pod and status say about the storage of its ledger.

@@ -17,6 +17,7 @@ use super::write::Write;
 use crate::controller::model::quorum::MadeQuorum;
 use crate::controller::model::starts::volume_name;
 use crate::controller::model::volumes::{LedgerRecord, quorum_set_digest};
+use crate::controller::resources::generated_set;
 use crate::core_config::QuorumSet;
 use crate::crd::{Network, StellarNode};
 use crate::kubernetes::stored::{built_from, is_ours};
@@ -24,15 +25,20 @@ use crate::labels;
 
 /// Returns the write that updates the PVC's ledger record, or `None` if no update is due.
 ///
-/// The record is written only while the validator votes with its current spec. Public networks need no record, because
-/// the operator never compares their ledgers.
+/// The record is written only while the validator votes with its current quorum set. Public networks need no record,
+/// because the operator never compares their ledgers.
 pub(super) fn record(
     node: &StellarNode,
     spec_hash: &str,
     stateful_set: &StatefulSet,
     pvc: &PersistentVolumeClaim,
 ) -> Option<Write> {
-    if spec_sets_annotation(node) || !is_ours(pvc.labels()) || !is_voting_with_spec(stateful_set, spec_hash) {
+    if spec_sets_annotation(node) || !is_ours(pvc.labels()) {
+        return None;
+    }
+    let has_current_set =
+        built_from(stateful_set) == Some(spec_hash) || generated_set::was_replaced_with_current(stateful_set, node);
+    if !has_current_set || !is_voting_with_template(stateful_set) {
         return None;
     }
     let network = Network::parse(&node.spec.network);
@@ -108,11 +114,10 @@ pub(super) fn describe_network_mismatch(node: &StellarNode, pvc: &PersistentVolu
     ))
 }
 
-/// Returns `true` if the StatefulSet's pod is Ready and was built from the given spec.
-fn is_voting_with_spec(stateful_set: &StatefulSet, spec_hash: &str) -> bool {
+/// Returns `true` if the StatefulSet's pod is Ready and was created from the current template.
+fn is_voting_with_template(stateful_set: &StatefulSet) -> bool {
     let status = stateful_set.status.clone().unwrap_or_default();
-    built_from(stateful_set) == Some(spec_hash)
-        && status.observed_generation >= stateful_set.metadata.generation
+    status.observed_generation >= stateful_set.metadata.generation
         && status.updated_replicas == Some(status.replicas)
         && status.ready_replicas.is_some_and(|ready| ready > 0)
 }
@@ -177,6 +182,25 @@ mod tests {
         let record = recorded(&written, &stored).unwrap();
         let text = record.as_str().unwrap();
         assert!(!text.contains("quorum") && text.contains("written"), "{text}");
+    }
+
+    #[test]
+    fn a_set_that_was_loaded_ahead_of_a_spec_change_is_recorded() {
+        let mut stored = voting(&generated(&json!({})));
+        let changed = generated(&json!({
+            "spec": { "podAnnotations": { "change": "waiting" } },
+            "status": { "peers": { "quorum": { "thresholdPercent": 100 } } },
+        }));
+        assert_eq!(recorded(&changed, &stored), None);
+
+        let set = super::MadeQuorum::of(&changed).unwrap().present.unwrap();
+        stored.stateful_set = super::generated_set::replace(stored.stateful_set.unwrap(), &set);
+
+        let record = recorded(&changed, &stored).unwrap();
+        assert!(
+            record.as_str().unwrap().contains(r#""thresholdPercent":100"#),
+            "{record}"
+        );
     }
 
     #[test]

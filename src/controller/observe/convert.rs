@@ -102,8 +102,12 @@ pub(crate) fn to_validator(
 
 /// Returns `true` if the pod was built with a different quorum set than the node has now.
 ///
-/// Pods from earlier releases lack the annotation and count as current.
+/// For a written set, any edit of `coreConfig` counts too. Pods without the annotation count as current.
 fn has_older_quorum_set(node: &StellarNode, pod: &KubePod) -> bool {
+    if let Some(is_current) = resources::generated_set::is_current(pod.spec.as_ref(), node) {
+        return !is_current;
+    }
+
     let pod_hash = pod.annotations().get(labels::QUORUM_SET);
     pod_hash.is_some_and(|hash| *hash != resources::quorum_hash(&node.spec))
 }

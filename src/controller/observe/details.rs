@@ -16,13 +16,13 @@ use crate::controller::model::quorum_report::Veto;
 use crate::controller::model::rollout::PendingUpdate;
 use crate::controller::model::roster::{Details, PollResults, VolumeState};
 use crate::controller::model::starts::ComparisonRequest;
-use crate::controller::resources::hash_without_quorum;
+use crate::controller::resources::{generated_set, hash_without_quorum};
 use crate::crd::{Network, StellarNode, StorageConfig, StorageMode};
 use crate::kubernetes::stored::built_from;
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 
-/// Returns the validator's details, except for `pending_update` and `polled`, which are filled in later.
+/// Returns the validator's details, except for `pending_update`, `software_hash` and `polled`, which are filled in later.
 ///
 /// `cached` supplies the fields that `StellarNode` lacks. It is `None` for a node that came through the public API.
 pub(super) fn for_validator(
@@ -31,6 +31,8 @@ pub(super) fn for_validator(
     cached: Option<&CachedNode>,
     pod: Option<&Pod>,
 ) -> Details {
+    let config = node.spec.validator_config.as_ref();
+
     Details {
         user_managed: None,
         has_sidecar: pod.is_some_and(starts::has_sidecar),
@@ -43,6 +45,8 @@ pub(super) fn for_validator(
         restart_anyway: node.annotations().get(labels::RESTART_ANYWAY).cloned(),
         veto: veto(pod),
         pending_update: None,
+        software_hash: None,
+        home_domain: config.and_then(|config| config.home_domain.as_deref()).map(Arc::from),
         polled: PollResults::default(),
     }
 }
@@ -75,8 +79,14 @@ pub(super) fn pending_update(node: Node<'_>, spec_hash: &str, stored: &StatefulS
         return None;
     }
 
+    let template = stored.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
     Some(Arc::new(PendingUpdate {
         from: stored.template_annotation(labels::SPEC_HASH_WITHOUT_QUORUM).cloned(),
         to: hash_without_quorum(&node.base.spec, node.added),
+        changes_generated_set: generated_set::is_current(template, node.base) == Some(false),
     }))
+}
+
+pub(super) fn software_hash(stored: &StatefulSet) -> Option<Arc<str>> {
+    Some(stored.template_annotation(labels::SOFTWARE_HASH)?.as_str().into())
 }

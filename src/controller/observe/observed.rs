@@ -17,6 +17,7 @@ use super::{consumers, convert, organisations, problems, user_managed, votes};
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::conditions::Finding;
 use crate::controller::model::consumer::Consumer;
+use crate::controller::model::holder_ledger::HolderLedgers;
 use crate::controller::model::options::Spacing;
 use crate::controller::model::organisation::{MaintenancePoll, MaintenanceReports};
 use crate::controller::model::problems::{DiagnosticsByPod, DiagnosticsTarget};
@@ -58,6 +59,8 @@ pub struct Observed {
     pub(crate) rollouts: BTreeMap<String, Option<RolloutRecord>>,
     /// The validators from which each node receives votes. `None` if this process does not poll pods.
     pub(crate) quorum_reports: Option<Shared<QuorumReports>>,
+    /// The ledgers of the validators that hold a restart slot. `None` if this process does not poll pods.
+    pub(crate) holder_ledgers: Option<Shared<HolderLedgers>>,
     /// The `Reachable` condition of each probed validator. `None` without `--probe-peers`.
     pub(crate) probes: Option<BTreeMap<NodeId, Finding>>,
     /// The validators whose pod reports the same public key as another pod.
@@ -89,6 +92,7 @@ impl Observed {
             user_managed_budgets: BTreeMap::new(),
             rollouts: BTreeMap::new(),
             quorum_reports: None,
+            holder_ledgers: None,
             probes: None,
             shared_keys: BTreeMap::new(),
             lost_machines: LostMachines::default(),
@@ -261,6 +265,7 @@ impl Observed {
             consumers_to_diagnose: newer.consumers_to_diagnose,
             rollouts: newer.rollouts,
             quorum_reports: self.quorum_reports.clone(),
+            holder_ledgers: self.holder_ledgers.clone(),
             consumers: self.consumers.clone(),
             volumes: self.volumes.clone(),
             probes: self.probes.clone(),

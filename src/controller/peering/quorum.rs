@@ -23,9 +23,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::departing::DepartingValidators;
 use super::first_quorum;
 use super::groups::Group;
-use super::tally::{has_voted, is_in_set, is_quorum, is_staying, newest_set, runs_with, threshold};
+use super::tally::{
+    awaits_only_spec_change, has_voted, is_in_set, is_quorum, is_staying, newest_set, runs_with, threshold,
+};
 use crate::controller::model::ledger_condition;
 use crate::controller::model::options::Options;
+use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::Volumes;
@@ -48,6 +51,8 @@ pub(crate) struct GeneratedSet {
 pub(crate) enum Blocker {
     /// The change is waiting for something that usually happens by itself.
     Temporary(String),
+    /// The set cannot shrink until a spec change has been rolled out or reverted.
+    SpecChange(String),
     /// The network is halted until the user does what the message says.
     NeedsUser(String),
 }
@@ -55,7 +60,7 @@ pub(crate) enum Blocker {
 impl Blocker {
     pub(crate) fn message(&self) -> &str {
         match self {
-            Self::Temporary(message) | Self::NeedsUser(message) => message,
+            Self::Temporary(message) | Self::SpecChange(message) | Self::NeedsUser(message) => message,
         }
     }
 }
@@ -64,6 +69,7 @@ impl Blocker {
 #[derive(Debug)]
 pub(crate) struct Generator<'a> {
     snapshot: &'a Snapshot,
+    roster: &'a Roster,
     volumes: &'a Volumes,
     /// The suspended validators that still have to run. `snapshot` shows them as not suspended.
     departing: &'a DepartingValidators,
@@ -76,6 +82,7 @@ pub(crate) struct Generator<'a> {
 impl<'a> Generator<'a> {
     pub(crate) fn new(
         snapshot: &'a Snapshot,
+        roster: &'a Roster,
         volumes: &'a Volumes,
         departing: &'a DepartingValidators,
         compared: &'a BTreeSet<ListId>,
@@ -83,6 +90,7 @@ impl<'a> Generator<'a> {
     ) -> Self {
         Self {
             snapshot,
+            roster,
             volumes,
             departing,
             options,
@@ -193,10 +201,40 @@ impl<'a> Generator<'a> {
             ));
         }
 
+        // A set grows after any pending spec change, but shrinks before it: the change may need a validator to spare.
+        for validator in nodes.iter().filter(|validator| !runs_with(validator, current)) {
+            let id = &validator.id;
+            if !shrinks || !awaits_only_spec_change(validator, current) {
+                return Err(Blocker::Temporary(format!(
+                    "{id} still runs with an earlier quorum set, or may start with one"
+                )));
+            }
+            if !self.may_shrink_first(validator, desired_keys.len(), current.threshold_percent) {
+                return Err(Blocker::SpecChange(format!(
+                    "the quorum set shrinks once the pending change of {id} has been rolled out or reverted"
+                )));
+            }
+        }
+
         match find_step_blocker(nodes, staying, current, &next) {
             Some(message) => Err(Blocker::Temporary(message)),
             None => Ok(Some(next)),
         }
+    }
+
+    /// Returns `true` if the set may shrink to `size` validators while this validator's spec change keeps waiting.
+    fn may_shrink_first(&self, validator: &Validator, size: usize, percent: u8) -> bool {
+        #[cfg(test)]
+        if crate::controller::rollout::gate::disabled_checks::is_disabled("shrink first") {
+            return false;
+        }
+
+        // Templates from older releases lack the hash that tells a new set from any other change.
+        let update = self.roster.get(&validator.id).pending_update.as_ref();
+        let can_separate_changes = update.is_none_or(|update| update.from.is_some());
+
+        // With a set that needs every validator, the change would go ahead and could halt the network.
+        can_separate_changes && QuorumSet::can_spare_one(size, percent)
     }
 
     /// Returns a set of the remaining validators, when they are too few for a quorum of the current set.
@@ -292,13 +330,6 @@ fn find_step_blocker(
     current: &QuorumStatus,
     next: &QuorumStatus,
 ) -> Option<String> {
-    if let Some(outdated) = nodes.iter().find(|validator| !runs_with(validator, current)) {
-        return Some(format!(
-            "{} still runs with an earlier quorum set, or may start with one",
-            outdated.id
-        ));
-    }
-
     for (set, label) in [(current, "current"), (next, "next")] {
         if !is_quorum(nodes, set, Validator::is_voting) {
             let not_voting = staying

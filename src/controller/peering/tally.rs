@@ -54,6 +54,18 @@ pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
     is_built_with(validator, set) && !runs_with_other_set
 }
 
+/// Returns `true` if the validator's pod and stored template both have `set`, but the template is otherwise outdated.
+pub(super) fn awaits_only_spec_change(validator: &Validator, set: &QuorumStatus) -> bool {
+    let (Some(workload), Some(pod)) = (&validator.workload, &validator.pod) else {
+        return false;
+    };
+
+    let pod_matches_template = workload.observed && !pod.deleting && !workload.is_outdated(pod);
+    let pod_has_set = recorded_set(validator) == Some(set) && !pod.has_older_quorum_set;
+    let has_valid_change = validator.spec_hash.is_some() && validator.spec_hash != workload.spec_hash;
+    pod_matches_template && pod_has_set && has_valid_change
+}
+
 /// Returns `true` if the validator's status, pod template and pod have all been updated to `set`, or need no update.
 ///
 /// Unlike [`runs_with`], this accepts a follower, whose pod is configured with `set` but temporarily ignores it.

@@ -12,6 +12,7 @@ mod compute;
 mod config_map;
 mod containers;
 mod downward;
+pub(crate) mod generated_set;
 mod hash;
 pub mod horizon_rpc;
 mod ownership;

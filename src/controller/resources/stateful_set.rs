@@ -10,6 +10,7 @@ use super::{ValidatorInput, compute, containers, hash_spec, hash_without_quorum,
 use crate::core_config::pod_paths;
 use crate::crd::{StellarNodeSpec, StorageConfig, StorageMode};
 use crate::labels::{self, BASE_VOLUME, CONFIG_VOLUME, DATA_VOLUME, PEERS_VOLUME, SEED_VOLUME, TMP_VOLUME};
+use crate::util::digest;
 
 /// How long stellar-core may take to close its ledger and database. SDF's packages get the same time from systemd's
 /// `DefaultTimeoutStopSec` (stellar/packages, `stellar-core.service`).
@@ -83,10 +84,12 @@ fn pod_annotations(validator: &ValidatorInput<'_>) -> BTreeMap<String, String> {
     annotations.retain(|name, _| !labels::is_operator_annotation(name) && name != labels::START_PEERS);
 
     annotations.insert(labels::SPEC_HASH.to_owned(), hash_spec(validator.spec, validator.added));
+    let without_quorum = hash_without_quorum(validator.spec, validator.added);
     annotations.insert(
-        labels::SPEC_HASH_WITHOUT_QUORUM.to_owned(),
-        hash_without_quorum(validator.spec, validator.added),
+        labels::SOFTWARE_HASH.to_owned(),
+        software_hash(validator, &without_quorum),
     );
+    annotations.insert(labels::SPEC_HASH_WITHOUT_QUORUM.to_owned(), without_quorum);
     annotations.insert(labels::QUORUM_SET.to_owned(), quorum_hash(validator.spec));
     annotations.insert(labels::ARMS_UPGRADES.to_owned(), "true".to_owned());
     if let Some(keys) = containers::org_member_keys(validator) {
@@ -106,6 +109,12 @@ fn pod_annotations(validator: &ValidatorInput<'_>) -> BTreeMap<String, String> {
     }
 
     annotations
+}
+
+/// Extends a hash of the spec with the sidecars' image, and with any restart request, which may load changed Secrets.
+fn software_hash(validator: &ValidatorInput<'_>, spec_hash: &str) -> String {
+    let parts = json!([spec_hash, validator.settings.operator_image, validator.restart]);
+    digest::short_hex(parts.to_string().as_bytes(), 16)
 }
 
 fn volumes(validator: &ValidatorInput<'_>) -> Vec<Value> {

@@ -13,10 +13,14 @@
 //! | `user_managed_pods` | Is a user-managed pod healthy, or does it need a repair? |
 //! | `ledgers` | Would the replacement of a user-managed pod find its ledger? |
 //! | `unavailable` | Which validators are not voting, or are about to stop? |
+//! | `dependence` | Can one group affect the quorum of another? |
+//! | `generated_sets` | Which restarts does a new generated quorum set add or replace? |
 //! | `progress` | Has the restart in a slot begun, finished or stalled? |
 //! | `wait` | What is a restart waiting for? |
 
+mod dependence;
 pub(crate) mod gate;
+pub(crate) mod generated_sets;
 pub mod guard;
 pub(crate) mod ledgers;
 #[cfg(test)]

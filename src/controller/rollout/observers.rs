@@ -17,11 +17,12 @@ use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
 use crate::core_config::QuorumSet;
+use crate::labels;
 
 /// The limit on a peer list's voting observers, and separately on its other observers. Tenants control the pod count.
 const MAX_OBSERVERS: usize = 32;
 
-/// A pod whose quorum report the next planning cycle needs.
+/// A pod whose report the next planning cycle needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PollTarget {
     pub(crate) uid: String,
@@ -39,6 +40,8 @@ pub(super) struct Observers<'a> {
     pub(super) down: BTreeMap<&'a str, Down<'a>>,
     /// Keys that will not return, because their validators now vote with new seeds. Empty while no key is absent.
     replaced: BTreeSet<&'a str>,
+    /// When the pod of each voter in the group became Ready, by key. Empty while no key is absent.
+    ready_since: BTreeMap<&'a str, Timestamp>,
 }
 
 #[derive(Debug)]
@@ -119,12 +122,8 @@ impl<'a> Observers<'a> {
             }
         }
 
-        for node in voters.take(MAX_OBSERVERS) {
-            let details = observed.roster.get(&node.id);
-            let has_sidecar = match &details.user_managed {
-                Some(user_managed) => user_managed.is_sidecar_running,
-                None => details.has_sidecar,
-            };
+        for node in voters.clone().take(MAX_OBSERVERS) {
+            let has_sidecar = observed.roster.get(&node.id).runs_sidecar();
             observers.add(observed, node, has_sidecar);
         }
         for node in non_voters.iter().take(MAX_OBSERVERS) {
@@ -136,6 +135,9 @@ impl<'a> Observers<'a> {
             && let Some(group) = group
         {
             observers.replaced = replaced_keys(observed, group);
+            observers.ready_since = voters
+                .filter_map(|voter| Some((voter.public_key.as_deref()?, voter.pod.as_ref()?.voting_since?)))
+                .collect();
         }
         observers
     }
@@ -166,10 +168,7 @@ impl<'a> Observers<'a> {
 
         // The spec matters only if a validator is gone for good. The `quorums` module covers those that will return.
         let is_any_gone = self.down.keys().any(|key| self.is_gone(key));
-        if is_any_gone
-            && !pod.has_older_quorum_set
-            && let Some(set) = &node.quorum_set
-        {
+        if is_any_gone && let Some(set) = &node.quorum_set {
             self.all.push(Observer {
                 node,
                 set,
@@ -224,7 +223,7 @@ impl<'a> Observers<'a> {
         self.all.iter().filter_map(move |observer| {
             let report = observer.report?;
             let is_same_node = observer.node.public_key.as_deref() == Some(key);
-            if report.is_stale || is_same_node || !observer.set.keys().contains(&key) {
+            if report.stale_since.is_some() || is_same_node || !observer.set.keys().contains(&key) {
                 return None;
             }
             Some(report.receives_votes_since(key))
@@ -235,11 +234,22 @@ impl<'a> Observers<'a> {
     pub(super) fn veto(&self, proposal: &Proposal<'_>, name: impl Fn(&str) -> String) -> Option<Veto> {
         self.all.iter().find_map(|observer| {
             let key = self.key_to_wait_for(observer, proposal)?;
+            if self.objects_only_for_itself(observer, proposal) {
+                return None;
+            }
 
             let state = self.describe_absence(observer, proposal, key);
+            let has_written_set = observer.node.made_quorum.is_none();
+            let removal = if has_written_set {
+                "remove it from the quorum sets"
+            } else if self.is_gone(key) {
+                "revert any pending change until the operator has removed it from the generated quorum set"
+            } else {
+                "suspend or delete it, so that the operator removes it from the generated quorum set"
+            };
             let message = format!(
                 "waiting for {absent}, which {state}: the quorum set of {owner} needs {threshold} of its {size} \
-                 members. Bring that validator back, or remove it from the quorum sets",
+                 members. Bring that validator back, or {removal}",
                 absent = name(key),
                 owner = observer.node.id,
                 threshold = observer.set.threshold,
@@ -250,6 +260,26 @@ impl<'a> Observers<'a> {
                 needs_person: self.is_gone(key),
             })
         })
+    }
+
+    /// Returns `true` if the observer is the validator to be stopped, and no other node is likely to share its objection.
+    ///
+    /// A stopped validator needs no quorum. Its objection counts only as a hint that nodes which cannot be polled have
+    /// the same set. The hint is void if the other observers do not trust the validator, or if there are none and the
+    /// network is public.
+    fn objects_only_for_itself(&self, observer: &Observer<'_>, proposal: &Proposal<'_>) -> bool {
+        let Some(key) = proposal
+            .key
+            .filter(|key| observer.node.public_key.as_deref() == Some(key))
+        else {
+            return false;
+        };
+        if self.all.len() == 1 {
+            return !observer.node.network.is_private();
+        }
+
+        let mut others = self.all.iter().filter(|other| other.node.uid != observer.node.uid);
+        others.all(|other| !other.set.keys().contains(&key))
     }
 
     /// Returns an absent key that must vote again before `observer` accepts `proposal`.
@@ -272,6 +302,11 @@ impl<'a> Observers<'a> {
             Some(Down::Deleted) => "was deleted".to_owned(),
             Some(Down::Gone(_) | Down::Returns(_)) => "does not vote".to_owned(),
             None if proposal.stopping.contains(key) => "is restarting".to_owned(),
+            None if observer.report.is_some_and(|report| report.stale_since.is_some()) => format!(
+                "was not voting when the sidecar of {} last responded on port {}",
+                observer.node.id,
+                labels::HEALTH_PORT
+            ),
             None => format!("{} receives no votes from", observer.node.id),
         }
     }
@@ -289,7 +324,7 @@ impl<'a> Observers<'a> {
     fn absent_keys(&self, observer: &Observer<'a>, proposal: &Proposal<'_>) -> BTreeSet<&'a str> {
         let mut absent = BTreeSet::new();
         for key in observer.set.keys() {
-            let is_reported_missing = observer.report.is_some_and(|report| report.missing.contains(key));
+            let is_reported_missing = observer.report.is_some_and(|report| self.is_still_missing(report, key));
             // The pod to be stopped may be voting even if it is not Ready, so only a report can mark its key as absent.
             let is_down = self.down.contains_key(key) && proposal.key != Some(key);
 
@@ -299,6 +334,15 @@ impl<'a> Observers<'a> {
             }
         }
         absent
+    }
+
+    /// Returns `true` if the report lists `key` as missing, unless that key's pod has become Ready since the report.
+    fn is_still_missing(&self, report: &TrackedQuorumReport, key: &str) -> bool {
+        let has_returned = match (report.stale_since, self.ready_since.get(key)) {
+            (Some(stale_since), Some(ready_since)) => *ready_since >= stale_since,
+            _ => false,
+        };
+        report.missing.contains(key) && !has_returned
     }
 }
 

@@ -51,6 +51,8 @@ pub(crate) struct RolloutPlan {
     pub(crate) missed_holders: BTreeSet<NodeId>,
     /// The pods whose quorum reports the next planning cycle needs.
     pub(crate) poll_targets: BTreeMap<ListId, Vec<PollTarget>>,
+    /// The restarted pods whose ledgers the next planning cycle needs.
+    pub(crate) holders_to_poll: Vec<PollTarget>,
     /// The quorum observers' objections, to be stored on pods for programs that do not poll.
     pub(crate) vetoes: Vec<VetoWrite>,
 }
@@ -68,7 +70,7 @@ pub(crate) struct VetoWrite {
 pub enum Step {
     /// Apply the changed template, which restarts the pod.
     ApplyTemplate(Slot),
-    /// Restart the pod with the same template, so that it loads its peers.
+    /// Restart the pod with the same template, so that it loads its peers and any new generated quorum set.
     Restart(Slot),
     /// Mark an unused slot as void on the StatefulSet, because the restart is no longer needed or allowed.
     ///

@@ -60,8 +60,13 @@ pub(crate) fn awaits_manual_restart(slot: &Slot, validator: &Validator, now: Tim
 
 /// Returns `true` if the holder has a new pod that works as well as the old pod did.
 pub(crate) fn is_done(slot: &Slot, validator: &Validator, now: Timestamp, options: &Options) -> bool {
-    workload_and_pod(validator)
-        .is_some_and(|(workload, pod)| is_replaced(slot, workload, pod) && works_as_before(slot, pod, now, options))
+    new_pod(slot, validator).is_some_and(|pod| works_as_before(slot, pod, now, options))
+}
+
+/// Returns the holder's pod, once the restart has replaced the old pod.
+pub(super) fn new_pod<'a>(slot: &Slot, validator: &'a Validator) -> Option<&'a Pod> {
+    let (workload, pod) = workload_and_pod(validator)?;
+    is_replaced(slot, workload, pod).then_some(pod)
 }
 
 /// Returns `true` if `pod` is the pod that the restart was meant to produce.
@@ -79,8 +84,7 @@ pub(crate) fn is_replaced(slot: &Slot, workload: &Workload, pod: &Pod) -> bool {
 
 /// Returns `true` if the holder's new pod accepts peer connections but is not voting.
 pub(crate) fn serves_without_voting(slot: &Slot, validator: &Validator) -> bool {
-    workload_and_pod(validator)
-        .is_some_and(|(workload, pod)| is_replaced(slot, workload, pod) && pod.ready && pod.voting_since.is_none())
+    new_pod(slot, validator).is_some_and(|pod| pod.ready && pod.voting_since.is_none())
 }
 
 /// Returns the time from which the slot counts as stalled.
@@ -120,14 +124,18 @@ fn works_as_before(slot: &Slot, pod: &Pod, now: Timestamp, options: &Options) ->
     if !slot.voting {
         return pod.ready;
     }
+    has_voted_for(pod, options.min_ready, now)
+}
+
+pub(super) fn has_voted_for(pod: &Pod, duration: Duration, now: Timestamp) -> bool {
     let Some(since) = pod.voting_since else {
         return false;
     };
 
     // `voting_since` comes from the kubelet, whose clock may be hours off. `voted_for` is measured by this process,
     // so clock skew cannot shorten the wait. Nor can it stall the slot, as a time far in the future is ignored.
-    let is_ready_by_local_clock = pod.voted_for.is_none_or(|duration| duration >= options.min_ready);
-    is_ready_by_local_clock && (is_past(since, options.min_ready, now) || !is_credible(since, now))
+    let is_ready_by_local_clock = pod.voted_for.is_none_or(|measured| measured >= duration);
+    is_ready_by_local_clock && (is_past(since, duration, now) || !is_credible(since, now))
 }
 
 /// Returns `true` if the validator recently returned a slot unused, for example because the API server refused a write.

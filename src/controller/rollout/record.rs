@@ -294,7 +294,41 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
         changed,
         deleted: next_deleted(gate, lease),
         slots: slots.iter().map(|slot| slot.began()).collect(),
+        software: slots
+            .iter()
+            .filter_map(|slot| Some((slot.uid.clone(), software_before_restart(gate, lease, slot)?)))
+            .collect(),
     }
+}
+
+/// Returns the software hash that the holder had before its restart, if the slot is for a generated quorum set.
+fn software_before_restart(gate: &Gate<'_>, lease: &str, slot: &Slot) -> Option<String> {
+    let holder = gate.holder(slot)?;
+    if is_triggered(slot, holder) {
+        return stored_record(gate, lease)?.software.get(&slot.uid).cloned();
+    }
+
+    if gate.classify_change(holder, slot.cause) != Change::GeneratedQuorumSet {
+        return None;
+    }
+    bounded(gate.details(holder).software_hash.as_deref())
+}
+
+/// Returns `true` if the restart in `slot` has changed nothing but the holder's peers or its generated quorum set.
+pub(super) fn keeps_software(gate: &Gate<'_>, lease: &str, slot: &Slot, holder: &Validator) -> bool {
+    // A renewed slot may have begun with any change, and the operator cannot see the config of a user-managed node.
+    let details = gate.details(holder);
+    let was_renewed = slot.began.is_some();
+    if was_renewed || details.user_managed.is_some() {
+        return false;
+    }
+    if slot.cause != Cause::SpecChanged {
+        return true;
+    }
+
+    // The template was built anew. After an upgrade of the operator, it has new sidecars even if the spec is the same.
+    let before = software_before_restart(gate, lease, slot);
+    before.is_some() && before.as_deref() == details.software_hash.as_deref()
 }
 
 /// Returns `true` if the validator was voting when the operator stopped managing its restarts.

@@ -15,6 +15,7 @@
 //! This module only plans these writes, and does no I/O.
 
 mod deletions;
+mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,13 +28,13 @@ use super::needs::{Need, Wait};
 use super::observers::VoteStatus;
 use super::plan::{PlannedSlots, RolloutPlan, SlotPlan, Step};
 use super::progress::{
-    awaits_manual_restart, deadline, is_done, is_triggered, mark_as_voting, recently_returned_slot, recently_served,
+    awaits_manual_restart, deadline, is_triggered, mark_as_voting, recently_returned_slot, recently_served,
     serves_without_voting,
 };
 use super::record;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, ListId, Slot, SlotLease, Snapshot, Validator, Workload};
-use crate::controller::model::times::{is_credible, is_past, later};
+use crate::controller::model::times::{is_past, later};
 use crate::controller::model::user_managed::Availability;
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
@@ -219,6 +220,8 @@ impl<'a> Planner<'a, '_> {
         if !triggered {
             return self.advance_unused(slot, validator, workload, all_slots);
         }
+
+        self.poll_ledger(validator);
         match self.gate.user_managed.holder(slot) {
             Some(pod) => self.advance_after_deletion(slot, pod),
             None => self.advance_used(slot, validator, workload),
@@ -249,9 +252,7 @@ impl<'a> Planner<'a, '_> {
 
     /// Advances a slot whose restart has been triggered through the StatefulSet.
     fn advance_used(&mut self, slot: &Slot, validator: &Validator, workload: &Workload) -> Option<Slot> {
-        let is_back = is_done(slot, validator, self.snapshot.now, self.options)
-            && self.are_votes_confirmed(slot, validator)
-            && !self.waits_for_uploads(validator);
+        let is_back = self.has_restart_succeeded(slot, validator) && !self.waits_for_uploads(validator);
         let is_managed_by_operator = workload.ours;
         let should_release = !is_managed_by_operator
             || is_back
@@ -292,14 +293,8 @@ impl<'a> Planner<'a, '_> {
             });
         }
 
-        // `--min-ready` must pass both by the kubelet's timestamp and by this process's own timer, `voted_for`.
-        if let Some(since) = voting_since {
-            self.wake_at(later(since, self.options.min_ready));
-            let voted_for = pod.and_then(|pod| pod.voted_for).unwrap_or_default();
-            self.wake_at(later(
-                self.snapshot.now,
-                self.options.min_ready.saturating_sub(voted_for),
-            ));
+        if let Some(pod) = pod {
+            self.wake_after_voting_for(pod, self.options.min_ready);
         }
         self.watch_deadline(slot);
         Some(slot.clone())
@@ -308,7 +303,7 @@ impl<'a> Planner<'a, '_> {
     /// Returns `true` if the slot may be renewed to apply a changed template.
     ///
     /// A renewal is meant for a broken pod, but no pod votes straight after a restart. A voter that restarted only for
-    /// its peers therefore first gets time to reconnect. A template that is blocked by a failed change stays blocked.
+    /// its peers therefore first gets time to reconnect. A template that the gate was holding back stays blocked.
     fn may_renew_for_template(&mut self, slot: &Slot, holder: &Validator, need: &Need) -> bool {
         if slot.voting && slot.cause != Cause::SpecChanged {
             self.wake_at(later(slot.since, self.options.propagation));
@@ -317,7 +312,14 @@ impl<'a> Planner<'a, '_> {
             }
         }
 
-        !self.gate.is_blocked_by_failed_change(holder, need, self.network)
+        if self.gate.is_blocked_by_failed_change(holder, need, self.network) {
+            return false;
+        }
+        if let Some(hold) = self.gate.check_held_change(holder, need, self.network) {
+            self.record_hold(holder, hold);
+            return false;
+        }
+        true
     }
 
     /// Returns `true` if the holder should keep its slot until it has published its checkpoints.
@@ -330,28 +332,6 @@ impl<'a> Planner<'a, '_> {
     /// Returns `true` if the holder reports voting but no observer receives its votes, as happens when it is too slow.
     fn are_votes_missing(&self, holder: &Validator) -> bool {
         holder.is_voting() && self.gate.vote_status(&holder.list, holder.public_key.as_deref()) == VoteStatus::Missing
-    }
-
-    /// Returns `true` if the observers have received the holder's votes for `--min-ready`, or there is nothing to
-    /// confirm.
-    fn are_votes_confirmed(&mut self, slot: &Slot, holder: &Validator) -> bool {
-        if !slot.voting || !holder.is_voting() {
-            return true;
-        }
-
-        let now = self.snapshot.now;
-        let min_ready = self.options.min_ready;
-        match self.gate.vote_status(&holder.list, holder.public_key.as_deref()) {
-            VoteStatus::Unknown => true,
-            VoteStatus::Missing => {
-                self.rollout.missed_holders.insert(holder.id.clone());
-                false
-            }
-            VoteStatus::ReceivedSince(since) => {
-                self.wake_at(later(since, min_ready));
-                is_past(since, min_ready, now) || !is_credible(since, now)
-            }
-        }
     }
 
     /// Returns `true` if the holder's new pod may be unable to vote until other members have been reconnected.
@@ -392,9 +372,13 @@ impl<'a> Planner<'a, '_> {
         let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
 
         let another_needs_slot = validators.any(|other| {
-            if other.uid == holder.uid || self.ready_need(other, Cause::SpecChanged).is_none() {
+            let Some(need) = self.ready_need(other, Cause::SpecChanged) else {
+                return false;
+            };
+            if other.uid == holder.uid || self.gate.check_held_change(other, need, self.network).is_some() {
                 return false;
             }
+
             let has_older_set = other.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
             let was_changed = record::changed_validators(self.gate).any(|changed| changed.node == other.id);
             let may_have_failed = !holder_is_suspect && (was_changed || is_overdue);

@@ -45,6 +45,14 @@ impl Wait {
         }
     }
 
+    /// Returns when the wait ends, if that is known.
+    pub(crate) fn end(&self) -> Option<Timestamp> {
+        match self {
+            Self::Until(time, _) => Some(*time),
+            Self::For(_) | Self::ForPerson(_) => None,
+        }
+    }
+
     /// Appends `text` to the message.
     pub(super) fn followed_by(mut self, text: &str) -> Self {
         let (Self::Until(_, reason) | Self::For(reason) | Self::ForPerson(reason)) = &mut self;

@@ -246,6 +246,13 @@ impl World {
         self.consensus
             .last_votes
             .extend(self.consensus.outside.iter().map(|key| (key, self.now)));
+
+        let ledger = self.ledger();
+        let heard = self.recent_voters();
+        for process in self.processes.values_mut().filter(|process| process.follows) {
+            process.ledger = ledger;
+            process.heard = heard;
+        }
     }
 
     /// Returns the largest quorum that these pods can form together with the validators outside the cluster.
@@ -344,7 +351,7 @@ impl World {
         recent.map(|(key, _)| *key).collect()
     }
 
-    fn sidecar_responds(&self, process: &Process) -> bool {
+    pub(super) fn sidecar_responds(&self, process: &Process) -> bool {
         process.has_sidecar
             && !self.consensus.is_port_blocked
             && process.program.version != Version::Silent
@@ -366,8 +373,8 @@ impl World {
 
         // A validator always receives its own vote, and a watcher casts none.
         let received = match process.program.version {
-            Version::Watcher(_) => self.recent_voters().without(Keys::single(process.key)),
-            _ => self.recent_voters().union(Keys::single(process.key)),
+            Version::Watcher(_) => process.heard.without(Keys::single(process.key)),
+            _ => process.heard.union(Keys::single(process.key)),
         };
         Some(process.quorum_set.as_ref()?.keys().without(received))
     }

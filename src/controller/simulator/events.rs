@@ -7,8 +7,9 @@ use serde_json::json;
 use strum::VariantArray;
 
 use super::consensus::Keys;
+use super::groups::in_two_namespaces;
 use super::user::{Kind, Quorum, Values};
-use super::world::{Version, World};
+use super::world::{NEIGHBOUR, Version, World};
 use crate::labels;
 
 /// The time between the loss of the leader and another replica taking over.
@@ -19,6 +20,11 @@ const FAILOVER_SECONDS: i64 = 15;
 pub(super) enum Layout {
     /// Four StellarNodes with a generated quorum set, as `init` writes them.
     Generated,
+    /// Five such StellarNodes, which can lose a validator for good. Another tenant uses the same passphrase, and has a
+    /// stalled restart.
+    Five,
+    /// Four StellarNodes with written sets, in a group that spans two namespaces.
+    Joined,
     /// Three protected StatefulSets, and one validator outside the cluster.
     Releases,
     /// A protected StatefulSet of two pods, and two StellarNodes with written sets.
@@ -42,6 +48,12 @@ impl Layout {
         // number of validators outside the cluster.
         let mut world = match self {
             Self::Generated => World::new(&[], 4, 0, |values| values.quorum = Quorum::Generated),
+            Self::Five => {
+                let mut world = World::new(&[], 5, 0, |values| values.quorum = Quorum::Generated);
+                world.add_stalled_neighbour(|_| {});
+                world
+            }
+            Self::Joined => World::new(&[], 4, 0, in_two_namespaces),
             Self::Releases => World::new(&[1; 3], 0, 1, |_| {}),
             Self::Mixed => World::new(&[2], 2, 0, |_| {}),
             Self::Organisation => {
@@ -89,6 +101,8 @@ pub(super) enum Event {
     Stop,
     StopLast,
     Delete,
+    /// One commit deletes the last release, and gives the others a good version and an edited `coreConfig`.
+    DeleteLastAndUpgrade,
     /// Resumes, scales up or recreates everything that was stopped or deleted.
     BringBack,
     AddValidator,
@@ -98,6 +112,10 @@ pub(super) enum Event {
     AddLabel,
     /// A drain tries to evict the last pod. If refused, it retries just as the operator stops another pod.
     Evict,
+    /// A drain tries to evict all pods at the same moment.
+    EvictAll,
+    /// No new pod can be scheduled.
+    Cordon,
     LoseLastMachine,
     /// The last validator hangs, and its pod stays.
     LastHangs,
@@ -114,12 +132,13 @@ pub(super) enum Event {
 
 impl Event {
     #[rustfmt::skip]
-    pub(super) const ALL: [Self; 23] = [
+    pub(super) const ALL: [Self; 27] = [
         Self::Upgrade(Version::Good(0)), Self::Upgrade(Version::Good(2)), Self::Upgrade(Version::Mute), Self::Upgrade(Version::Slow),
         Self::Upgrade(Version::FailsLate), Self::Upgrade(Version::OtherKey), Self::Upgrade(Version::Watcher(0)),
         Self::Stop, Self::StopLast, Self::Delete, Self::BringBack, Self::AddValidator, Self::Recreate, Self::RemoveLabel, Self::AddLabel,
         Self::Evict, Self::LoseLastMachine, Self::LastHangs, Self::LastLags, Self::OutsiderStops,
         Self::NewLeader, Self::EarlierRelease, Self::BlockSidecars,
+        Self::Upgrade(Version::FailsEarly), Self::DeleteLastAndUpgrade, Self::EvictAll, Self::Cordon,
     ];
 
     /// The most common events, for searches that are too deep to try all of them.
@@ -135,8 +154,19 @@ impl Event {
         use Event::*;
         matches!(
             self,
-            Upgrade(Version::Good(_)) | AddValidator | Evict | NewLeader | EarlierRelease | RemoveLabel
+            Upgrade(Version::Good(_)) | AddValidator | Evict | EvictAll | NewLeader | EarlierRelease | RemoveLabel
         )
+    }
+
+    /// Returns how often the operator may restart each validator because of this event (rule R2).
+    pub(super) fn allowed_restarts(self) -> usize {
+        use Event::*;
+        match self {
+            DeleteLastAndUpgrade => 2,
+            Upgrade(_) | Stop | StopLast | Delete | BringBack | AddValidator | Recreate | RemoveLabel | AddLabel => 1,
+            Evict | EvictAll | Cordon | LoseLastMachine | LastHangs | LastLags | OutsiderStops | NewLeader
+            | EarlierRelease | BlockSidecars => 0,
+        }
     }
 
     /// Returns `true` if the event would change something that this simulator covers.
@@ -162,6 +192,9 @@ impl Event {
             Self::Stop | Self::Recreate => first.is_active(),
             Self::Delete => first.exists,
             Self::StopLast => last.is_active(),
+            Self::DeleteLastAndUpgrade => are_all_active && !is_user_managed,
+            Self::EvictAll => !first.peer_group.is_empty(),
+            Self::Cordon => is_last_healthy && !is_user_managed,
             Self::BringBack => !are_all_active,
             Self::AddValidator => !matches!(last.quorum, Quorum::Organisation { .. }) && last.joins,
             Self::RemoveLabel => is_user_managed && first.joins,
@@ -182,6 +215,13 @@ impl World {
             Event::Stop => self.upgrade(0, |values| values.replicas = 0),
             Event::StopLast => self.upgrade(last, |values| values.replicas = 0),
             Event::Delete => self.upgrade(0, |values| values.exists = false),
+            Event::DeleteLastAndUpgrade => {
+                self.upgrade(last, |values| values.exists = false);
+                self.upgrade_all(|values| {
+                    values.version = Version::Good(3);
+                    values.core_config = "MAX_CONCURRENT_SUBPROCESSES=8\n";
+                });
+            }
             Event::BringBack => self.upgrade_all(bring_back),
             Event::AddValidator => self.add(|_| {}),
             Event::Recreate => {
@@ -199,6 +239,12 @@ impl World {
                     self.operator.racing_eviction = Some(pod);
                 }
             }
+            Event::EvictAll => self.evict_all(),
+            Event::Cordon => {
+                for host in self.hosts.values_mut() {
+                    host.no_machine = true;
+                }
+            }
             Event::LoseLastMachine => {
                 self.host(last).no_machine = true;
                 self.delete(&self.pod(last));
@@ -210,6 +256,39 @@ impl World {
             Event::EarlierRelease => self.simulate_older_operator(),
             Event::BlockSidecars => self.consensus.is_port_blocked = true,
         }
+    }
+
+    fn evict_all(&mut self) {
+        let mut evicted_voters = 0;
+        for pod in self.pods() {
+            if self.processes[&pod].votes() && self.evict(&pod) {
+                evicted_voters += 1;
+            }
+        }
+        assert!(
+            evicted_voters <= 1,
+            "R17: one drain evicts two voters\n{}",
+            self.describe()
+        );
+    }
+
+    /// Adds another tenant's validator with the same passphrase, and lets its restart stall on a bad version.
+    pub(super) fn add_stalled_neighbour(&mut self, edit: impl Fn(&mut Values)) {
+        // No other StellarNode has the second key of a block.
+        let mut values = Values::new(Kind::StellarNode, 7);
+        values.seed += 1;
+        NEIGHBOUR.clone_into(&mut values.id.namespace);
+
+        let index = self.releases.len();
+        self.releases.push(values);
+        self.upgrade(index, edit);
+        self.settle();
+        self.upgrade(index, |values| values.version = Version::Crashing);
+        self.settle();
+        assert!(self.is_stalled(), "{}", self.describe());
+
+        self.releases.pop();
+        self.forget_restarts();
     }
 
     /// Removes the quorum reports and annotations that older operators lack, then starts a new leader without delay.
@@ -246,9 +325,14 @@ impl World {
         self.lose_leader(0);
     }
 
-    /// Clears every fault, brings every validator back, including those `outside` the cluster, and reverts a bad
-    /// version.
+    /// Like [`Self::clear_faults`], but also brings back the validators that the user has stopped or deleted.
     pub(super) fn repair(&mut self, outside: Keys) {
+        self.clear_faults(outside);
+        self.upgrade_all(bring_back);
+    }
+
+    /// Repairs all machines, starts the validators `outside` the cluster, and reverts a bad version.
+    pub(super) fn clear_faults(&mut self, outside: Keys) {
         self.consensus.outside = outside;
         self.consensus.is_port_blocked = false;
         self.operator.racing_eviction = None;
@@ -259,7 +343,6 @@ impl World {
         }
 
         self.upgrade_all(|values| {
-            bring_back(values);
             if !values.version.is_good() {
                 values.version = Version::Good(0);
             }

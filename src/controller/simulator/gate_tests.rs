@@ -15,7 +15,7 @@ use crate::labels;
 impl World {
     /// Runs until all is at rest, and returns the message of the first restart that this check holds.
     #[track_caller]
-    fn held_by(&mut self, check: &str) -> String {
+    pub(super) fn held_by(&mut self, check: &str) -> String {
         self.settle();
         let hold = self
             .operator

@@ -29,6 +29,8 @@ const RENDER_DELAY: Millis = 400;
 const START_DELAY: Millis = 2_000;
 /// The age at which a pod opens its peer port.
 const SERVE_DELAY: Millis = 2_500;
+/// The age at which a pod with [`Version::FailsEarly`] hangs.
+const EARLY_FAILURE_DELAY: Millis = 15_000;
 /// The age at which a pod with [`Version::FailsLate`] hangs.
 const LATE_FAILURE_DELAY: Millis = 35_000;
 /// The delay before a crashed container starts again.
@@ -116,6 +118,10 @@ pub(super) struct Process {
     is_late: bool,
     /// Whether stellar-core is closing ledgers.
     pub(super) follows: bool,
+    /// The last ledger that stellar-core has closed.
+    pub(super) ledger: u32,
+    /// The keys that had voted recently when that ledger closed. In a halted network, no key goes missing.
+    pub(super) heard: Keys,
     /// The time until which the sidecar keeps reporting that stellar-core is in sync.
     pub(super) in_sync_until: Option<Millis>,
     last_status: Option<StatusInputs>,
@@ -155,6 +161,8 @@ impl Process {
             is_healthy: false,
             is_late: false,
             follows: false,
+            ledger: 0,
+            heard: Keys::default(),
             in_sync_until: None,
             last_status: None,
             readiness_changed: now,
@@ -280,6 +288,7 @@ impl World {
             let works = match process.program.version {
                 Version::Mute | Version::Crashing | Version::Silent | Version::OtherNetwork => false,
                 Version::Slow => age < LAG_DETECTION_DELAY,
+                Version::FailsEarly => age < EARLY_FAILURE_DELAY,
                 Version::FailsLate => age < LATE_FAILURE_DELAY,
                 Version::Good(_) | Version::OtherKey | Version::Watcher(_) => {
                     self.consensus.hung != Some(process.program.version)

@@ -17,12 +17,14 @@ use super::consensus::Keys;
 use super::disabled_checks::OWN_VOLUMES;
 use super::kubelet::Program;
 use super::plan_checks;
-use super::world::{Millis, World, time, whole_second};
+use super::world::{Millis, NEIGHBOUR, World, time, whole_second};
 use crate::admission::join::tests::with;
 use crate::controller::discovery::apply;
 use crate::controller::discovery::decide::{ListWrite, Plan, make_plan};
 use crate::controller::discovery::order::{self, Write};
+use crate::controller::discovery::quorum_set_restart::Patches;
 use crate::controller::model::conditions::{ConditionType, PeersReady};
+use crate::controller::model::holder_ledger::{HolderLedger, HolderLedgers};
 use crate::controller::model::options::Options;
 use crate::controller::model::quorum_report::{QuorumReports, TrackedQuorumReport};
 use crate::controller::model::snapshot::{ListId, Slot, Snapshot, Validator};
@@ -71,7 +73,8 @@ impl Notice {
 /// The inputs that start a new cycle when they change.
 #[derive(Clone, PartialEq)]
 struct Triggers {
-    /// The number of writes to the kinds that peer discovery watches.
+    /// The number of writes to the kinds that peer discovery watches. Budgets are left out, because those of a group that
+    /// spans namespaces never come to rest. Only the operator writes them, and a cycle follows each of its writes.
     api_writes: u64,
     /// Each pod's state, and the keys of the validators whose votes it does not receive.
     sidecar_responses: Vec<(State, Option<Keys>)>,
@@ -102,6 +105,7 @@ pub(super) struct Operator {
     /// Whether the leader has yet to run its first cycle, in which it has no responses from pods.
     is_new: bool,
     quorum_reports: Shared<QuorumReports>,
+    holder_ledgers: Shared<HolderLedgers>,
     /// The missing keys in each pod's last quorum report, by pod UID.
     missed: BTreeMap<String, Option<Keys>>,
     last_triggers: Option<Triggers>,
@@ -123,6 +127,7 @@ impl Operator {
             waits_for_time: false,
             is_new: true,
             quorum_reports: Shared::default(),
+            holder_ledgers: Shared::default(),
             missed: BTreeMap::new(),
             last_triggers: None,
             wake: Timestamp::MIN,
@@ -166,6 +171,7 @@ impl Operator {
             }));
         }
 
+        notices.retain(|notice| notice.node.namespace != NEIGHBOUR);
         notices
     }
 
@@ -190,7 +196,7 @@ impl Operator {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.slots.is_empty() && self.notices().is_empty()
+        self.slots.iter().all(|slot| slot.node.namespace == NEIGHBOUR) && self.notices().is_empty()
     }
 }
 
@@ -206,6 +212,7 @@ impl World {
         operator.is_new = true;
         operator.last_triggers = None;
         operator.quorum_reports = Shared::default();
+        operator.holder_ledgers = Shared::default();
         operator.missed.clear();
     }
 
@@ -219,7 +226,7 @@ impl World {
         if self.operator.last_triggers != triggers {
             self.operator.last_triggers = triggers;
             self.changed = self.now;
-        } else if self.operator.wake > time(self.now) {
+        } else if self.operator.wake > time(self.now) && !self.poll_holders() {
             return;
         }
 
@@ -231,7 +238,7 @@ impl World {
         let awaits_window = holds.values().any(|hold| hold.check == WINDOW_CHECK);
 
         Triggers {
-            api_writes: self.api.version(),
+            api_writes: self.api.version() - self.api.budgets.version,
             sidecar_responses: self
                 .processes
                 .values()
@@ -247,6 +254,7 @@ impl World {
         observed.snapshot.paused_namespaces.clone_from(&self.paused_namespaces);
         observed.spacing.ledgers = 10;
         observed.quorum_reports = Some(self.operator.quorum_reports.clone());
+        observed.holder_ledgers = Some(self.operator.holder_ledgers.clone());
 
         // A test can disable the check for a missing PVC, to prove that the check is needed.
         if is_disabled(OWN_VOLUMES) {
@@ -316,9 +324,31 @@ impl World {
         self.operator.missed = missed;
     }
 
+    /// Fetches the ledger numbers that the last plan requested. Returns `true` if a result has changed.
+    fn poll_holders(&mut self) -> bool {
+        let now = time(self.now + self.operator.skew);
+        let targets = &self.operator.plan.rollout.holders_to_poll;
+
+        let mut ledgers = HolderLedgers::new();
+        for process in self.processes.values() {
+            if targets.iter().any(|pod| pod.uid == process.uid) && self.sidecar_responds(process) {
+                let previous = self.operator.holder_ledgers.get(&process.uid).copied();
+                ledgers.insert(
+                    process.uid.clone(),
+                    HolderLedger::after_poll(previous, process.ledger, now),
+                );
+            }
+        }
+
+        let has_changed = ledgers != *self.operator.holder_ledgers;
+        self.operator.holder_ledgers = ledgers.into();
+        has_changed
+    }
+
     /// Runs one cycle of peer discovery on the objects in `caches`, which may be stale.
     pub(super) fn cycle(&mut self, caches: &Api) {
         self.poll_observers();
+        self.poll_holders();
         let observed = self.observe(caches);
         let plan = Arc::new(make_plan(&observed, &self.operator.options));
         self.operator.plan = Arc::clone(&plan);
@@ -557,7 +587,16 @@ impl World {
             self.evict(&other);
         }
 
-        if matches!(step, Step::Restart(_)) {
+        if observed.roster.get(&slot.node).loads_only_quorum_set(slot.cause) {
+            let config = NodeId::new(&set.namespace, labels::config_map_name(&set.name));
+            let config_map = self.api.configs.all[&config].parse();
+            let patches = Patches::new(&observed.snapshot, plan, slot, &config_map, stored.parse()).unwrap();
+
+            let mut patched = stored.to_json();
+            json_patch::patch(&mut patched, &patches.stateful_set).unwrap();
+            self.api.configs.patch(&config, &patches.config_map);
+            self.api.sets.replace(&set, patched);
+        } else if matches!(step, Step::Restart(_)) {
             let patch = apply::restart_patch(&observed.snapshot, plan, slot).unwrap();
             self.api.sets.patch(&set, &patch);
         } else if !slot.deletes_pod() {

@@ -79,6 +79,8 @@ pub(super) struct Tally {
     overdue: BTreeSet<(String, Timestamp)>,
     /// The voters that received a bad version, by pod.
     trials: BTreeMap<NodeId, Trial>,
+    /// The version that was waiting for each pod when the operator halted the network to restart that pod for its peers.
+    held_versions: BTreeMap<NodeId, Version>,
     /// The StellarNodes and StatefulSets with an unused `restart-anyway` annotation.
     overridden: BTreeSet<NodeId>,
     /// The StatefulSets with the `accept-data-loss` annotation.
@@ -145,6 +147,7 @@ impl World {
                 .is_some_and(|new| new.uid != old.uid && new.is_healthy);
             !is_back && !self.is_removed(old.key)
         });
+        self.tally.held_versions.retain(|pod, _| down.contains_key(pod));
         self.tally.down = down;
 
         if self.tally.trials.is_empty() || !self.is_rollout_finished() {
@@ -222,6 +225,7 @@ impl World {
     /// Checks and records a restart by the operator. The replacement pod will run `next`.
     pub(super) fn check_restart(&mut self, pod: &NodeId, slot: &Slot, next: &Program) {
         self.hosts.entry(pod.clone()).or_default().restarts.push(self.now);
+        self.check_held_version(pod, slot, next.version);
         let Some(process) = self.processes.get(pod).cloned() else {
             return;
         };
@@ -274,6 +278,25 @@ impl World {
             Keys::default()
         };
         self.check_spared(pod, &process, excused, 0);
+
+        let set = process.quorum_set.as_ref().unwrap();
+        let others = set.keys().without(Keys::single(process.key));
+        let removed: Keys = others.iter().filter(|key| self.is_removed(*key)).collect();
+        if set.is_met_by(others)
+            && !set.is_met_by(others.without(removed))
+            && let Some(release) = self.find_release(process.key)
+            && release.version != next.version
+        {
+            self.tally.held_versions.insert(pod.clone(), release.version);
+        }
+    }
+
+    /// R17: a version that was held back does not reach a pod just because the operator itself has taken the pod down.
+    fn check_held_version(&self, pod: &NodeId, slot: &Slot, next: Version) {
+        let is_held = self.tally.held_versions.get(pod) == Some(&next)
+            && !self.tally.overridden.contains(&slot.node)
+            && !self.releases.iter().all(Values::is_active);
+        self.require(!is_held, "R17: a held version arrives during a restart for peers", pod);
     }
 
     /// Checks an eviction that a budget has allowed. A budget reflects a change only one cycle later.
@@ -470,6 +493,7 @@ impl World {
             }
 
             let looks_healthy = new_pod.is_some_and(|new| new.reports_in_sync(self.now));
+            let failed_during_slot = new_pod.is_some_and(|new| new.program.version == Version::FailsEarly);
             let is_unwatched = self
                 .api
                 .pods
@@ -479,7 +503,7 @@ impl World {
                 Some(Excuse::NotOnRecord)
             } else if trial.outlived_rollout {
                 Some(Excuse::AfterRollout)
-            } else if looks_healthy || is_unwatched {
+            } else if (looks_healthy && !failed_during_slot) || is_unwatched {
                 self.excuse_for_overlooking(expected_key, 0)
             } else {
                 None

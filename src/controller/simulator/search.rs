@@ -123,8 +123,7 @@ impl Search<'_> {
         self.findings.sequences += 1;
 
         let must_finish_unaided = self.must_finish_unaided();
-        // Each pod may restart twice for the rollout itself, and twice more for each event.
-        let max_restarts = 2 * (self.path.len() + 1);
+        let max_restarts = self.allowed_restarts();
         let Some(settled) = self.attempt(world, |world| {
             settle_and_check(world, must_finish_unaided, max_restarts);
         }) else {
@@ -151,6 +150,15 @@ impl Search<'_> {
         }
     }
 
+    /// R2: each validator restarts once for the rollout, and once for each later change.
+    fn allowed_restarts(&self) -> usize {
+        let (layout, version) = self.rollout;
+        let adds_label = matches!(layout, Layout::Unlabelled | Layout::WithoutClaim);
+        let for_rollout = usize::from(version != Version::Good(0) || adds_label);
+        let for_events: usize = self.path.iter().map(|event| event.allowed_restarts()).sum();
+        for_rollout + for_events
+    }
+
     /// Returns `true` if the current sequence must finish its rollout without the user's help.
     fn must_finish_unaided(&self) -> bool {
         let (layout, version) = self.rollout;
@@ -161,7 +169,11 @@ impl Search<'_> {
             version != Version::Good(0) || self.path.iter().any(|event| matches!(event, Event::Upgrade(_)));
         let needs_key_approval = layout == Layout::Unlabelled && changes_version;
 
-        version.is_good() && !needs_key_approval && self.path.iter().all(|event| event.is_harmless())
+        let can_shrink =
+            layout == Layout::Five && matches!(self.path[..], [Event::DeleteLastAndUpgrade | Event::StopLast]);
+        let stays_healthy = can_shrink || self.path.iter().all(|event| event.is_harmless());
+
+        version.is_good() && !needs_key_approval && stays_healthy
     }
 
     /// R14: each suggested annotation has an effect, and the rollout can finish once all faults are repaired.
@@ -185,6 +197,16 @@ impl Search<'_> {
             world.repair(outside);
             finish(world);
         });
+
+        // A generated set must also do without a validator that never returns.
+        let (layout, _) = self.rollout;
+        let removed = world.releases.iter().filter(|values| !values.is_active()).count();
+        if matches!(layout, Layout::Generated | Layout::Five) && removed == 1 {
+            self.attempt(world, |world| {
+                world.clear_faults(outside);
+                finish(world);
+            });
+        }
     }
 }
 

@@ -195,6 +195,50 @@ fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
 }
 
 #[test]
+#[ignore = "make simulation"]
+fn the_search_finds_a_fault_without_each_rule_for_trials_and_memberships() {
+    use Event::*;
+
+    let cases: [(&[&str], Layout, &[Event], &str); 6] = [
+        (
+            &["held change"],
+            Layout::Generated,
+            &[Cordon, DeleteLastAndUpgrade],
+            "R17",
+        ),
+        (&["advancing ledger"], Layout::Three, &[Upgrade(FailsEarly)], "R18"),
+        (&["joined budgets"], Layout::Joined, &[EvictAll], "R17"),
+        (
+            &["shrink first"],
+            Layout::Five,
+            &[DeleteLastAndUpgrade],
+            "a good change",
+        ),
+        (
+            &["independent groups"],
+            Layout::Five,
+            &[Upgrade(Good(2))],
+            "a good change",
+        ),
+        (&["one restart"], Layout::Five, &[StopLast], "R2"),
+    ];
+    for (rules, layout, events, violation) in cases {
+        let bounds = Bounds {
+            rollouts: &[(layout, Good(0))],
+            events,
+            pauses: &vec![Short; events.len()],
+        };
+        assert_sound(bounds.rollouts, events, bounds.pauses);
+
+        let faults = search::run_without_checks(rules, &bounds).faults;
+        assert!(
+            faults.iter().any(|(_, message)| message.starts_with(violation)),
+            "{rules:?}: {faults:?}"
+        );
+    }
+}
+
+#[test]
 fn the_manual_names_each_excuse() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/design.md")).unwrap();
     for excuse in Excuse::VARIANTS.iter().map(<&str>::from) {

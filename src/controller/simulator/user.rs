@@ -52,6 +52,8 @@ pub(super) struct Values {
     pub(super) list: &'static str,
     pub(super) port: u16,
     pub(super) quorum: Quorum,
+    /// Further lines for a StellarNode's `coreConfig`.
+    pub(super) core_config: &'static str,
     /// The namespaces that a StellarNode asks to form a group with.
     pub(super) peer_group: &'static [&'static str],
     /// Whether a user-managed StatefulSet has the join label and the annotations that go with it.
@@ -77,6 +79,7 @@ impl Values {
             list: labels::DEFAULT_PEERS_CONFIG_MAP,
             port: 11625,
             quorum: Quorum::Generated,
+            core_config: "",
             peer_group: &[],
             joins: true,
             is_protected: true,
@@ -139,6 +142,10 @@ impl Values {
     fn stellar_node(&self) -> Value {
         let program = self.program();
         let is_generated = self.quorum == Quorum::Generated;
+        let mut core_config = self.core_config.to_owned();
+        if !is_generated {
+            core_config.push_str("UNSAFE_QUORUM=true\nFAILURE_SAFETY=0\n");
+        }
 
         let node = json!({
             "apiVersion": labels::API_VERSION, "kind": labels::KIND,
@@ -152,7 +159,7 @@ impl Values {
                     "knownPeersRef": { "name": self.list },
                     "quorum": is_generated.then(|| json!({ "from": "Group" })),
                     "quorumSet": self.quorum_set(),
-                    "coreConfig": (!is_generated).then_some("UNSAFE_QUORUM=true\nFAILURE_SAFETY=0\n"),
+                    "coreConfig": (!core_config.is_empty()).then_some(core_config),
                     "homeDomain": matches!(self.quorum, Quorum::Organisation { .. }).then_some(HOME_DOMAIN),
                     "peerGroup": (!self.peer_group.is_empty()).then(|| json!({ "name": "both", "namespaces": self.peer_group })),
                 },

@@ -190,7 +190,8 @@ fn a_public_network_keeps_the_spacing_and_watchers_go_one_at_a_time() {
     });
     world.upgrade(1, |values| values.version = Watcher(1));
     world.ends_with(2);
-    assert_eq!(gaps(&world), private);
+    // Unlike a validator, a watcher does not wait for a poll of its ledger, which takes one more step here.
+    assert_eq!(gaps(&world), private - 5);
     assert_eq!(
         world.api.budgets.all.values().next().unwrap()["spec"]["minAvailable"],
         4

@@ -30,6 +30,9 @@ pub(super) type Millis = i64;
 /// The passphrase of the default, private network.
 pub(super) const PRIVATE: &str = "Ours ; 2026";
 
+/// The namespace of an unrelated tenant, whose problems the simulated user neither sees nor repairs.
+pub(super) const NEIGHBOUR: &str = "neighbour";
+
 pub(super) fn time(millis: Millis) -> Timestamp {
     at(0) + SignedDuration::from_millis(millis)
 }
@@ -65,6 +68,8 @@ pub(super) enum Version {
     Silent,
     /// Votes too late for the votes to count, and takes a minute to notice.
     Slow,
+    /// Hangs soon after it has become Ready, and before `--min-ready` has passed.
+    FailsEarly,
     /// Hangs shortly after `--min-ready`.
     FailsLate,
     /// Votes with a different key.
@@ -174,6 +179,7 @@ impl World {
             rollout_deadline: Duration::from_secs(100),
             join_wait: Duration::from_secs(200),
             restart_fuse: Duration::from_secs(100),
+            cross_namespace_groups: true,
             ..Options::default()
         };
         let timing = Timing {

@@ -7,8 +7,8 @@ use toml::{Table, Value};
 
 use super::SELF;
 use super::table::{QuorumSet, ThresholdLevel};
-use crate::core_config::pod_paths;
-use crate::crd::GroupQuorum;
+use crate::core_config::{ConfigError, document, pod_paths};
+use crate::crd::{GroupQuorum, QuorumStatus};
 use crate::util::digest;
 
 /// The maximum size of a generated set. The status of every StellarNode in the group lists all of the keys.
@@ -49,6 +49,14 @@ pub(crate) fn flat_settings(keys: Vec<String>, percent: u8) -> Table {
     table
 }
 
+/// Replaces the generated set in a rendered base config, and keeps all other settings.
+pub(crate) fn replace_in_config(base: &str, set: &QuorumStatus) -> Result<String, ConfigError> {
+    let mut config = document::parse("the base config", base)?;
+    config.retain(|key, _| key != "UNSAFE_QUORUM");
+    config.extend(flat_settings(set.validators.clone(), set.threshold_percent));
+    Ok(document::write(&config))
+}
+
 fn integer(number: usize) -> Value {
     Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }
@@ -58,13 +66,16 @@ fn integer(number: usize) -> Value {
 /// They name the set that the pod must find in its base config. Until the set exists, the pod only reports its public
 /// key.
 pub fn render_config_args(quorum: &GroupQuorum) -> Vec<String> {
-    if quorum.made.is_some()
-        && let Some(fingerprint) = fingerprint(&settings(quorum))
-    {
-        return vec![pod_paths::QUORUM_FLAG.to_owned(), fingerprint];
+    match &quorum.made {
+        Some(set) => vec![pod_paths::QUORUM_FLAG.to_owned(), fingerprint_of_set(set)],
+        None => vec![pod_paths::ONLY_KEY_FLAG.to_owned()],
     }
+}
 
-    vec![pod_paths::ONLY_KEY_FLAG.to_owned()]
+/// Returns the [`fingerprint`] of any config that has this set.
+pub(crate) fn fingerprint_of_set(set: &QuorumStatus) -> String {
+    let keys: Vec<&str> = set.validators.iter().map(String::as_str).collect();
+    hash(set.threshold_percent.into(), &keys)
 }
 
 /// Hashes the percentage and the validators of a config's `QUORUM_SET`. Returns `None` if either is missing.
@@ -72,7 +83,11 @@ pub(crate) fn fingerprint(config: &Table) -> Option<String> {
     let set = config.get("QUORUM_SET")?;
     let percent = set.get("THRESHOLD_PERCENT")?.as_integer()?;
     let validators: Option<Vec<&str>> = set.get("VALIDATORS")?.as_array()?.iter().map(Value::as_str).collect();
-    Some(digest::short_hex(format!("{percent} {:?}", validators?).as_bytes(), 16))
+    Some(hash(percent, &validators?))
+}
+
+fn hash(percent: i64, keys: &[&str]) -> String {
+    digest::short_hex(format!("{percent} {keys:?}").as_bytes(), 16)
 }
 
 #[cfg(test)]

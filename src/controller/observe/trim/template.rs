@@ -13,6 +13,8 @@ use super::{MAX_ANNOTATION_LEN, MAX_ENTRIES};
 use crate::controller::exclusivity::{self, seeds};
 use crate::controller::observe::blocked::{is_container_blocked, relevant_message};
 use crate::controller::observe::starts::legacy_volume_report;
+use crate::controller::resources::generated_set;
+use crate::core_config::pod_paths::QUORUM_FLAG;
 use crate::kubernetes::watched::{Container, ContainerStatus, PodSpec, PodTemplateSpec};
 use crate::labels;
 
@@ -24,6 +26,7 @@ const KEPT_TEMPLATE_LABELS: &[&str] = &[labels::NETWORK, labels::JOIN];
 const KEPT_TEMPLATE_ANNOTATIONS: &[&str] = &[
     labels::SPEC_HASH,
     labels::SPEC_HASH_WITHOUT_QUORUM,
+    labels::SOFTWARE_HASH,
     labels::RESTART,
     labels::ARMS_UPGRADES,
     labels::ADDED,
@@ -134,8 +137,20 @@ fn trimmed_container(container: Container) -> Container {
         name: container.name,
         ports,
         env: env.filter(|env| !env.is_empty()),
-        args: seeds::seed_file_of(container.args.as_deref()),
+        args: container.args.as_deref().and_then(trimmed_args),
     }
+}
+
+/// Keeps the arguments that name the seed file and the generated quorum set.
+fn trimmed_args(args: &[String]) -> Option<Vec<String>> {
+    let mut kept = seeds::seed_file_of(Some(args)).unwrap_or_default();
+    if let Some(fingerprint) = generated_set::fingerprint_in(args)
+        && fingerprint.len() <= MAX_ANNOTATION_LEN
+    {
+        kept.extend([QUORUM_FLAG.to_owned(), fingerprint.to_owned()]);
+    }
+
+    if kept.is_empty() { None } else { Some(kept) }
 }
 
 /// Keeps the conditions that show whether the pod is Ready, why it cannot be scheduled, or that its machine is lost.

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 pub(crate) const VARIABLE: &str = "WITHOUT_CHECK";
 
 thread_local! {
-/// The checks that the simulator has disabled on this thread.
+    /// The checks that the simulator has disabled on this thread.
     pub(crate) static DISABLED_CHECKS: Cell<&'static [&'static str]> = const { Cell::new(&[]) };
 }
 

@@ -10,17 +10,21 @@
 #[cfg(test)]
 pub(crate) mod disabled_checks;
 mod failed_change;
+mod held_change;
+mod joined_budgets;
 mod ledger;
 mod one_at_a_time;
 mod organisation;
 mod quorum;
 mod stop;
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::dependence::Dependence;
 use super::guard::Guard;
 use super::observers::{Observers, PollTarget, VoteStatus};
 use super::user_managed_pods::UserManagedPods;
@@ -41,13 +45,15 @@ use stop::{Purpose, Stop};
 /// The name of the check that waits for an organisation's restart window.
 pub(crate) const WINDOW_CHECK: &str = "window";
 
+const HELD_CHANGE_CHECK: &str = "held change";
+
 /// All checks, in the order in which they run.
 ///
 /// Checks that the user can override follow those that they cannot, so that a suggested command has an effect.
 ///
 /// Tests refer to the checks by name. "labelled pods" are user-managed pods, and "witnesses" are quorum observers.
 #[rustfmt::skip]
-pub(crate) const CHECKS: [Check; 14] = [
+pub(crate) const CHECKS: [Check; 17] = [
     Check::restarts("stalled slot",      Rule::OneAtATime,   one_at_a_time::stalled_slot),
     Check::all_stops("free slot",        Rule::OneAtATime,   one_at_a_time::free_slot),
     Check::restarts("one pod of a list", Rule::OneAtATime,   one_at_a_time::one_pod_of_a_list),
@@ -55,10 +61,13 @@ pub(crate) const CHECKS: [Check; 14] = [
     Check::restarts("another voter",     Rule::OneAtATime,   one_at_a_time::another_voter),
     Check::all_stops("ledger",           Rule::Data,         ledger::check),
     Check::all_stops("failed change",    Rule::FailedChange, failed_change::check),
+    Check::restarts(HELD_CHANGE_CHECK,   Rule::Quorum,       held_change::check),
+    Check::restarts("quorum set first",  Rule::Quorum,       held_change::quorum_set_first),
     Check::restarts("quorum sets",       Rule::Quorum,       quorum::quorum_sets),
     Check::all_stops("labelled pods",    Rule::Quorum,       quorum::user_managed_pods),
     Check::all_stops("organisation",     Rule::Organisation, organisation::others_vote),
     Check::all_stops("witnesses",        Rule::Quorum,       quorum::observers),
+    Check::all_stops("joined budgets",   Rule::Quorum,       joined_budgets::check),
     Check::restarts("spacing",           Rule::Organisation, organisation::spacing),
     Check::restarts(WINDOW_CHECK,        Rule::Organisation, organisation::window),
     Check::restarts("closed budget",     Rule::OneAtATime,   one_at_a_time::closed_budget),
@@ -177,6 +186,8 @@ pub(crate) struct Gate<'a> {
     pub(crate) organisation_plan: OrganisationPlan,
     /// The quorum observers of each peer list. Empty with `--quorum-guard off`.
     observers: BTreeMap<&'a ListId, Observers<'a>>,
+    /// Computed on first use, because it matters only while a restart has stalled.
+    dependence: OnceCell<Dependence<'a>>,
 }
 
 impl<'a> Gate<'a> {
@@ -197,6 +208,7 @@ impl<'a> Gate<'a> {
             organisation_plan: organisations.plan(),
             organisations,
             observers: BTreeMap::new(),
+            dependence: OnceCell::new(),
         };
 
         if options.quorum_guard != QuorumGuard::Off {
@@ -261,7 +273,7 @@ impl<'a> Gate<'a> {
     ) -> Option<Hold> {
         self.list(&validator.list)
             .stop(validator, Purpose::Restart { need, lease }, others)
-            .check()
+            .check(&CHECKS)
     }
 
     /// Returns `true` if rule R18 blocks the restart. No other check is run.
@@ -270,13 +282,37 @@ impl<'a> Gate<'a> {
         failed_change::check(&list.stop(validator, Purpose::Restart { need, lease }, &[])).is_some()
     }
 
+    /// Like [`Self::check_restart`], but only checks that the change was not being held back when the validator stopped.
+    pub(super) fn check_held_change(&self, validator: &Validator, need: &Need, lease: &str) -> Option<Hold> {
+        self.list(&validator.list)
+            .stop(validator, Purpose::Restart { need, lease }, &[])
+            .check(CHECKS.iter().filter(|check| check.name == HELD_CHANGE_CHECK))
+    }
+
+    /// Returns `true` if the quorum sets show that neither group depends on the other.
+    fn are_independent(&self, first: &ListId, second: &ListId) -> bool {
+        #[cfg(test)]
+        if disabled_checks::is_disabled("independent groups") {
+            return false;
+        }
+
+        let relies_on_quorum_sets = self.options.quorum_guard == QuorumGuard::Hold;
+        if first == second || !relies_on_quorum_sets {
+            return false;
+        }
+
+        self.dependence
+            .get_or_init(|| Dependence::new(self.snapshot, &self.observed.roster, self.groups))
+            .are_independent(first, second)
+    }
+
     /// Returns how many pods of `list` a drain may evict, up to `limit`.
     ///
     /// A budget cannot single out pods, so this returns an error if any covered pod must keep running.
     pub(crate) fn allowed_evictions(&self, list: &ListId, limit: u32, slots: &[&Slot]) -> Result<u32, Box<Hold>> {
         let list = self.list(list);
         for validator in list.covered_validators() {
-            if let Some(hold) = list.stop(validator, Purpose::Eviction, slots).check() {
+            if let Some(hold) = list.stop(validator, Purpose::Eviction, slots).check(&CHECKS) {
                 return Err(Box::new(hold));
             }
         }
@@ -362,6 +398,13 @@ impl<'a> Gate<'a> {
         }
     }
 
+    /// Returns `true` if `list` has a stored PodDisruptionBudget that would let a drain evict a validator.
+    fn has_open_budget(&self, list: &ListId) -> bool {
+        self.snapshot.budgets.contains_key(list)
+            && self.list(list).covered_validators().next().is_some()
+            && !self.is_budget_closed(list)
+    }
+
     /// Returns `true` if the stored PodDisruptionBudget of `list` allows no eviction.
     fn is_budget_closed(&self, list: &ListId) -> bool {
         // A budget that covers user-managed pods sets `minAvailable`, and is closed if that requires every pod.
@@ -386,13 +429,13 @@ impl<'a> Gate<'a> {
 }
 
 impl Stop<'_, '_> {
-    /// Runs the checks that apply to this stop. Returns `None` if they all pass.
-    fn check(&self) -> Option<Hold> {
+    /// Runs those `checks` that apply to this stop. Returns `None` if they all pass.
+    fn check<'c>(&self, checks: impl IntoIterator<Item = &'c Check>) -> Option<Hold> {
         let is_overridden = self
             .override_hash()
             .is_some_and(|hash| self.gate.details(self.validator).restart_anyway == Some(hash));
 
-        for check in &CHECKS {
+        for check in checks {
             if self.is_eviction() && !check.applies_to_evictions {
                 continue;
             }

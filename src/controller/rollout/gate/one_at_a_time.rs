@@ -1,7 +1,8 @@
 //! Gate checks that limit a network to `--max-unavailable` concurrent restarts (rule R3).
 //!
 //! Each check returns `None` if the pod may stop. A slot is *active* until its deadline and *stalled* afterwards. A
-//! stalled slot blocks its own group, but counts against other groups only while a validator that used to vote is down.
+//! stalled slot blocks its own group, but counts against another group only while a validator that used to vote is
+//! down, and only if one of the groups may depend on the other.
 //!
 //! Slots are stored in one Lease per network. A *budget* is a group's PodDisruptionBudget, and is *closed* while it
 //! allows no eviction. A *repair* replaces a broken user-managed pod whose template the user has reverted or corrected.
@@ -139,11 +140,11 @@ pub(super) fn closed_budget(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    let open_budget = gate.snapshot.budgets.keys().find(|list| {
-        stop.list.includes(list)
-            && gate.list(list).covered_validators().next().is_some()
-            && !gate.is_budget_closed(list)
-    })?;
+    let open_budget = gate
+        .snapshot
+        .budgets
+        .keys()
+        .find(|list| stop.list.includes(list) && gate.has_open_budget(list))?;
     let message = format!(
         "waiting until PodDisruptionBudget {}/{} allows no eviction, so that a drain cannot stop a second validator",
         open_budget.namespace, open_budget.name
@@ -159,7 +160,17 @@ pub(super) fn unavailable(stop: &Stop<'_, '_>) -> Vec<(NodeId, &'static str)> {
 
     let gate = stop.gate;
     let lease_created = gate.snapshot.slots.get(lease).and_then(|lease| lease.created);
-    unavailable_others(gate.snapshot, gate.options, lease_created, stop.validator, stop.slots)
+    let mut unavailable = unavailable_others(gate.snapshot, gate.options, lease_created, stop.validator, stop.slots);
+
+    for slot in stop.slots {
+        if stop.is_overdue(slot)
+            && gate.holder(slot).is_some_and(|holder| holder.list == slot.group)
+            && gate.are_independent(&slot.group, stop.list.id)
+        {
+            unavailable.retain(|(node, _)| *node != slot.node);
+        }
+    }
+    unavailable
 }
 
 fn wait_for_slot(stop: &Stop<'_, '_>, slot: &Slot) -> Refusal {

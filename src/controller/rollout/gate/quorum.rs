@@ -257,6 +257,8 @@ fn is_excused(validator: &Validator, change: Change, observers: &Observers<'_>, 
     // still be able to update its peers and quorum sets in that case.
     match change {
         Change::Peers => observers.is_gone(key),
+        // Any edit of `coreConfig` looks like a new written set, and may come with a new version.
+        Change::QuorumSetOrMore if !has_generated_set => is_dropped || is_retired,
         Change::GeneratedQuorumSet | Change::WrittenQuorumSet | Change::QuorumSetOrMore => {
             observers.is_gone(key) || is_dropped || is_retired
         }

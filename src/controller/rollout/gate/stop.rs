@@ -72,6 +72,9 @@ impl<'a> Gate<'a> {
 
     /// Determines what restarting the validator for `cause` would change.
     pub(crate) fn classify_change(&self, validator: &Validator, cause: Cause) -> Change {
+        if self.details(validator).loads_only_quorum_set(cause) {
+            return Change::GeneratedQuorumSet;
+        }
         if cause != Cause::SpecChanged {
             return Change::Peers;
         }

@@ -47,7 +47,7 @@ impl<'a> Planner<'a, '_> {
             let remaining = min_ready.saturating_sub(voted_for);
             let has_passed_min_ready =
                 remaining.is_zero() && (is_past(since, min_ready, now) || !is_credible(since, now));
-            if has_passed_min_ready && self.are_votes_confirmed(slot, validator) {
+            if has_passed_min_ready && self.is_confirmed_by_sidecars(slot, validator) {
                 return None;
             }
 

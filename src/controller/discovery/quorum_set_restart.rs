@@ -1,0 +1,80 @@
+//! Restarts a validator with a new generated quorum set, while a change of its spec keeps waiting.
+//!
+//! This is a restart for peers that also edits the set in the stored ConfigMap and pod template.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::Patch;
+use kube::{Api, Client, ResourceExt as _};
+use serde_json::{Value, json};
+
+use super::apply::{restart_patch, slot_holder};
+use super::decide::Plan;
+use crate::controller::apply::ApplyError;
+use crate::controller::model::snapshot::{Slot, Snapshot};
+use crate::controller::peering::tally::recorded_set;
+use crate::controller::resources::{self, BuildError, generated_set};
+use crate::core_config::quorum::generated::replace_in_config;
+use crate::kubernetes::api::{deadline, patch_params};
+use crate::labels;
+
+/// The two writes of the restart. Each includes a resource version as its precondition.
+pub(crate) struct Patches {
+    /// A merge patch.
+    pub(crate) config_map: Value,
+    /// A JSON patch, because a merge patch would replace the whole list of containers.
+    pub(crate) stateful_set: json_patch::Patch,
+}
+
+impl Patches {
+    pub(crate) fn new(
+        snapshot: &Snapshot,
+        plan: &Plan,
+        slot: &Slot,
+        config_map: &ConfigMap,
+        stateful_set: StatefulSet,
+    ) -> Result<Self, ApplyError> {
+        let set = recorded_set(slot_holder(snapshot, slot)?).ok_or(ApplyError::Outdated)?;
+
+        resources::check_ours(config_map)?;
+        let config = config_map
+            .data
+            .as_ref()
+            .and_then(|data| data.get(labels::BASE_CONFIG_KEY));
+        let config = replace_in_config(config.ok_or(ApplyError::Outdated)?, set).map_err(BuildError::from)?;
+
+        // Clearing the old resource version makes the patch state the version on which the plan was based.
+        let mut before = json!(stateful_set);
+        before["metadata"]["resourceVersion"] = Value::Null;
+        let mut after = json!(generated_set::replace(stateful_set, set).ok_or(ApplyError::Outdated)?);
+        json_patch::merge(&mut after, &restart_patch(snapshot, plan, slot)?);
+
+        Ok(Self {
+            config_map: json!({
+                "metadata": { "resourceVersion": config_map.resource_version() },
+                "data": { labels::BASE_CONFIG_KEY: config },
+            }),
+            stateful_set: json_patch::diff(&before, &after),
+        })
+    }
+}
+
+pub(super) async fn restart(client: &Client, snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Result<(), ApplyError> {
+    let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), &slot.node.namespace);
+    let stateful_sets: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
+    let config_name = labels::config_map_name(&slot.node.name);
+    let name = slot_holder(snapshot, slot)?.stateful_set();
+
+    let config_map = deadline(config_maps.get(&config_name)).await?;
+    let stateful_set = deadline(stateful_sets.get(name)).await?;
+    let patches = Patches::new(snapshot, plan, slot, &config_map, stateful_set)?;
+    let template_patch: Patch<()> = Patch::Json(patches.stateful_set);
+
+    // A pod of the old template cannot start with the new config. The dry run keeps the old config if the API server is
+    // going to reject the template.
+    let params = patch_params(labels::MANAGER_ROLLOUT);
+    deadline(stateful_sets.patch_metadata(name, &params.clone().dry_run(), &template_patch)).await?;
+    deadline(config_maps.patch_metadata(&config_name, &params, &Patch::Merge(&patches.config_map))).await?;
+    deadline(stateful_sets.patch_metadata(name, &params, &template_patch)).await?;
+    Ok(())
+}

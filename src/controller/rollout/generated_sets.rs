@@ -1,0 +1,138 @@
+//! Adjusts the restarts of a group to its generated quorum set.
+//!
+//! When a validator joins or leaves, both the peer list and the generated set change, but not at the same time. The
+//! rules here make that cost one restart per validator (rule R2):
+//!
+//! - Usually the list changes first. The restart for peers then waits for the set, and the new pod loads both.
+//! - A suspended validator may stay on the list until the others have loaded a set without it. They do not restart
+//!   again just to forget its address.
+//!
+//! If a spec change is waiting too, the set goes first in a restart of its own. For example, after the fifth validator
+//! has been deleted, the old set needs all of the other four. Only the smaller set makes it safe to try a new version.
+
+use std::collections::BTreeMap;
+
+use super::wait::{Need, Wait, pending_until, restartable, wait_if_not_serving};
+use crate::controller::model::options::Options;
+use crate::controller::model::roster::Roster;
+use crate::controller::model::snapshot::{Cause, Snapshot, Validator};
+use crate::controller::peering::groups::Group;
+use crate::controller::peering::quorum::{Blocker, GeneratedSet};
+use crate::controller::peering::tally::{is_in_set, recorded_set};
+use crate::peers::{NodeId, Report};
+
+/// Adds, delays and removes the `needs` of the group's validators. `generated` is the set that they should have now.
+pub(crate) fn adjust(
+    snapshot: &Snapshot,
+    roster: &Roster,
+    options: &Options,
+    group: &Group<'_>,
+    generated: &GeneratedSet,
+    needs: &mut BTreeMap<NodeId, Vec<Need>>,
+) {
+    for validator in &group.nodes {
+        let (Some(current_set), Some(pending)) = (recorded_set(validator), needs.get_mut(&validator.id)) else {
+            continue;
+        };
+
+        if roster.get(&validator.id).loads_quorum_set_first() {
+            pending.retain(|need| need.cause != Cause::PeersChanged);
+            pending.extend(need_for_set_alone(group, validator, pending));
+            continue;
+        }
+
+        #[cfg(test)]
+        if super::gate::disabled_checks::is_disabled("one restart") {
+            continue;
+        }
+
+        if has_restarted_for_departure(group, validator, generated) {
+            pending.retain(|need| need.cause != Cause::PeersChanged);
+        }
+
+        // A set that was generated in this cycle takes effect once it has been written to the validator's status.
+        let is_set_new = *current_set != generated.set;
+        for need in pending.iter_mut().filter(|need| need.wait.is_none()) {
+            if is_set_new && validator.is_voting() {
+                need.wait = Some(Wait::For(
+                    "waiting for the operator to store the group's new quorum set".into(),
+                ));
+            } else if need.cause == Cause::PeersChanged {
+                need.wait = wait_for_next_set(snapshot, options, group, generated);
+            }
+        }
+
+        if pending.is_empty() {
+            needs.remove(&validator.id);
+        }
+    }
+}
+
+/// Returns the restart that loads only the set. It shares the approval hash and the waits of the pending spec change.
+fn need_for_set_alone(group: &Group<'_>, validator: &Validator, pending: &[Need]) -> Option<Need> {
+    if group.member(validator).is_none() || restartable(validator).is_none() {
+        return None;
+    }
+
+    let spec_need = pending.iter().find(|need| need.cause == Cause::SpecChanged)?;
+    Some(Need {
+        cause: Cause::PeersChanged,
+        hash: spec_need.hash.clone(),
+        wait: spec_need.wait.clone().or_else(|| wait_if_not_serving(validator)),
+    })
+}
+
+/// Returns a wait if the set is expected to change without the user's help.
+fn wait_for_next_set(
+    snapshot: &Snapshot,
+    options: &Options,
+    group: &Group<'_>,
+    generated: &GeneratedSet,
+) -> Option<Wait> {
+    const WAITING: &str = "waiting for the group's next quorum set, so that one restart loads both";
+
+    if let Some(Blocker::Temporary(cause)) = &generated.blocker {
+        return Some(Wait::For(format!("{WAITING}: {cause}").into()));
+    }
+
+    // A new member is added to the set once it votes.
+    for validator in &group.nodes {
+        if !is_in_set(validator, &generated.set)
+            && let Some(member) = group.member(validator)
+            && member.record.never_voted
+            && let Some(end) = pending_until(member.record.joined, options.join_wait, snapshot.now)
+        {
+            let message = format!("{WAITING}: {} has joined, but has not voted yet", validator.id);
+            return Some(Wait::Until(end, message.into()));
+        }
+    }
+
+    None
+}
+
+/// Returns `true` if members have only left since the pod loaded its peers, and its quorum set already omits them.
+fn has_restarted_for_departure(group: &Group<'_>, validator: &Validator, generated: &GeneratedSet) -> bool {
+    let Some(pod) = &validator.pod else {
+        return false;
+    };
+    let Some(Report::Loaded {
+        version: Some(list_written_at),
+        peers: Some(loaded_peers),
+        ..
+    }) = &pod.report
+    else {
+        return false;
+    };
+
+    let members = group.members.iter();
+    let other_members = members.len().saturating_sub(1);
+    let have_members_left = loaded_peers.len() > other_members;
+    let have_members_joined = members.clone().any(|member| member.record.joined > *list_written_at);
+    if !have_members_left || have_members_joined {
+        return false;
+    }
+
+    let runs_with_set = !pod.has_older_quorum_set && recorded_set(validator) == Some(&generated.set);
+    let members_in_set = members.filter(|member| is_in_set(member.validator, &generated.set));
+    runs_with_set && members_in_set.count() == generated.set.validators.len()
+}

@@ -1,0 +1,133 @@
+//! Decides when a voter's restart has succeeded, so that the next validator may restart.
+//!
+//! New software or config can fail some time after it starts, so the new pod has to pass a *trial*. The pod must vote
+//! for `--min-ready`, the other nodes must receive those votes, and its ledger must still be advancing at the end.
+//!
+//! A restart that changes only the peers or a generated quorum set brings nothing that could fail later. It succeeds
+//! as soon as the others have received the validator's votes in two new ledgers.
+
+use std::time::Duration;
+
+use super::Planner;
+use crate::controller::model::holder_ledger::HolderLedger;
+use crate::controller::model::options::DEFAULT_MIN_READY;
+use crate::controller::model::snapshot::{Pod, Slot, Validator};
+use crate::controller::model::times::{is_credible, is_past, later};
+use crate::controller::rollout::observers::{PollTarget, VoteStatus};
+use crate::controller::rollout::progress::{has_voted_for, is_done, new_pod};
+use crate::controller::rollout::record;
+
+/// How long a pod can stay Ready after its last ledger. See [`STALL_TIMEOUT`](crate::ledger::live::STALL_TIMEOUT).
+const MAX_READINESS_LAG: Duration = Duration::from_secs(45);
+
+impl Planner<'_, '_> {
+    /// Returns `true` if a restart that was triggered through the StatefulSet has succeeded.
+    pub(super) fn has_restart_succeeded(&mut self, slot: &Slot, holder: &Validator) -> bool {
+        let Some(pod) = new_pod(slot, holder) else {
+            return false;
+        };
+        if !self.needs_trial(slot, holder) && self.was_heard_in_two_ledgers(holder, pod) {
+            return true;
+        }
+
+        is_done(slot, holder, self.snapshot.now, self.options) && self.is_confirmed_by_sidecars(slot, holder)
+    }
+
+    /// Returns `true` if the sidecars confirm what the holder's readiness claims, or there are no votes to confirm.
+    pub(super) fn is_confirmed_by_sidecars(&mut self, slot: &Slot, holder: &Validator) -> bool {
+        if !slot.voting || !holder.is_voting() {
+            return true;
+        }
+        self.are_votes_received(holder) && self.is_still_closing_ledgers(holder)
+    }
+
+    /// Requests the holder's ledger number for the following planning cycles.
+    pub(super) fn poll_ledger(&mut self, holder: &Validator) {
+        if let Some(pod) = self.pod_to_poll(holder)
+            && let Some(ip) = &pod.ip
+        {
+            self.rollout.holders_to_poll.push(PollTarget {
+                uid: pod.uid.clone(),
+                ip: ip.clone(),
+            });
+        }
+    }
+
+    /// Returns the holder's pod if that pod is voting and has a sidecar, and this process polls sidecars.
+    fn pod_to_poll<'v>(&self, holder: &'v Validator) -> Option<&'v Pod> {
+        let polls_sidecars = self.gate.observed.holder_ledgers.is_some();
+        if !polls_sidecars || !holder.is_voting() || !self.gate.details(holder).runs_sidecar() {
+            return None;
+        }
+        holder.pod.as_ref()
+    }
+
+    fn needs_trial(&self, slot: &Slot, holder: &Validator) -> bool {
+        let user_chose_min_ready = self.options.min_ready != DEFAULT_MIN_READY;
+        user_chose_min_ready || !record::keeps_software(self.gate, self.network, slot, holder)
+    }
+
+    fn was_heard_in_two_ledgers(&self, holder: &Validator, pod: &Pod) -> bool {
+        if holder.is_voting()
+            && let Some(key) = &holder.public_key
+            && let Some(observers) = self.gate.enforced_observers(&holder.list)
+            && let Some(heard_since) = observers.received_by_all_since(key)
+            && let Some(ledger) = self.advancing_ledger(pod)
+        {
+            return ledger.has_advanced_twice_since(heard_since);
+        }
+        false
+    }
+
+    /// Returns `true` if the observers have received the holder's votes for `--min-ready`, or none of them can tell.
+    fn are_votes_received(&mut self, holder: &Validator) -> bool {
+        let now = self.snapshot.now;
+        let min_ready = self.options.min_ready;
+
+        match self.gate.vote_status(&holder.list, holder.public_key.as_deref()) {
+            VoteStatus::Unknown => true,
+            VoteStatus::Missing => {
+                self.rollout.missed_holders.insert(holder.id.clone());
+                false
+            }
+            VoteStatus::ReceivedSince(since) => {
+                self.wake_at(later(since, min_ready));
+                is_past(since, min_ready, now) || !is_credible(since, now)
+            }
+        }
+    }
+
+    /// Rules out that stellar-core has hung. The observers cannot: if the hang halts the network, they miss no vote.
+    fn is_still_closing_ledgers(&mut self, holder: &Validator) -> bool {
+        #[cfg(test)]
+        if crate::controller::rollout::gate::disabled_checks::is_disabled("advancing ledger") {
+            return true;
+        }
+
+        let Some(pod) = self.pod_to_poll(holder) else {
+            return true;
+        };
+        if self.advancing_ledger(pod).is_some() {
+            return true;
+        }
+
+        // The sidecar may be unreachable. Wait until a hang during the trial would have made the pod unready.
+        let extended_trial = self.options.min_ready.saturating_add(MAX_READINESS_LAG);
+        self.wake_after_voting_for(pod, extended_trial);
+        has_voted_for(pod, extended_trial, self.snapshot.now)
+    }
+
+    fn advancing_ledger(&self, pod: &Pod) -> Option<&HolderLedger> {
+        let ledger = self.gate.observed.holder_ledgers.as_ref()?.get(&pod.uid)?;
+        ledger.is_advancing(self.snapshot.now).then_some(ledger)
+    }
+
+    /// Schedules a cycle for when the pod will have voted for `duration`, by the kubelet's clock and by the operator's.
+    pub(super) fn wake_after_voting_for(&mut self, pod: &Pod, duration: Duration) {
+        if let Some(since) = pod.voting_since {
+            let remaining = duration.saturating_sub(pod.voted_for.unwrap_or_default());
+            self.wake_at(later(since, duration));
+            self.wake_at(later(self.snapshot.now, remaining));
+        }
+    }
+}
