@@ -57,6 +57,50 @@ async fn the_quorum_set_of_a_group_follows_its_validators() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_set_shrinks_before_a_change_that_came_with_the_removal() {
+    let env = TestEnv::start("shrinks-first", Options::default().with("--restart", "live")).await;
+    let validators = Validators::new(5);
+    env.apply(&manifests(&validators, 1..=5));
+    trust_each_other(&env, &validators, &[1, 2, 3, 4, 5]).await;
+    env.all_slots_free().await;
+
+    env.kubectl(&["annotate", "stellarnodes", "--all", "stellar.org/pause-restarts=true"])
+        .ok("pause");
+    let change = r#"{"spec":{"validatorConfig":{"coreConfig":"MAX_CONCURRENT_SUBPROCESSES=7"}}}"#;
+    for name in FOUR {
+        env.kubectl(&["patch", "stellarnode", name, "--type=merge", "-p", change])
+            .ok("the change");
+    }
+    env.kubectl(&["delete", "stellarnode/validator-5", "--cascade=foreground"])
+        .ok("delete");
+
+    // While the others are paused, validator-1 gets the set but not the change.
+    env.kubectl(&["annotate", "stellarnode/validator-1", "stellar.org/pause-restarts-"])
+        .ok("resume");
+    wait_for("the PVC to record the set of four", SOON, async || {
+        let claim = env.get("persistentvolumeclaim/data-validator-1-0")?;
+        let record = claim["metadata"]["annotations"]["stellar.org/ledger"].as_str()?;
+        (!record.contains(validators.public_key(5))).then_some(())
+    })
+    .await;
+    env.all_slots_free().await;
+    let config = env.rendered_config("validator-1-0").expect("a config");
+    assert_eq!(config["QUORUM_SET"]["VALIDATORS"].as_array().map(Vec::len), Some(4));
+    assert!(config.get("MAX_CONCURRENT_SUBPROCESSES").is_none());
+
+    env.kubectl(&["annotate", "stellarnodes", "--all", "stellar.org/pause-restarts-"])
+        .ok("resume");
+    for name in FOUR {
+        wait_for("the change", SOON, async || {
+            let config = env.rendered_config(&format!("{name}-0"))?;
+            config.get("MAX_CONCURRENT_SUBPROCESSES").map(|_| ())
+        })
+        .await;
+    }
+    trust_each_other(&env, &validators, &[1, 2, 3, 4]).await;
+}
+
 fn suspend(env: &TestEnv, name: &str) {
     let patch = r#"{"spec":{"suspended":true}}"#;
     env.kubectl(&["patch", "stellarnode", name, "--type=merge", "-p", patch])

@@ -16,7 +16,7 @@ fn missing_version() -> String {
 }
 
 /// A network of `init` that is at rest.
-async fn generated(flags: &str, count: usize) -> (Network, Guests) {
+pub(super) async fn generated(flags: &str, count: usize) -> (Network, Guests) {
     let network = Network::new(flags).await;
     network.directory("apply");
     let guests = Guests::new(&Cluster::connect(), NAMESPACE, 4);
@@ -39,7 +39,7 @@ async fn written(count: usize) -> Guests {
 }
 
 /// Waits until `count` validators vote with nothing left to roll out, and none of the `old` pods is left.
-async fn at_rest(guests: &Guests, count: usize, old: &BTreeMap<String, String>) {
+pub(super) async fn at_rest(guests: &Guests, count: usize, old: &BTreeMap<String, String>) {
     let mut shown = String::new();
     wait_for(&format!("{count} validators at rest"), LONG, async || {
         tokio::time::sleep(Duration::from_secs(3)).await;
@@ -50,28 +50,27 @@ async fn at_rest(guests: &Guests, count: usize, old: &BTreeMap<String, String>) 
             shown = reasons;
         }
         let rests = |line: &&str| {
-            ["PodReady", "Loaded", "UpToDate"]
-                .iter()
-                .all(|reason| line.split([' ', ',']).any(|word| word == *reason))
+            let has = |reason| line.split([' ', ',']).any(|word| word == reason);
+            has("PodReady") && has("UpToDate") && (has("Loaded") || has("Linked"))
         };
         (shown.lines().filter(rests).count() == count && guests.replaced(old).len() == old.len()).then_some(())
     })
     .await;
 }
 
-fn patch(guests: &Guests, name: &str, spec: &Value) {
+pub(super) fn patch(guests: &Guests, name: &str, spec: &Value) {
     let patch = format!("patch stellarnode {name} --type merge --patch-file /dev/stdin");
     guests.kubectl(&patch, &json!({ "spec": spec }).to_string()).ok(name);
 }
 
-fn patch_all(guests: &Guests, spec: &Value) {
+pub(super) fn patch_all(guests: &Guests, spec: &Value) {
     let names = guests
         .kubectl("get stellarnodes -o jsonpath={.items[*].metadata.name}", "")
         .ok("the names");
     patch(guests, &names, spec);
 }
 
-fn good_change() -> Value {
+pub(super) fn good_change() -> Value {
     json!({ "version": version("core"), "suspended": false, "podAnnotations": { "example.org/build": "2" } })
 }
 
