@@ -48,12 +48,13 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
 
     let replicas = spec["replicas"].as_i64().unwrap_or(1);
     let blocks_all_evictions = match (Amount::parse(min_available), Amount::parse(max_unavailable)) {
-        (Some(Amount::Pods(min_available)), _) => min_available >= replicas && replicas > 0,
-        (Some(Amount::Percent(min_available)), _) => min_available == 100,
+        (Some(Amount::Pods(min_available)), _) => min_available >= replicas,
+        // Kubernetes rounds a percentage up, so the remaining share must amount to a whole pod.
+        (Some(Amount::Percent(min_available)), _) => replicas.saturating_mul(100 - min_available) < 100,
         (None, Some(Amount::Pods(max_unavailable) | Amount::Percent(max_unavailable))) => max_unavailable == 0,
         (None, None) => false,
     };
-    if blocks_all_evictions {
+    if blocks_all_evictions && replicas > 0 {
         verdict.warn(format!(
             "spec.{field}: with {replicas} replicas no pod may ever be evicted, so their machines cannot be drained: \
              allow one eviction, or add replicas"
@@ -79,5 +80,34 @@ impl Amount {
         let pods = value.as_i64()?;
         let is_valid = (0..=i64::from(i32::MAX)).contains(&pods);
         is_valid.then_some(Self::Pods(pods))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_budget_that_blocks_every_eviction_gets_a_warning() {
+        for (field, value, replicas, is_blocking) in [
+            ("minAvailable", json!("50%"), 1, true),
+            ("minAvailable", json!("50%"), 2, false),
+            ("minAvailable", json!("66%"), 3, false),
+            ("minAvailable", json!("67%"), 3, true),
+            ("minAvailable", json!("0%"), 1, false),
+            ("minAvailable", json!("100%"), 0, false),
+            ("minAvailable", json!("50%"), i64::MAX, false),
+            ("minAvailable", json!(2), 2, true),
+            ("maxUnavailable", json!("1%"), 1, false),
+            ("maxUnavailable", json!("0%"), 3, true),
+            ("maxUnavailable", json!(0), 0, false),
+        ] {
+            let spec = json!({ "nodeType": "Horizon", "replicas": replicas, field: value });
+            let mut verdict = Verdict::default();
+            check(&Json::from(&spec), &mut verdict);
+            assert_eq!(verdict.warnings.len(), usize::from(is_blocking), "{spec}");
+        }
     }
 }
