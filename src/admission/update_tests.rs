@@ -108,7 +108,7 @@ fn an_old_problem_stays_one_where_others_before_it_go() {
 fn an_older_version_of_a_validator_is_warned_of() {
     let of = |version: &str| with(validator("v1"), "/spec/version", &json!(version));
     for (was, now, warned) in [
-        ("26.0.1", "26.0.0", true),
+        ("26.0.1", "26.0.0", false),
         ("26.0.1-3109.e78c97ed0.jammy", "25.9.0-3000.0000000.noble", true),
         ("v26.0.1", "v25", true),
         ("26.0.1", "26.0.1-3109.e78c97ed0.jammy", false),

@@ -4,10 +4,13 @@
 //! (`Peer::recvHello`). The new release must also be able to read the old database schema, which it then upgrades
 //! irreversibly (`Database::upgradeToCurrentSchema`). If either condition fails, the upgrade needs intermediate
 //! releases.
+//!
+//! The same two conditions decide whether a node can go back to an older release. Horizon and RPC have databases of
+//! their own, so this module also knows which of their releases share a schema.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
-use super::version::{Release, supported_protocol};
+use super::version::{Release, release, supported_protocol};
 
 /// Consecutive releases that support the same overlay versions and database schemas.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,6 +56,12 @@ static SERIES: [Series; 13] = [
 
 /// The first release that is not in [`SERIES`].
 const FIRST_UNKNOWN_RELEASE: Release = Release::new(29, 0, 0);
+
+/// The Horizon releases whose last database migration is number 70.
+const HORIZON_SAME_SCHEMA: Range<Release> = Release::new(23, 0, 0)..Release::new(28, 1, 0);
+
+/// The RPC releases whose last database migration is number 6.
+const RPC_SAME_SCHEMA: Range<Release> = Release::new(23, 0, 3)..Release::new(27, 2, 0);
 
 impl Series {
     fn for_version(version: &str) -> Option<&'static Self> {
@@ -100,28 +109,22 @@ impl Series {
     }
 }
 
-/// Returns a warning if the upgrade between two image tags needs intermediate steps, is irreversible, or cannot be
-/// checked.
+/// Returns a warning if a validator's change between two image tags needs intermediate steps, involves another
+/// database schema, or cannot be checked.
 pub(crate) fn warning(old: &str, new: &str) -> Option<String> {
-    let old_release = Release::from_tag(old)?;
-    let new_release = Release::from_tag(new)?;
-
-    // A date such as `20260101` parses as a very high release. `supported_protocol` rules such tags out.
-    if new_release >= FIRST_UNKNOWN_RELEASE && new_release > old_release && supported_protocol(new).is_some() {
-        return unknown_release_warning(old, new);
+    match (Series::for_version(old), Series::for_version(new)) {
+        (Some(from), Some(to)) if to.first < from.first => downgrade_warning(old, new, from, to),
+        (Some(from), Some(to)) => upgrade_warning(old, new, from, to),
+        _ => unknown_release_warning(old, new),
     }
+}
 
-    let from = Series::for_version(old)?;
-    let to = Series::for_version(new)?;
-    if from.first >= to.first {
-        return None;
-    }
-
+fn upgrade_warning(old: &str, new: &str, from: &Series, to: &Series) -> Option<String> {
     let steps = from.steps_to(to);
     if !steps.is_empty() {
         return Some(format!(
-            "a validator cannot go from {old} to {new} in one step: go through {}, and upgrade all validators of the \
-             network at each step",
+            "a validator cannot go from {old} to {new} in one step: go through {}, and upgrade all validators, Horizon \
+             and RPC nodes of the network at each step",
             steps.join(", and then ")
         ));
     }
@@ -135,13 +138,85 @@ pub(crate) fn warning(old: &str, new: &str) -> Option<String> {
     None
 }
 
-/// Returns the warning for an upgrade to a release that is newer than all of [`SERIES`].
+/// A downgrade often reverts an upgrade that never completed, so each warning says when the change is safe anyway.
+fn downgrade_warning(old: &str, new: &str, from: &Series, to: &Series) -> Option<String> {
+    if to.schema.end() < from.schema.end() {
+        return Some(format!(
+            "{new} is older than {old}, and cannot open a database that {old} has upgraded: if {old} has run on this \
+             validator, keep that release, or restore a snapshot from before the upgrade"
+        ));
+    }
+
+    let mut steps = to.steps_to(from);
+    if steps.is_empty() {
+        return None;
+    }
+
+    steps.reverse();
+    Some(format!(
+        "{new} is older than {old}, and cannot connect to that release: if the other validators run {old}, go back \
+         through {}",
+        steps.join(", and then ")
+    ))
+}
+
+/// Returns the warning for a change that involves a release outside [`SERIES`].
 fn unknown_release_warning(old: &str, new: &str) -> Option<String> {
+    if is_older(new, old) {
+        return Some(format!(
+            "{new} is older than {old}, and this operator cannot tell whether both use the same database schema: \
+             read the release notes, and if the schema has changed, keep {old} or restore a snapshot from before the \
+             upgrade"
+        ));
+    }
+
+    // A date such as `20260101` parses as a very high release. `supported_protocol` rules such tags out.
+    let is_future_release = Release::from_tag(new)? >= FIRST_UNKNOWN_RELEASE && supported_protocol(new).is_some();
+    if !is_future_release || !is_older(old, new) {
+        return None;
+    }
+
     let newest = SERIES.last()?.name;
     Some(format!(
         "this operator knows stellar-core up to release {newest}, so it cannot tell whether {new} connects to {old} \
          and opens its database: read the release notes, and take a snapshot of the volume first"
     ))
+}
+
+/// Returns a warning if Horizon goes back to a release that may not know all migrations of its database.
+pub(crate) fn horizon_warning(old: &str, new: &str) -> Option<String> {
+    if !may_lack_migrations(old, new, &HORIZON_SAME_SCHEMA) {
+        return None;
+    }
+    Some(format!(
+        "{new} is older than {old}, and an older Horizon does not start if its database has newer migrations: try \
+         {new} first, and if its log reports such migrations, restore the database or run `db migrate down COUNT` of \
+         {old} with their number; a COUNT of 0 erases all data"
+    ))
+}
+
+/// Returns a warning if RPC goes back to a release that may not know all migrations of its database.
+pub(crate) fn rpc_warning(old: &str, new: &str) -> Option<String> {
+    if !may_lack_migrations(old, new, &RPC_SAME_SCHEMA) {
+        return None;
+    }
+    Some(format!(
+        "{new} is older than {old}, and an older RPC does not start if its database has newer migrations: if its log \
+         reports an unknown migration, return to {old}, or restore a snapshot of its volume from before the upgrade"
+    ))
+}
+
+fn may_lack_migrations(old: &str, new: &str, same_schema: &Range<Release>) -> bool {
+    let has_schema = |tag| Release::from_tag(tag).is_some_and(|release| same_schema.contains(&release));
+    is_older(new, old) && !(has_schema(old) && has_schema(new))
+}
+
+/// Compares only the numbers that both tags have, because `26` may name the same image as `26.0.1`.
+fn is_older(tag: &str, other: &str) -> bool {
+    match (release(tag), release(other)) {
+        (Some(numbers), Some(others)) => numbers.iter().take(others.len()).lt(others.iter().take(numbers.len())),
+        _ => false,
+    }
 }
 
 #[cfg(test)]
@@ -165,11 +240,11 @@ mod tests {
             ("25.2.0", "26.0.1", Some("cannot open it again")),
             ("26.0.1", "27.1.0", None),
             ("27.1.0", "28.0.1", None),
-            ("27.1.0", "23.0.1", None),
+            ("27.1.0", "23.0.1", Some("cannot open a database")),
             ("26.0.1", "29.0.0", Some("up to release 28, so it cannot tell")),
             ("30.0.0-3642.0e49751aa.noble", "30.0.1", Some("cannot tell")),
             ("30.0.0", "30.0.0-3642.0e49751aa.noble", None),
-            ("30.0.0", "29.0.0", None),
+            ("30.0.0", "29.0.0", Some("cannot tell")),
             ("27.1.0", "2026.12.1", None),
             ("20.4.0", "27.1.0", None),
             ("22.0.0", "latest", None),

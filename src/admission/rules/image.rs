@@ -2,9 +2,10 @@
 //!
 //! Kubernetes accepts a pod with a malformed image name, and would replace a running pod with one that can never start.
 
+use super::storage;
 use crate::admission::raw;
 use crate::admission::verdict::Verdict;
-use crate::core_config::{self, upgrades};
+use crate::core_config::upgrades;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::is_image;
 use crate::util::json::Json;
@@ -42,7 +43,7 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// Warns about a downgrade, and about an upgrade that is irreversible or cannot be rolled out one validator at a time.
+/// Warns about a version change that may not work with the node's database or peers, or that cannot be undone.
 pub(super) fn check_change(spec: &Json<'_>, old_spec: &Json<'_>, verdict: &mut Verdict) {
     let (Some(old), Some(new)) = (old_spec["version"].as_str(), spec["version"].as_str()) else {
         return;
@@ -51,20 +52,11 @@ pub(super) fn check_change(spec: &Json<'_>, old_spec: &Json<'_>, verdict: &mut V
         return;
     }
 
-    let is_downgrade = match (core_config::release(old), core_config::release(new)) {
-        (Some(old_release), Some(new_release)) => new_release < old_release,
-        _ => false,
-    };
-    let warning = match (spec["nodeType"].as_str(), is_downgrade) {
-        (Some("Validator"), false) => upgrades::warning(old, new),
-        (Some("Validator"), true) => Some(format!(
-            "{new} is older than {old}, and an older stellar-core does not start with a database that a newer one \
-             has upgraded: keep {old}, unless it has never run on this validator's volume"
-        )),
-        (Some("Horizon"), true) => Some(format!(
-            "{new} is older than {old}, and an older Horizon does not start with a database that a newer one has \
-             migrated: first undo those migrations with `db migrate down` of {old}, or restore the database"
-        )),
+    let has_volume = spec["storage"].is_object() && !storage::uses_empty_dir(spec);
+    let warning = match raw::text(&spec["nodeType"]) {
+        "Validator" => upgrades::warning(old, new),
+        "Horizon" => upgrades::horizon_warning(old, new),
+        "SorobanRpc" if has_volume => upgrades::rpc_warning(old, new),
         _ => None,
     };
 
@@ -76,7 +68,7 @@ pub(super) fn check_change(spec: &Json<'_>, old_spec: &Json<'_>, verdict: &mut V
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -114,19 +106,57 @@ mod tests {
         }
     }
 
+    fn change_warnings(mut spec: Value, old: &str, new: &str) -> Vec<String> {
+        spec["version"] = json!(new);
+        let mut verdict = Verdict::default();
+        check_change(
+            &Json::from(&spec),
+            &Json::from(&json!({ "version": old })),
+            &mut verdict,
+        );
+        verdict.warnings
+    }
+
     #[test]
-    fn a_change_of_the_version_is_judged_by_the_type_of_the_node() {
-        for (kind, was, new, words) in [
-            ("Validator", "23.0.1", "27.1.0", Some("go through")),
-            ("Validator", "27.1.0", "26.0.1@sha256:5c", Some("older stellar-core")),
-            ("Horizon", "27.0.0", "26.0.0", Some("older Horizon")),
-            ("Horizon", "23.0.1", "27.1.0", None),
+    fn a_version_change_gets_the_advice_for_its_pair_of_releases() {
+        for (kind, old, new, words) in [
+            ("Validator", "28.0.0", "27.1.0", None),
+            ("Validator", "27.1.0", "26.0.1@sha256:5c", None),
+            ("Validator", "26.0.1", "25.2.0", Some("restore a snapshot")),
+            ("Validator", "25", "25.0.1", Some("restore a snapshot")),
+            ("Validator", "28.0.0", "26.0.1", Some("go back through 27.0 or 27.1")),
+            ("Validator", "30.0.0", "28.0.0", Some("cannot tell")),
+            ("Validator", "23.0.1", "27.1.0", Some("validators, Horizon and RPC")),
+            ("Horizon", "28.0.0", "23.0.0", None),
+            ("Horizon", "23.0.0", "22.0.0", Some("try 22.0.0 first")),
+            ("Horizon", "30.0.1", "28.0.0", Some("try 28.0.0 first")),
+            ("Horizon", "23.0.1", "30.0.1", None),
+            ("SorobanRpc", "27.1.1", "23.0.3", None),
+            ("SorobanRpc", "23.0.3", "23.0.2", Some("older RPC")),
+            ("SorobanRpc", "28.0.0", "27.0.0", Some("older RPC")),
+            ("SorobanRpc", "27.0.0", "28.0.0", None),
         ] {
-            let (spec, before) = (json!({ "nodeType": kind, "version": new }), json!({ "version": was }));
-            let mut verdict = Verdict::default();
-            check_change(&Json::from(&spec), &Json::from(&before), &mut verdict);
-            assert_eq!(verdict.warnings.len(), usize::from(words.is_some()), "{kind} {new}");
-            assert!(verdict.warnings.concat().contains(words.unwrap_or_default()));
+            let warnings = change_warnings(json!({ "nodeType": kind, "storage": {} }), old, new);
+            assert_eq!(warnings.len(), usize::from(words.is_some()), "{kind} {old} {new}");
+            assert!(warnings.concat().contains(words.unwrap_or_default()), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn an_rpc_without_a_volume_can_always_go_back() {
+        assert_eq!(
+            change_warnings(json!({ "nodeType": "SorobanRpc" }), "28.0.0", "27.0.0"),
+            [""; 0]
+        );
+    }
+
+    #[test]
+    fn a_shorter_or_longer_tag_of_the_same_release_is_no_downgrade() {
+        for kind in ["Validator", "Horizon", "SorobanRpc"] {
+            for (old, new) in [("26.0.1", "26"), ("26", "26.0.1"), ("30.0.1", "30.0"), ("30", "30.0.1")] {
+                let warnings = change_warnings(json!({ "nodeType": kind, "storage": {} }), old, new);
+                assert!(!warnings.concat().contains("older"), "{warnings:?}");
+            }
         }
     }
 
