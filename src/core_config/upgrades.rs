@@ -65,7 +65,13 @@ const RPC_SAME_SCHEMA: Range<Release> = Release::new(23, 0, 3)..Release::new(27,
 
 impl Series {
     fn for_version(version: &str) -> Option<&'static Self> {
-        let release = Release::from_tag(version).filter(|release| *release < FIRST_UNKNOWN_RELEASE)?;
+        Self::for_release(Release::from_tag(version)?)
+    }
+
+    fn for_release(release: Release) -> Option<&'static Self> {
+        if release >= FIRST_UNKNOWN_RELEASE {
+            return None;
+        }
         SERIES.iter().rfind(|series| series.first <= release)
     }
 
@@ -183,6 +189,22 @@ fn unknown_release_warning(old: &str, new: &str) -> Option<String> {
     ))
 }
 
+/// Returns `true` if a validator is known to be unable to connect to the captive core of a Horizon or RPC.
+///
+/// The consumer's image may contain any stellar-core with the same major version, so all of those must be ruled out.
+pub(crate) fn cannot_connect(validator_tag: &str, consumer_tag: &str) -> bool {
+    let (Some(validator), Some(major)) = (Series::for_version(validator_tag), supported_protocol(consumer_tag)) else {
+        return false;
+    };
+    let oldest = Series::for_release(Release::new(major, 0, 0));
+    let newest = Series::for_release(Release::new(major, u32::MAX, 0));
+    let (Some(oldest), Some(newest)) = (oldest, newest) else {
+        return false;
+    };
+
+    newest.overlay.end() < validator.overlay.start() || validator.overlay.end() < oldest.overlay.start()
+}
+
 /// Returns a warning if Horizon goes back to a release that may not know all migrations of its database.
 pub(crate) fn horizon_warning(old: &str, new: &str) -> Option<String> {
     if !may_lack_migrations(old, new, &HORIZON_SAME_SCHEMA) {
@@ -203,6 +225,20 @@ pub(crate) fn rpc_warning(old: &str, new: &str) -> Option<String> {
     Some(format!(
         "{new} is older than {old}, and an older RPC does not start if its database has newer migrations: if its log \
          reports an unknown migration, return to {old}, or restore a snapshot of its volume from before the upgrade"
+    ))
+}
+
+/// Returns a warning if an RPC is too new for a protocol. A release contains the contract runtimes of only its own
+/// protocol and the protocol before.
+pub(crate) fn simulation_warning(rpc_tag: &str, protocol: u32) -> Option<String> {
+    let oldest_protocol = supported_protocol(rpc_tag)? - 1;
+    // A network at protocol 0 has yet to hold its first vote.
+    if protocol == 0 || protocol >= oldest_protocol {
+        return None;
+    }
+    Some(format!(
+        "RPC {rpc_tag} cannot simulate contract calls at protocol {protocol}: use an older RPC, or upgrade the \
+         network to protocol {oldest_protocol}"
     ))
 }
 

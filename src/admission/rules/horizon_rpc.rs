@@ -49,7 +49,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
 }
 
 /// Returns `true` for every RPC node, and for a Horizon unless ingestion is turned off.
-fn runs_captive_core(spec: &Json<'_>) -> bool {
+pub(super) fn runs_captive_core(spec: &Json<'_>) -> bool {
     spec["horizonConfig"]["enableIngest"] != false
 }
 

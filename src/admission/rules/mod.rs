@@ -14,6 +14,7 @@ pub(crate) mod horizon_rpc;
 pub(super) mod image;
 pub(crate) mod key_source;
 pub(crate) mod network;
+mod overlay;
 pub(crate) mod pasted_seeds;
 pub(crate) mod pod;
 pub(crate) mod port;

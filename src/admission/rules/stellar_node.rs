@@ -7,8 +7,8 @@ use serde::Deserialize as _;
 
 use super::pod::{self, sidecars};
 use super::{
-    exclusivity, exclusivity_archives, history, horizon_rpc, image, key_source, network, port, quorum, readable,
-    second_network, storage, testing_keys, upgrades,
+    exclusivity, exclusivity_archives, history, horizon_rpc, image, key_source, network, overlay, port, quorum,
+    readable, second_network, storage, testing_keys, upgrades,
 };
 use crate::admission::context::Context;
 use crate::admission::raw;
@@ -67,6 +67,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
 
     image::check(spec, verdict);
     upgrades::check_release(node, context, verdict);
+    overlay::check(node, context, verdict);
     network::check(spec, verdict);
     storage::check(spec, verdict);
     pod::check(spec, verdict);

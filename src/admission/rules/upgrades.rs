@@ -10,6 +10,7 @@ use crate::admission::context::Context;
 use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::core_config::supported_protocol;
+use crate::core_config::upgrades::simulation_warning;
 use crate::crd::upgrades::{Protocol, Upgrades};
 use crate::kubernetes::field_error::FieldError;
 use crate::ledger::upgrade::EXPIRED_MESSAGE;
@@ -57,7 +58,7 @@ fn warn_of_unsupported_vote(version: &str, upgrades: &Upgrades, verdict: &mut Ve
     }
 }
 
-/// Warns about a node of any type whose release is too old for the protocol of its network.
+/// Warns about a node whose release is too old for the protocol of its network, and about an RPC that is too new.
 pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     let version = raw::text(&node["spec"]["version"]);
     let network = raw::network(&node["spec"]);
@@ -77,6 +78,14 @@ pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mu
             "spec.version: {version} supports protocol {supported}, and the ledger of its network has protocol \
              {ledger} or later, so this node cannot follow the network: use release {ledger} or later"
         ));
+    }
+
+    // On a public network, the protocol is only a lower bound, because the local validators may be catching up.
+    if node["spec"]["nodeType"] == "SorobanRpc"
+        && network.is_private()
+        && let Some(warning) = ledger_protocol.and_then(|protocol| simulation_warning(version, protocol))
+    {
+        verdict.warn(format!("spec.version: {warning}"));
     }
 }
 
@@ -361,5 +370,38 @@ mod tests {
             ["spec.version"]
         );
         assert!(validate(&too_old, None, &At27).passes(), "only an update is refused");
+    }
+
+    /// Every network has this protocol.
+    struct AtProtocol(u32);
+
+    impl Context for AtProtocol {
+        fn node(&self, _namespace: &str, _name: &str) -> Option<StellarNode> {
+            None
+        }
+
+        fn each_validator(&self, _namespace: &str, _visit: &mut dyn FnMut(&StellarNode)) {}
+
+        fn ledger_protocol(&self, _namespace: &str, _network: &Network) -> Option<u32> {
+            Some(self.0)
+        }
+    }
+
+    #[test]
+    fn an_rpc_two_releases_ahead_of_a_private_ledger_gets_a_warning() {
+        let [validator, horizon, rpc] = node_of_each_type();
+        for (node, network, protocol, is_warned) in [
+            (&rpc, "A b", 25, true),
+            (&rpc, "A b", 26, false),
+            (&rpc, "A b", 0, false),
+            (&rpc, "A b", u32::MAX, false),
+            (&rpc, "testnet", 25, false),
+            (&horizon, "A b", 25, false),
+            (&validator, "A b", 25, false),
+        ] {
+            let node = with(with_version(node, "27.0.0"), "/spec/network", &json!(network));
+            let warnings = validate(&node, None, &AtProtocol(protocol)).warnings.concat();
+            assert_eq!(warnings.contains("cannot simulate"), is_warned, "{node} {protocol}");
+        }
     }
 }

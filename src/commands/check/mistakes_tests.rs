@@ -302,3 +302,98 @@ fn a_validator_that_declares_its_key_is_not_taken_for_its_colleague() {
     let (reports, _) = check(&[("file".to_owned(), object.to_string())]);
     assert_eq!(reports[0].tolerance.as_ref().unwrap().validators, 2);
 }
+
+fn private_node(kind: &str, version: &str) -> Value {
+    node(
+        &kind.to_lowercase(),
+        kind,
+        &json!({ "network": "Orchard ; 2026", "version": version }),
+    )
+}
+
+fn private_validator(version: &str, protocol: &Value) -> Value {
+    let mut validator = private_node("Validator", version);
+    validator["spec"]["validatorConfig"]["quorum"] = json!({ "from": "Group" });
+    validator["spec"]["validatorConfig"]["upgrades"] = json!({ "protocolVersion": protocol });
+    validator
+}
+
+#[test]
+fn each_release_must_fit_the_protocol_that_the_validators_request() {
+    for (protocol, core, kind, version, words) in [
+        (json!(27), "27.1.0", "SorobanRpc", "27.0.0", None),
+        // The software is upgraded first.
+        (json!(27), "28.0.0", "SorobanRpc", "28.0.0", None),
+        (
+            json!(28),
+            "27.1.0",
+            "SorobanRpc",
+            "28.0.0",
+            Some("cannot vote for protocol 28"),
+        ),
+        (
+            json!(28),
+            "28.0.0",
+            "SorobanRpc",
+            "27.0.0",
+            Some("blocks the vote for protocol 28"),
+        ),
+        (
+            json!(28),
+            "28.0.0",
+            "Horizon",
+            "27.0.0",
+            Some("blocks the vote for protocol 28"),
+        ),
+        (json!(25), "27.1.0", "SorobanRpc", "27.0.0", Some("cannot simulate")),
+        (json!(25), "27.1.0", "Horizon", "27.0.0", None),
+        (json!(27), "27.1.0", "SorobanRpc", "latest", None),
+        (json!("Newest"), "28.0.0", "SorobanRpc", "27.0.0", None),
+        (
+            json!("Newest"),
+            "27.1.0",
+            "SorobanRpc",
+            "30.0.1",
+            Some("cannot simulate"),
+        ),
+    ] {
+        let objects = [private_validator(core, &protocol), private_node(kind, version)];
+        assert_warns(&objects, words.unwrap_or("protocol"), words.is_some());
+    }
+}
+
+#[test]
+fn a_captive_core_must_be_able_to_connect_to_the_validators() {
+    for (core, kind, version, is_cut_off) in [
+        ("28.0.0", "SorobanRpc", "26.0.0", true),
+        ("27.1.0", "Horizon", "25.0.0", true),
+        ("26.0.1", "Horizon", "28.0.0", true),
+        ("27.1.0", "SorobanRpc", "26.0.0", false),
+        ("28.0.0", "SorobanRpc", "27.0.0", false),
+        // This image may contain stellar-core 27.0, which still accepts 25.
+        ("25.2.0", "SorobanRpc", "27.1.0", false),
+        ("30.0.0", "SorobanRpc", "26.0.0", false),
+        ("28.0.0", "Horizon", "2.32.0", false),
+    ] {
+        let objects = [private_validator(core, &json!("Newest")), private_node(kind, version)];
+        assert_warns(&objects, &format!("cannot connect to validator ({core})"), is_cut_off);
+    }
+}
+
+#[test]
+fn the_releases_of_unrelated_nodes_are_not_compared() {
+    let without_core = json!({ "enableIngest": false, "stellarCoreUrl": "http://core.example.org" });
+    for (patch, blocks_vote) in [
+        (json!({ "metadata": { "namespace": "other" } }), false),
+        (json!({ "spec": { "network": "Other ; 2026" } }), false),
+        (json!({ "spec": { "suspended": true } }), true),
+        (json!({ "spec": { "horizonConfig": without_core } }), true),
+    ] {
+        let mut horizon = private_node("Horizon", "26.0.0");
+        json_patch::merge(&mut horizon, &patch);
+
+        let objects = [private_validator("28.0.0", &json!(28)), horizon];
+        assert_warns(&objects, "cannot connect", false);
+        assert_warns(&objects, "blocks the vote", blocks_vote);
+    }
+}

@@ -11,6 +11,7 @@
 //! | `seeds`, `secrets`, `secret_references` | invalid, missing or misplaced Secrets |
 //! | `selectors` | Services and policies that miss a node's pod |
 //! | `misplaced_label`, `protection`, `env_from` | mistakes in and around user-managed StatefulSets |
+//! | `protocol` | Horizon and RPC releases that do not fit the requested protocol |
 //! | `organisation` | conflicts between validators in different clusters |
 
 mod api_server;
@@ -28,6 +29,7 @@ mod organisation;
 mod overlay_tests;
 pub(crate) mod placeholders;
 mod protection;
+mod protocol;
 mod report;
 pub(crate) mod schema;
 mod secret_references;
@@ -254,6 +256,7 @@ fn check_across_objects(objects: &[SourceObject<'_>]) -> Vec<Verdict> {
             .warnings
             .extend(misplaced_label::warning(&source.object, has_user_managed_nodes));
         verdict.warnings.extend(protection::warnings(&source.object, &budgets));
+        verdict.warnings.extend(protocol::warning(source, objects));
         verdict.errors.extend(seeds::error(source, objects));
         secrets::check_backup(source, objects, verdict);
         secret_index.check(source, verdict);
