@@ -12,6 +12,8 @@ pub struct Verdict {
     pub warnings: Vec<String>,
     /// The number of errors that were dropped because `errors` was full.
     pub(super) omitted_errors: usize,
+    /// The errors that only quote the deserialiser. The `check` command prefers the schema's message for those fields.
+    pub(crate) parse_errors: Vec<FieldError>,
 }
 
 /// The limit on errors, and separately on warnings. It bounds memory, because a small object can have very many
@@ -37,6 +39,15 @@ impl Verdict {
         } else {
             self.omitted_errors += 1;
         }
+    }
+
+    /// Adds an error for a field that failed to deserialise.
+    pub(super) fn parse_error(&mut self, field: impl Into<String>, message: String) {
+        let error = FieldError::invalid(field, message);
+        if self.errors.len() < MAX_MESSAGES {
+            self.parse_errors.push(error.clone());
+        }
+        self.error(error);
     }
 
     /// Returns the value of `result`, or records its error and returns `None`.

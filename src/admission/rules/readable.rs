@@ -9,11 +9,7 @@ use serde::Deserialize;
 
 use crate::admission::verdict::Verdict;
 use crate::crd::{PodSettings, StellarNodeSpec};
-use crate::kubernetes::field_error::FieldError;
 use crate::util::json::Json;
-
-/// The prefix of every message that quotes a serde error. The `check` command recognises such messages by this prefix.
-pub(crate) const CANNOT_BE_READ: &str = "cannot be read";
 
 /// A field that failed to deserialise.
 pub(super) struct ParseError {
@@ -40,7 +36,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     let is_reported = field != "spec" && verdict.errors.iter().any(|error| is_within(&error.field, &field));
     if !is_reported {
         let message = format!("{message}; see kubectl explain stellarnode.spec");
-        verdict.error(FieldError::invalid(field, message));
+        verdict.parse_error(field, message);
     }
 }
 
@@ -73,6 +69,6 @@ pub(super) fn parse_error<'a, T: Deserialize<'a>>(value: &'a Json<'a>) -> Option
     let error = serde_path_to_error::deserialize::<_, T>(value).err()?;
     Some(ParseError {
         path: error.path().to_string(),
-        message: format!("{CANNOT_BE_READ}: {}", error.inner()),
+        message: format!("cannot be read: {}", error.inner()),
     })
 }

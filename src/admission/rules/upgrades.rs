@@ -43,7 +43,7 @@ pub(super) fn check(spec: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
 
     if let Some(error) = readable::parse_error::<Upgrades>(value) {
         let field = format!("{FIELD}.{}", error.path);
-        verdict.error(FieldError::invalid(field.trim_end_matches('.'), error.message));
+        verdict.parse_error(field.trim_end_matches('.'), error.message);
     }
 }
 

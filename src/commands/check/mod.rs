@@ -50,7 +50,6 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::admission::mutate::mutate;
-use crate::admission::rules::readable::CANNOT_BE_READ;
 use crate::admission::stateful_set::ValidatorSet;
 use crate::admission::validate::{Verdict, validate};
 use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
@@ -349,9 +348,17 @@ impl SourceObject<'_> {
             RuleSet::StellarNode => self.check_stellar_node(context, schema, &mut report),
             RuleSet::StatefulSet => {
                 let mut object = self.object.clone();
-                run_webhook(&mut object, context, &mut report);
-                merge_errors(&mut report.errors, api_server::check_metadata(&object["metadata"]));
-                merge_errors(&mut report.errors, api_server::check_stateful_set(&object["spec"]));
+                let parse_errors = run_webhook(&mut object, context, &mut report);
+                merge_errors(
+                    &mut report.errors,
+                    &parse_errors,
+                    api_server::check_metadata(&object["metadata"]),
+                );
+                merge_errors(
+                    &mut report.errors,
+                    &parse_errors,
+                    api_server::check_stateful_set(&object["spec"]),
+                );
                 report.warnings.extend(env_from::warnings(self, &object, objects));
             }
             RuleSet::None => {
@@ -373,21 +380,27 @@ impl SourceObject<'_> {
             schema::prune(schema, &mut object);
         }
 
-        run_webhook(&mut object, context, report);
+        let parse_errors = run_webhook(&mut object, context, report);
         report.errors.extend(check_api_version(&object));
         if report.errors.iter().all(|error| error.field != QUORUM_SET) {
             report.tolerance = tolerance(&object, context);
         }
 
         if let Some(schema) = schema {
-            merge_errors(&mut report.errors, schema::check(schema, &object));
+            merge_errors(&mut report.errors, &parse_errors, schema::check(schema, &object));
         }
-        merge_errors(&mut report.errors, api_server::check_metadata(&object["metadata"]));
+        merge_errors(
+            &mut report.errors,
+            &parse_errors,
+            api_server::check_metadata(&object["metadata"]),
+        );
     }
 }
 
 /// Applies the mutating webhook's patch to `object`, validates the result, and adds the findings to `report`.
-fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) {
+///
+/// Returns those errors that only quote the deserialiser.
+fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) -> Vec<FieldError> {
     let mutation = mutate(&Json::from(&*object), None, context);
     report.warnings.extend(mutation.warnings);
     if let Err(error) = json_patch::patch(object, &mutation.patch) {
@@ -399,6 +412,7 @@ fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) {
     let verdict = validate(&Json::from(&*object), None, context);
     report.warnings.extend(verdict.warnings);
     report.errors.extend(verdict.errors);
+    verdict.parse_errors
 }
 
 impl Report {
@@ -474,8 +488,8 @@ fn check_api_version(node: &Value) -> Option<FieldError> {
 /// The webhook's message normally wins. Its "invalid value" error gives way in two cases:
 ///
 /// - The API server names a field inside that value, such as `spec.storage.size` instead of `spec.storage`.
-/// - The webhook's message only quotes a serde error, and the API server reports the same field.
-fn merge_errors(errors: &mut Vec<FieldError>, api_errors: Vec<FieldError>) {
+/// - The error is among `parse_errors`, which only quote serde, and the API server reports the same field.
+fn merge_errors(errors: &mut Vec<FieldError>, parse_errors: &[FieldError], api_errors: Vec<FieldError>) {
     let api_fields: HashSet<&str> = api_errors.iter().map(|error| error.field.as_str()).collect();
     let mut parent_fields = HashSet::new();
     for field in &api_fields {
@@ -484,9 +498,8 @@ fn merge_errors(errors: &mut Vec<FieldError>, api_errors: Vec<FieldError>) {
 
     errors.retain(|error| {
         let field = error.field.as_str();
-        // `FieldError` is a released type and cannot gain a marker, so the rules mark serde errors with this prefix.
-        let is_from_deserialiser = error.message.starts_with(CANNOT_BE_READ);
-        let has_better_error = parent_fields.contains(field) || (is_from_deserialiser && api_fields.contains(field));
+        let has_better_error =
+            parent_fields.contains(field) || (api_fields.contains(field) && parse_errors.contains(error));
         error.reason != Reason::FieldValueInvalid || !has_better_error
     });
 

@@ -18,7 +18,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::readable::CANNOT_BE_READ;
 use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
@@ -290,10 +289,10 @@ pub(crate) fn check_shape<T: DeserializeOwned + Serialize>(
     verdict: &mut Verdict,
 ) {
     match T::deserialize(object).and_then(serde_json::to_value) {
-        Err(error) => verdict.error(FieldError::invalid(
+        Err(error) => verdict.parse_error(
             field,
-            format!("{CANNOT_BE_READ} as a {type_name}: {error}; see kubectl explain pod.spec"),
-        )),
+            format!("cannot be read as a {type_name}: {error}; see kubectl explain pod.spec"),
+        ),
         Ok(round_tripped) => {
             if let Some(unknown) = first_dropped_field(object, &round_tripped, field) {
                 verdict.warn(format!(

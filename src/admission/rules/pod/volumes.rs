@@ -65,7 +65,7 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
 
     for (field, mount) in check_list(spec, "volumeMounts", "mountPath", verdict) {
         match readable::parse_error::<Mount>(mount) {
-            Some(error) => verdict.error(FieldError::invalid(field, error.message)),
+            Some(error) => verdict.parse_error(field, error.message),
             None => check_mount(spec, mount, &field, verdict),
         }
     }
