@@ -138,6 +138,20 @@ impl ProtocolSupport {
         }
     }
 
+    /// Offers the newest protocol that every node's release supports, if the spec pins an older protocol.
+    ///
+    /// Unproven nodes count, so that an ordinary restart leaves the status unchanged. The vote still waits for them.
+    pub(super) fn describe_newer_protocol(&self, desired: Protocol) -> Option<String> {
+        let newest = self.supported_by_all(Protocol::Newest)?;
+        match desired {
+            Protocol::Number(pinned) if pinned < newest => Some(format!(
+                "the releases of all nodes support protocol {newest}: once they run well, set \
+                 upgrades.protocolVersion to {newest} on each validator, which cannot be undone"
+            )),
+            Protocol::Number(_) | Protocol::Newest => None,
+        }
+    }
+
     pub(super) fn is_ledger_protocol_unknown(&self) -> bool {
         self.baseline == Baseline::Unknown
     }

@@ -259,3 +259,31 @@ proptest! {
         prop_assert!(world.protocol() <= others.into_iter().chain([27]).min());
     }
 }
+
+#[test]
+fn the_status_offers_a_newer_protocol_that_all_nodes_support() {
+    for (desired, rpc, is_offered) in [
+        (json!(26), "27.0.0", true),
+        (json!(26), "28.0.0", true),
+        (json!(26), "26.0.1", false),
+        (json!(27), "28.0.0", false),
+        (json!("Newest"), "27.0.0", false),
+    ] {
+        let mut world = World::new(PRIVATE, &json!({ "protocolVersion": desired })).with("rpc", rpc);
+        let protocol = world.protocol();
+        world.reports(protocol.unwrap(), Some(Progress::Applied));
+
+        let (reason, message) = world.settle().unwrap();
+        assert_eq!(reason, UpgradedReason::Applied);
+        assert_eq!(
+            message.contains("all nodes support protocol 27"),
+            is_offered,
+            "{message}"
+        );
+        assert_eq!(world.protocol(), protocol, "an offer starts no vote");
+
+        world.details.polled.ledger_report = None;
+        world.versions[0].lacks_ready_pods = true;
+        assert_eq!(world.settle(), Some((reason, message)), "a restart changes nothing");
+    }
+}

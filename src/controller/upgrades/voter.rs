@@ -167,7 +167,7 @@ impl Voter<'_> {
 
         let reported_vote = self.report.and_then(|report| report.upgrades.vote.as_ref());
         let Some(vote) = reported_vote.filter(|vote| vote.parameters == parameters.digest()) else {
-            return self.describe_unreported_vote(protocol_wait);
+            return self.describe_unreported_vote(upgrades, protocol_wait);
         };
         if vote.expired {
             return self.describe_expired_vote(upgrades, ledger_protocol);
@@ -180,8 +180,13 @@ impl Voter<'_> {
                     "the validator is voting for the upgrades in status.ledger.armed, which apply once a quorum agrees";
                 (UpgradedReason::Armed, message.to_owned())
             }
-            Progress::Applied => (UpgradedReason::Applied, with_wait(APPLIED_MESSAGE, protocol_wait)),
+            Progress::Applied => self.describe_applied_vote(upgrades, protocol_wait),
         }
+    }
+
+    fn describe_applied_vote(&self, upgrades: &Upgrades, protocol_wait: Option<String>) -> (UpgradedReason, String) {
+        let note = protocol_wait.or_else(|| self.support.describe_newer_protocol(upgrades.protocol_version?));
+        (UpgradedReason::Applied, with_note(APPLIED_MESSAGE, note))
     }
 
     /// The sidecar no longer reports on an expired vote, so the outcome comes from the stored condition or the ledger.
@@ -205,14 +210,14 @@ impl Voter<'_> {
         }
     }
 
-    fn describe_unreported_vote(&self, protocol_wait: Option<String>) -> (UpgradedReason, String) {
+    fn describe_unreported_vote(&self, upgrades: &Upgrades, protocol_wait: Option<String>) -> (UpgradedReason, String) {
         if self.stored_condition(UpgradedReason::Applied).is_some() {
-            return (UpgradedReason::Applied, with_wait(APPLIED_MESSAGE, protocol_wait));
+            return self.describe_applied_vote(upgrades, protocol_wait);
         }
 
         let message = "the pod has not reported on these upgrades yet; if this persists, check that the operator can \
                        reach its port 11628";
-        (UpgradedReason::NotReported, with_wait(message, protocol_wait))
+        (UpgradedReason::NotReported, with_note(message, protocol_wait))
     }
 
     /// Returns the stored condition if it has this reason and describes the current spec.
@@ -225,10 +230,9 @@ impl Voter<'_> {
     }
 }
 
-/// Appends what delays a newer protocol, if anything does.
-fn with_wait(message: &str, protocol_wait: Option<String>) -> String {
-    match protocol_wait {
-        Some(wait) => format!("{message}; {wait}"),
+fn with_note(message: &str, note: Option<String>) -> String {
+    match note {
+        Some(note) => format!("{message}; {note}"),
         None => message.to_owned(),
     }
 }
