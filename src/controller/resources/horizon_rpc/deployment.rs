@@ -16,16 +16,18 @@ use crate::labels::{self, CONFIG_VOLUME, DATA_VOLUME, TMP_VOLUME};
 /// How long a pod may take to finish its requests and stop its captive core.
 const TERMINATION_GRACE_SECONDS: i64 = 60;
 
-/// How long a pod may take to start listening. Stellar RPC allows 50 minutes for its bootstrap (`ingestion-timeout`).
-const STARTUP_SECONDS: i64 = 3600;
+/// How long Horizon may take to start listening.
+const HORIZON_STARTUP_SECONDS: i64 = 3600;
+/// Stellar RPC listens only after its migrations and its backfill, which can take one and three hours.
+const RPC_STARTUP_SECONDS: i64 = 6 * 3600;
 const STARTUP_PERIOD_SECONDS: i64 = 2;
 
 /// The container is restarted once its API port has been closed for about two minutes.
 const LIVENESS_PERIOD_SECONDS: i64 = 20;
 const LIVENESS_FAILURE_THRESHOLD: i64 = 6;
 
-/// How long a rollout may go without progress before it counts as stuck. This must exceed the time that a start takes.
-const PROGRESS_DEADLINE_SECONDS: i64 = 2 * STARTUP_SECONDS;
+/// How much longer than the slowest start a rollout may go without progress before it counts as stuck.
+const PROGRESS_MARGIN_SECONDS: i64 = 3600;
 
 pub(super) fn build(consumer: &ConsumerInput<'_>, security: PodSecurity) -> Result<Value, BuildError> {
     let mut deployment = always_applied_fields(consumer);
@@ -33,7 +35,7 @@ pub(super) fn build(consumer: &ConsumerInput<'_>, security: PodSecurity) -> Resu
         "replicas": consumer.replicas(),
         "selector": { "matchLabels": selector(&consumer.name) },
         "strategy": strategy(consumer),
-        "progressDeadlineSeconds": PROGRESS_DEADLINE_SECONDS,
+        "progressDeadlineSeconds": startup_seconds(consumer) + PROGRESS_MARGIN_SECONDS,
         "template": template(consumer, security)?,
     });
     Ok(deployment)
@@ -47,6 +49,13 @@ pub(super) fn always_applied_fields(consumer: &ConsumerInput<'_>) -> Value {
         "metadata": consumer.metadata(&consumer.name),
         "spec": { "replicas": consumer.replicas() },
     })
+}
+
+fn startup_seconds(consumer: &ConsumerInput<'_>) -> i64 {
+    match consumer.kind {
+        Kind::Horizon(_) => HORIZON_STARTUP_SECONDS,
+        Kind::SorobanRpc(_) => RPC_STARTUP_SECONDS,
+    }
 }
 
 fn strategy(consumer: &ConsumerInput<'_>) -> Value {
@@ -129,7 +138,10 @@ fn container(consumer: &ConsumerInput<'_>) -> Result<Value, BuildError> {
     mounts.extend(consumer.added.volume_mounts.iter().map(|mount| json!(mount)));
 
     let user_probes = pod_settings::user_probes(&consumer.spec.pod);
-    let default_startup = listening_probe(STARTUP_PERIOD_SECONDS, STARTUP_SECONDS / STARTUP_PERIOD_SECONDS);
+    let default_startup = listening_probe(
+        STARTUP_PERIOD_SECONDS,
+        startup_seconds(consumer) / STARTUP_PERIOD_SECONDS,
+    );
     let default_liveness = || listening_probe(LIVENESS_PERIOD_SECONDS, LIVENESS_FAILURE_THRESHOLD);
 
     Ok(without_empty(json!({

@@ -322,3 +322,15 @@ fn every_object_has_the_shape_of_its_kind_the_labels_and_the_owner() {
         }
     }
 }
+
+#[test]
+fn the_startup_probe_leaves_rpc_time_to_migrate() {
+    for (node, hours) in [(horizon(&json!({})), 1), (rpc(&json!({})), 6)] {
+        let objects = build(&node).unwrap();
+        let probe = &pod(&objects)["containers"][0]["startupProbe"];
+        let seconds = probe["periodSeconds"].as_i64().unwrap() * probe["failureThreshold"].as_i64().unwrap();
+
+        assert_eq!(seconds, hours * 3600);
+        assert!(objects.deployment["spec"]["progressDeadlineSeconds"].as_i64() > Some(seconds));
+    }
+}
