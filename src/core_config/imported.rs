@@ -52,7 +52,9 @@ pub(crate) fn unused_key_reason(key: &str, version: Keys) -> Option<String> {
         KeySupport::Known(definitions) if definitions.last()?.is_ignored() => Some(format!("{version} ignores it")),
         KeySupport::RemovedIn(release) => Some(format!("it was removed in stellar-core {release}")),
         KeySupport::TestsOnly => Some("only test builds of stellar-core know it".to_owned()),
-        KeySupport::Known(_) | KeySupport::AddedIn(_) | KeySupport::Unknown => None,
+        KeySupport::Known(_) | KeySupport::AddedIn(_) | KeySupport::ProvisionallyRemovedIn(_) | KeySupport::Unknown => {
+            None
+        }
     }
 }
 

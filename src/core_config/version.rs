@@ -73,7 +73,12 @@ impl Keys {
     /// Returns a warning if the release is newer than the key table, so that its keys cannot be fully checked.
     pub fn newer_warning(self) -> Option<String> {
         let newest = keys::releases().last()?;
+        let provisional_major = keys::provisional_release().map(Release::major);
         match self {
+            Self::Of { release, .. } if Some(release.major()) == provisional_major => Some(format!(
+                "this operator's config keys for stellar-core {release} are provisional, because they come from a \
+                 development version: check the release notes for changed keys"
+            )),
             Self::Of { release, .. } if release.earliest() > *newest => Some(format!(
                 "{release} is newer than stellar-core {newest}, the newest release whose config keys this operator \
                  knows, so keys that have changed since then are not checked"

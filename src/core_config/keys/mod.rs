@@ -5,6 +5,7 @@
 //!
 //! A [`Keys`] value identifies the version to check against, and displays as, for example, "stellar-core 26.0.1". A
 //! version is *fully known* if the table has all of its keys. For other versions, a plausible key gets only a warning.
+//! That includes the *provisional* release, whose keys were read from a development version.
 //!
 //! | module | what it is for |
 //! |---|---|
@@ -26,7 +27,7 @@ use super::Keys;
 use table::Row;
 
 pub(super) use combinations::problems as problems_together;
-pub(super) use table::{KeySupport, key_support, releases};
+pub(super) use table::{KeySupport, key_support, provisional_release, releases};
 
 /// The keys that the operator sets and `coreConfig` may not contain, each with advice for the user.
 #[rustfmt::skip]
@@ -96,6 +97,7 @@ pub(super) fn problems(key: &str, value: &Value, version: Keys) -> Vec<String> {
         KeySupport::Known(rows) => return values::problems(rows, value, version),
         KeySupport::Unknown if !version.is_fully_known() && may_be_new(key) => return Vec::new(),
         KeySupport::TestsOnly | KeySupport::AddedIn(_) if !version.is_fully_known() => return Vec::new(),
+        KeySupport::ProvisionallyRemovedIn(_) => return Vec::new(),
         KeySupport::Unknown => unknown_key_message(key, version),
         KeySupport::TestsOnly => {
             format!("{version} knows {key} only in test builds, and would not start: remove it")
@@ -144,6 +146,9 @@ pub(super) fn warning(key: &str, value: &Value, version: Keys) -> Option<String>
         )),
         KeySupport::TestsOnly if !version.is_fully_known() => Some(format!(
             "{key} is known only to builds of stellar-core for tests: {advice}"
+        )),
+        KeySupport::ProvisionallyRemovedIn(release) => Some(format!(
+            "{key} was removed in a development version of stellar-core {release}: {advice}"
         )),
         KeySupport::Known(rows) => known_key_warning(key, value, rows.last()?, version),
         KeySupport::Unknown | KeySupport::TestsOnly | KeySupport::AddedIn(_) | KeySupport::RemovedIn(_) => None,
@@ -301,5 +306,29 @@ mod tests {
                 "{key} {version}: {told}"
             );
         }
+    }
+
+    #[test]
+    fn a_provisional_release_adds_keys_and_refuses_none() {
+        let added = "FORCE_OLD_STYLE_PREPARE_START_TRIGGER_TIMER";
+        let removed = "EXPERIMENTAL_TRIGGER_TIMER";
+        for (key, version, words) in [
+            (added, "28.0.0", None),
+            (added, "30.0.0", None),
+            (removed, "27.1.0", None),
+            (removed, "28.0.0", Some("development version of stellar-core 28.0.0")),
+            ("KEY_OF_TOMORROW", "28.0.0", Some("may exist in a newer release")),
+        ] {
+            let version = Keys::of(version);
+            let warning = warning(key, &Value::Boolean(true), version);
+
+            assert_eq!(of(key, version), [""; 0]);
+            assert_eq!(version.knows(key), words.is_none().then_some(true), "{key} {version}");
+            assert_eq!(warning.is_some(), words.is_some(), "{key} {version}");
+            assert!(warning.unwrap_or_default().contains(words.unwrap_or_default()));
+        }
+
+        assert!(of(added, Keys::of("27.1.0")).concat().contains("added in 28.0.0"));
+        assert!(Keys::of("28").newer_warning().unwrap().contains("provisional"));
     }
 }

@@ -116,12 +116,15 @@ struct Table {
     rows: Vec<Row>,
     /// Sorted ascending.
     releases: Vec<Release>,
+    provisional: Option<Release>,
 }
 
 impl Table {
     fn parse(text: &'static str) -> Self {
         let releases = text.lines().find_map(|line| line.strip_prefix("# releases\t"));
+        let provisional = text.lines().find_map(|line| line.strip_prefix("# provisional\t"));
         Self {
+            provisional: provisional.and_then(Release::from_tag),
             rows: data_lines(text).filter_map(Row::parse).collect(),
             releases: releases
                 .unwrap_or_default()
@@ -136,9 +139,14 @@ fn data_lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter(|line| !line.starts_with('#'))
 }
 
-/// Returns the releases that the table covers, from oldest to newest.
+/// Returns the tagged releases that the table covers, from oldest to newest.
 pub(in super::super) fn releases() -> &'static [Release] {
     &TABLE.releases
+}
+
+/// Returns the release whose keys were read from a development version. The final release may differ.
+pub(in super::super) fn provisional_release() -> Option<Release> {
+    TABLE.provisional
 }
 
 /// Returns the known keys of which `key` may be a misspelling. A key with several rows is returned several times.
@@ -188,6 +196,8 @@ pub(in super::super) enum KeySupport {
     AddedIn(Release),
     /// The key disappeared in this release.
     RemovedIn(Release),
+    /// The development version of this release lacks the key, but the final release may still have it.
+    ProvisionallyRemovedIn(Release),
     /// No release knows the key.
     Unknown,
 }
@@ -217,7 +227,11 @@ pub(in super::super) fn key_support(key: &str, version: Keys) -> KeySupport {
         Some(row) => KeySupport::Known(std::slice::from_ref(row)),
         None => {
             let removed_in = rows.iter().filter_map(|row| row.until).rfind(|until| *until <= release);
-            removed_in.map_or(KeySupport::AddedIn(first.since), KeySupport::RemovedIn)
+            match removed_in {
+                Some(release) if removed_in == provisional_release() => KeySupport::ProvisionallyRemovedIn(release),
+                Some(release) => KeySupport::RemovedIn(release),
+                None => KeySupport::AddedIn(first.since),
+            }
         }
     }
 }
@@ -239,7 +253,7 @@ mod tests {
             }
         }
         for row in &TABLE.rows {
-            let named = |release: &Release| releases().contains(release);
+            let named = |release: &Release| releases().contains(release) || provisional_release() == Some(*release);
             assert!(named(&row.since) && row.until.as_ref().is_none_or(named), "{row:?}");
             assert!(row.until.is_none_or(|until| row.since < until), "{row:?}");
             let bounded = matches!(row.kind, Kind::Int | Kind::Ints);
