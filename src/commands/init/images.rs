@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
+use crate::core_config::supported_protocol;
+
 #[derive(Debug, Deserialize)]
 struct Image {
     image: String,
@@ -18,6 +20,19 @@ impl Images {
     #[allow(clippy::disallowed_methods, reason = "the text is part of the program")]
     pub(crate) fn read() -> Result<Self, toml::de::Error> {
         toml::from_str(include_str!("../../../manifests/images.toml"))
+    }
+
+    /// Returns the tag that a program has on a private network.
+    pub(super) fn private_tag(&self, program: &str) -> Option<&str> {
+        Some(&self.0.get("private")?.get(program)?.tag)
+    }
+
+    /// Returns the newest protocol that all images of a private network support.
+    pub(super) fn private_protocol(&self) -> Option<u32> {
+        ["core", "horizon", "rpc"]
+            .into_iter()
+            .filter_map(|program| supported_protocol(self.private_tag(program)?))
+            .min()
     }
 
     /// Replaces placeholders such as `{private.core.image}` and `{private.core.tag}`.

@@ -134,7 +134,11 @@ fn a_passphrase_stays_text() {
 fn the_flags_reach_the_files_and_the_next_steps() {
     for (flags, words) in [
         ("--quickstart", "network: Standalone Network ; February 2017"),
-        ("--protocol-version=25", "protocolVersion: 25,"),
+        (
+            "--protocol-version=25",
+            "RPC cannot simulate contract calls at protocol 25",
+        ),
+        ("--protocol-version=99", "do not support protocol 99"),
         ("--name=b", "knownPeersRef: { name: b-stellar-peers }"),
         ("--name=b", "wait --namespace stellar --name b\n"),
         ("--name=b", "forward --namespace stellar --name b "),
@@ -191,5 +195,62 @@ fn a_backup_reaches_each_validator_and_its_credentials_stay_among_the_secrets() 
         assert_eq!((&history["backup"], history["keepLedgers"].as_u64()), (&backup, kept));
         assert!(read("kustomization.yaml").contains("name: n-stellar-ledger-backup,"));
         assert!(read("secrets/backup.env").contains("AWS_SECRET_ACCESS_KEY=FILL_IN"));
+    }
+}
+
+#[test]
+fn the_protocol_is_pinned_next_to_the_versions_unless_the_network_is_throwaway() {
+    let core_tag = Images::read().unwrap().fill("{private.core.tag}");
+    for (flags, protocol) in [
+        (&[][..], core_tag.split('.').next().unwrap()),
+        (&["--throwaway"], "Newest"),
+        (&["--protocol-version=26"], "26"),
+        (&["--throwaway", "--protocol-version=26"], "26"),
+    ] {
+        let scratch = tempfile::tempdir().unwrap();
+        let next_steps = init(scratch.path(), flags).unwrap();
+        run(scratch.path(), &["--add-validator"]).unwrap();
+
+        let mut files = contents(scratch.path());
+        files.retain(|(_, text)| text.contains("protocolVersion"));
+        let [(path, text)] = &files[..] else {
+            panic!("{files:?}")
+        };
+        assert!(path.ends_with("kustomization.yaml"), "{path:?}");
+        assert!(text.contains(&format!("protocolVersion: {protocol} ")), "{text}");
+        assert!(!next_steps.contains("Warning"), "{next_steps}");
+    }
+}
+
+#[test]
+fn every_pod_opts_out_of_service_meshes() {
+    let scratch = tempfile::tempdir().unwrap();
+    init(scratch.path(), &[]).unwrap();
+    run(
+        &scratch.path().join("org"),
+        &["--network=mainnet", "--home-domain=example.org"],
+    )
+    .unwrap();
+
+    for name in [
+        "every-validator",
+        "rpc",
+        "horizon",
+        "friendbot",
+        "postgres",
+        "org/base/validator",
+    ] {
+        let text = fs::read_to_string(scratch.path().join(format!("{name}.yaml"))).unwrap();
+        let spec = &parse_documents(name, &text).unwrap()[0]["spec"];
+        let (labels, annotations) = match spec.pointer("/template/metadata") {
+            Some(metadata) => (&metadata["labels"], &metadata["annotations"]),
+            None => (&spec["podLabels"], &spec["podAnnotations"]),
+        };
+
+        assert_eq!(labels["sidecar.istio.io/inject"], "false", "{name}");
+        assert_eq!(annotations["linkerd.io/inject"], "disabled", "{name}");
+
+        let blocks_autoscaler = annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] == "false";
+        assert_eq!(blocks_autoscaler, name.starts_with("org/"), "{name}");
     }
 }

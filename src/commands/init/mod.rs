@@ -194,19 +194,27 @@ impl InitArgs {
             ),
         };
 
+        // With a pinned protocol, a later version change starts no vote, and can therefore be reverted.
+        let images = Images::read()?;
+        let protocol = match self.protocol_version {
+            Some(number) => Some(number.into()),
+            None if self.throwaway => None,
+            None => images.private_protocol(),
+        };
+
         Ok(NewNetwork {
             id: random_hex(12)?,
             prefix: self.name.as_ref().map(|name| format!("{name}-")).unwrap_or_default(),
             namespace: self.namespace.clone(),
             root: Seed::for_root_account(&Network::parse(&passphrase))?,
             passphrase,
-            protocol: self.protocol_version,
+            protocol,
             seeds: (0..self.validators).map(|_| Seed::random()).collect::<Result<_, _>>()?,
             horizon_password: if self.horizon { Some(random_hex(32)?) } else { None },
             backup: self.backup.clone(),
             is_throwaway: self.throwaway,
             is_gitops: self.gitops,
-            images: Images::read()?,
+            images,
         })
     }
 }

@@ -7,6 +7,7 @@ use super::template::{Values, quote_for_shell, quote_for_yaml, quoted};
 use super::write::{SECRETS, kustomizations, secrets_prefix, seed_file};
 use crate::commands::manifests::NAMESPACE;
 use crate::core_config::Seed;
+use crate::core_config::upgrades::simulation_warning;
 use crate::crd::BackupUrl;
 use crate::labels;
 
@@ -21,7 +22,7 @@ pub(super) struct NewNetwork {
     pub(super) namespace: String,
     pub(super) passphrase: String,
     /// The protocol version to vote for, or `None` for the newest.
-    pub(super) protocol: Option<u16>,
+    pub(super) protocol: Option<u32>,
     pub(super) seeds: Vec<Seed>,
     /// The seed of the root account, from which friendbot funds new accounts.
     pub(super) root: Seed,
@@ -98,6 +99,13 @@ impl NewNetwork {
         (1..=self.seeds.len()).map(|number| format!("{}validator-{number}", self.prefix))
     }
 
+    fn is_rpc_too_new(&self) -> bool {
+        match (self.images.private_tag("rpc"), self.protocol) {
+            (Some(tag), Some(protocol)) => simulation_warning(tag, protocol).is_some(),
+            _ => false,
+        }
+    }
+
     /// Renders a template. A line that ends with `#if NAME` is omitted if the condition `NAME` is false.
     fn fill(&self, template: &str, extra_values: &[(&str, &str)]) -> String {
         let protocol = self.protocol.map_or("Newest".to_owned(), |number| number.to_string());
@@ -131,6 +139,10 @@ impl NewNetwork {
                 ("backup", self.backup.is_some()),
                 ("history", self.backup.is_some() || self.is_throwaway),
                 ("lasting", !self.is_throwaway),
+                ("pinned", self.protocol.is_some()),
+                ("not pinned", self.protocol.is_none()),
+                ("images too old", self.protocol > self.images.private_protocol()),
+                ("rpc too new", self.is_rpc_too_new()),
                 // Adds annotations that stop Argo CD and Flux from deleting the objects.
                 ("kept", self.is_gitops && !self.is_throwaway),
                 ("namespace", self.namespace != NAMESPACE),

@@ -113,6 +113,12 @@ impl Network {
         };
         assert!(network.run(&format!("init own {flags}")).0);
         let version = version("core").unwrap();
+        // The nodes' image may be older than the pinned protocol, which becomes a comment.
+        network.edit(
+            "kustomization.yaml",
+            "protocolVersion:",
+            "protocolVersion: Newest } } } #",
+        );
         let env = "[{name: STAND_IN_CHECKPOINT, value: '8'}, {name: STAND_IN_LEDGER_SECONDS, value: '1'}]";
         network.edit(
             "every-validator.yaml",

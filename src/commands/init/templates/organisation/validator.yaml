@@ -8,7 +8,16 @@ spec:
   image: {public.core.image}
   # A release supports the protocol of its number. Look up the network's protocol before you apply.
   version: "{public.core.tag}"
-  podAnnotations: { stellar.org/network-id: "{id}" }
+  # Behind a service mesh's proxy, stellar-core cannot tell its peers apart.
+  podLabels: { sidecar.istio.io/inject: "false" }
+  podAnnotations:
+    stellar.org/network-id: "{id}"
+    linkerd.io/inject: disabled
+    # The autoscalers of two clusters could evict two validators at once, which costs the organisation its vote.
+    cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+    # With Karpenter, enable the next line unless the NodePool has a terminationGracePeriod. With that period,
+    # Karpenter would skip the eviction and later delete the pod, regardless of its PodDisruptionBudget.
+    # karpenter.sh/do-not-disrupt: "true"
   # SDF recommends a machine with 8 CPUs and 16 GB. A pod that requests all of that does not fit on it. #if mainnet
   resources:
     requests: { cpu: "6", memory: 12Gi } #if mainnet

@@ -3,7 +3,9 @@ kind: StellarNode
 metadata:
   name: every-validator
 spec:
-  podAnnotations: { stellar.org/network-id: "{id}" }
+  # Behind a service mesh's proxy, stellar-core cannot tell its peers apart.
+  podLabels: { sidecar.istio.io/inject: "false" }
+  podAnnotations: { stellar.org/network-id: "{id}", linkerd.io/inject: disabled }
   # Small requests, so that the network fits a cluster with two CPUs. Raise them for a load.
   resources:
     requests: { cpu: 50m, memory: 256Mi }
@@ -21,8 +23,8 @@ spec:
       # The archive keeps one day. #if throwaway
       keepLedgers: 86400 #if throwaway
       backup: { url: "{backup}", credentialsSecretRef: {prefix}stellar-ledger-backup } #if backup
-    # A new network has protocol 0. The reserve is that of mainnet, 0.5 XLM.
-    upgrades: { protocolVersion: {protocol}, baseReserve: 5000000 }
+    # The reserve is that of mainnet, 0.5 XLM. The protocol is in kustomization.yaml.
+    upgrades: { baseReserve: 5000000 }
     # A ledger each second, and high Soroban limits. Neither can be changed later. #if throwaway
     coreConfig: | #if throwaway
       ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING=true #if throwaway

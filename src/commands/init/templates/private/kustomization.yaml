@@ -35,6 +35,15 @@ patches:
       - { op: add, path: /spec/image, value: {private.horizon.image} } #if horizon
       - { op: add, path: /spec/version, value: "{private.horizon.tag}" } #if horizon
 
+  # The protocol. Raise it only once the versions above run well: a protocol upgrade cannot be undone. #if pinned
+  # The protocol follows the versions above. A protocol upgrade cannot be undone. #if not pinned
+  - target: { kind: StellarNode, name: {prefix}validator-.* }
+    patch: |
+      apiVersion: stellar.org/v1alpha1
+      kind: StellarNode
+      metadata: { name: protocol }
+      spec: { validatorConfig: { upgrades: { protocolVersion: {protocol} } } }
+
   # What all validators share.
   - target: { kind: StellarNode, name: {prefix}validator-.* }
     path: every-validator.yaml

@@ -10,7 +10,9 @@ spec:
     matchLabels: { app.kubernetes.io/name: {prefix}horizon-pgsql, stellar.org/network-id: "{id}" }
   template:
     metadata:
-      labels: { app.kubernetes.io/name: {prefix}horizon-pgsql, stellar.org/network-id: "{id}" }
+      # Like the Stellar nodes, this pod stays outside any service mesh.
+      labels: { app.kubernetes.io/name: {prefix}horizon-pgsql, stellar.org/network-id: "{id}", sidecar.istio.io/inject: "false" }
+      annotations: { linkerd.io/inject: disabled }
     spec:
       automountServiceAccountToken: false
       # 70 is the user postgres of the Alpine images.

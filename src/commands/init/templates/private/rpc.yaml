@@ -6,7 +6,9 @@ metadata:
 spec:
   nodeType: SorobanRpc
   network: {passphrase_yaml}
-  podAnnotations: { stellar.org/network-id: "{id}" }
+  # Behind a service mesh's proxy, stellar-core cannot tell its peers apart.
+  podLabels: { sidecar.istio.io/inject: "false" }
+  podAnnotations: { stellar.org/network-id: "{id}", linkerd.io/inject: disabled }
   resources:
     requests: { cpu: 10m, memory: 256Mi }
   storage: { size: 10Gi, retentionPolicy: {retention} }
