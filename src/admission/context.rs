@@ -22,6 +22,10 @@ pub trait Context: Send + Sync + 'static {
     /// A visitor avoids cloning the nodes, of which a tenant may have many large ones.
     fn each_validator(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode));
 
+    /// Calls `visit` for each Horizon and RPC node in the namespace. Only warnings depend on these nodes.
+    #[doc(hidden)]
+    fn each_consumer(&self, _namespace: &str, _visit: &mut dyn FnMut(&StellarNode)) {}
+
     /// Returns the newest ledger protocol that a validator in this namespace reports for the network.
     fn ledger_protocol(&self, _namespace: &str, _network: &Network) -> Option<u32> {
         None
@@ -98,6 +102,12 @@ impl<C: Context> Context for OnceComplete<C> {
     fn each_validator(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode)) {
         if let Some(caches) = self.0.get() {
             caches.each_validator(namespace, visit);
+        }
+    }
+
+    fn each_consumer(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode)) {
+        if let Some(caches) = self.0.get() {
+            caches.each_consumer(namespace, visit);
         }
     }
 

@@ -30,7 +30,15 @@ pub(super) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     let version = raw::text(&spec["version"]);
     let is_peer = |other: &StellarNode| !other.spec.suspended && other.spec.network == network.passphrase();
     let mut unreachable = Vec::new();
-    if spec["nodeType"] != "Validator" && runs_captive_core(spec) {
+    if spec["nodeType"] == "Validator" {
+        context.each_consumer(raw::namespace(node), &mut |consumer| {
+            let horizon = consumer.spec.horizon_config.as_ref();
+            let has_captive_core = horizon.is_none_or(|config| config.enable_ingest);
+            if is_peer(consumer) && has_captive_core && cannot_connect(version, &consumer.spec.version) {
+                unreachable.push(name_and_version(consumer));
+            }
+        });
+    } else if runs_captive_core(spec) {
         context.each_validator(raw::namespace(node), &mut |validator| {
             if is_peer(validator) && cannot_connect(&validator.spec.version, version) {
                 unreachable.push(name_and_version(validator));

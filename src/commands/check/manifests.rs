@@ -258,4 +258,10 @@ impl Context for Manifests {
             .filter(|node| node.spec.node_type == NodeType::Validator)
             .for_each(visit);
     }
+
+    fn each_consumer(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode)) {
+        self.in_namespace(namespace)
+            .filter(|node| node.spec.node_type != NodeType::Validator)
+            .for_each(visit);
+    }
 }

@@ -377,6 +377,8 @@ fn a_captive_core_must_be_able_to_connect_to_the_validators() {
     ] {
         let objects = [private_validator(core, &json!("Newest")), private_node(kind, version)];
         assert_warns(&objects, &format!("cannot connect to validator ({core})"), is_cut_off);
+        let names_consumer = format!("{core} cannot connect to {} ({version})", kind.to_lowercase());
+        assert_warns(&objects, &names_consumer, is_cut_off);
     }
 }
 

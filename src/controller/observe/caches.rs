@@ -522,6 +522,17 @@ impl Context for Caches {
         }
     }
 
+    fn each_consumer(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode)) {
+        for cached in self.nodes.iter().flat_map(Store::state) {
+            if let Some(node) = cached.parsed()
+                && node.spec.node_type != NodeType::Validator
+                && node.metadata.namespace.as_deref() == Some(namespace)
+            {
+                visit(node);
+            }
+        }
+    }
+
     fn ledger_protocol(&self, namespace: &str, network: &Network) -> Option<u32> {
         let mut highest = None;
         for cached in self.nodes.iter().flat_map(Store::state) {
