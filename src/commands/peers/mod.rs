@@ -9,6 +9,8 @@
 
 mod access;
 mod budgets;
+#[cfg(test)]
+mod diagnosis_tests;
 mod dot;
 mod dry_run;
 mod live;

@@ -3,7 +3,6 @@
 //! A validator has many status conditions, and a row shows only the most important. The serialised names of [`Row`]'s
 //! fields and [`Health`]'s variants are part of the JSON and YAML output.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -17,7 +16,7 @@ use crate::controller::discovery::decide::Plan;
 use crate::controller::model::conditions::{ConditionType, PeersReady};
 use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::snapshot::Validator;
-use crate::controller::model::{ledger_condition, problems, upgrade_votes};
+use crate::controller::model::{diagnosis, problems, upgrade_votes};
 use crate::controller::rollout::needs::loaded_view;
 use crate::controller::status::report::Report;
 use crate::crd::GuardedNode;
@@ -255,7 +254,12 @@ fn summarise<'a>(validator: &Validator, conditions: &'a [Condition<'a>], is_inva
         let message = "the spec is invalid: see the StellarNode's ConfigInvalid condition";
         return ("ConfigInvalid", message);
     }
-    let Some(condition) = most_important(conditions) else {
+
+    // A healthy validator shows the state of its peers.
+    let peers_ready = conditions
+        .iter()
+        .find(|condition| condition.has_type(ConditionType::PeersReady));
+    let Some(condition) = diagnosis::diagnose(conditions.iter().copied()).or(peers_ready.copied()) else {
         return ("", "");
     };
 
@@ -278,40 +282,6 @@ fn summarise<'a>(validator: &Validator, conditions: &'a [Condition<'a>], is_inva
         return ("UpgradeRefused", condition.message);
     }
     (condition.reason, condition.message)
-}
-
-/// Returns the most severe condition, or `PeersReady` if all conditions are healthy.
-///
-/// `Reconciling` is skipped, because it only summarises another condition.
-fn most_important<'a>(conditions: &'a [Condition<'a>]) -> Option<&'a Condition<'a>> {
-    conditions
-        .iter()
-        .filter(|condition| condition.severity > Severity::Healthy || condition.has_type(ConditionType::PeersReady))
-        .filter(|condition| !condition.has_type(ConditionType::Reconciling))
-        .min_by_key(|condition| (Reverse(condition.severity), rank(condition)))
-}
-
-/// Breaks ties between conditions of equal severity. A lower rank is more important.
-fn rank(condition: &Condition<'_>) -> usize {
-    let order = [
-        ConditionType::SeedInUse.as_str(),
-        problems::MACHINE,
-        ledger_condition::CONDITION,
-        ConditionType::PodBlocked.as_str(),
-        problems::PROTOCOL,
-        problems::STORAGE,
-        upgrade_votes::CONDITION,
-        ConditionType::RolloutStalled.as_str(),
-        ConditionType::Joined.as_str(),
-        ConditionType::PeersReady.as_str(),
-        ConditionType::UpdatePending.as_str(),
-        ConditionType::PeerGroupJoined.as_str(),
-    ];
-
-    order
-        .iter()
-        .position(|name| *name == condition.r#type)
-        .unwrap_or(order.len())
 }
 
 /// Returns the new and changed rows. A removed row is included with its last values and the status `Gone`.

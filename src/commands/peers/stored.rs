@@ -55,11 +55,30 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
         .conditions
         .extend(stored_findings(node, &[ConditionType::Reachable]));
 
-    // Use the stored problems, but keep a locally detected unreachable machine. The Pod object reveals that problem,
-    // and an operator that ran on the same machine cannot report it.
+    let stored_problems = Problem::all_from_node(node);
+    let is_corrupt = |problem: &Problem| problem.reason == ProblemReason::DataCorrupt;
+    let is_corruption_confirmed = stored_problems.iter().any(is_corrupt);
+
+    // The Pod object shows whether a validator votes, but only stellar-core's responses show why it does not.
+    if let Some(stored) = stored_findings(node, &[ConditionType::Voting]).pop()
+        && !stored.status
+        && !is_corruption_confirmed
+        && let Some(voting) = report
+            .conditions
+            .iter_mut()
+            .find(|finding| finding.condition() == ConditionType::Voting)
+        && !voting.status
+    {
+        *voting = stored;
+    }
+
+    // Use the stored problems, but prefer two local results, because the operator may be down. An operator cannot report
+    // the loss of its own machine, and its advice to wipe a corrupt volume may no longer be safe.
     let problems = plan.problems.entry(id.clone()).or_default();
-    problems.retain(|problem| problem.reason == ProblemReason::MachineUnreachable);
-    problems.extend(Problem::all_from_node(node));
+    problems.retain(|problem| {
+        problem.reason == ProblemReason::MachineUnreachable || (is_corrupt(problem) && is_corruption_confirmed)
+    });
+    problems.extend(stored_problems.into_iter().filter(|problem| !is_corrupt(problem)));
 
     // A validator may restart only if its organisation can spare it. If some members run in another cluster, the
     // operator polls the validator's pod for their state. This command polls no pod, so its plan blocks the restart

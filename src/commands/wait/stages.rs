@@ -9,8 +9,8 @@ use strum::VariantArray as _;
 
 use crate::commands::network::{self, Component, Role, SelectedNetwork};
 use crate::controller::model::conditions::ConditionType;
+use crate::controller::model::diagnosis;
 use crate::controller::model::ledger_condition::{self, LedgerCondition, LedgerReason};
-use crate::controller::model::problems;
 use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::upgrade_votes;
 use crate::controller::observe::blocked::find_blocker;
@@ -190,12 +190,12 @@ fn has_stale_status(node: &CompleteNode) -> bool {
 /// Checks that a quorum is voting. One voting validator proves that, so the others do not have to be up.
 fn check_consensus(validators: &[&CompleteNode], pods: &[Pod]) -> Option<Blocker> {
     // A validator can still be Ready during a halt or a fork.
-    for node in validators {
-        if let Some(condition) = LedgerCondition::from_node(&node.base)
-            && matches!(condition.reason, LedgerReason::Halted | LedgerReason::Forked)
-        {
-            return Some(Blocker::fault(&node.name_any(), &condition.message));
-        }
+    let is_halted_or_forked = validators
+        .iter()
+        .filter_map(|node| LedgerCondition::from_node(&node.base))
+        .any(|condition| matches!(condition.reason, LedgerReason::Halted | LedgerReason::Forked));
+    if is_halted_or_forked {
+        return best_explanation(validators, pods);
     }
 
     check_any_node(validators, pods, |node| is_true(node, ConditionType::Voting.as_str()))
@@ -231,17 +231,24 @@ fn is_serving(node: &CompleteNode) -> bool {
     ready_replicas.unwrap_or(0) > 0 && is_true(node, ConditionType::Ready.as_str())
 }
 
-/// Checks that at least one node is done. If none is, this returns the blocker of one node, preferring a node that is
-/// not suspended, and then a node with a fault.
+/// Checks that at least one node is done.
 fn check_any_node(nodes: &[&CompleteNode], pods: &[Pod], is_done: impl Fn(&CompleteNode) -> bool) -> Option<Blocker> {
     if nodes.iter().any(|node| is_done(node)) {
         return None;
     }
 
+    best_explanation(nodes, pods)
+}
+
+/// Returns the blocker of one node, preferring a node that is not suspended, and then a cause to its consequences.
+fn best_explanation(nodes: &[&CompleteNode], pods: &[Pod]) -> Option<Blocker> {
     nodes
         .iter()
         .map(|node| (node, diagnose_node(node, pods)))
-        .min_by_key(|(node, blocker)| (node.base.spec.suspended, !blocker.is_fault))
+        .min_by_key(|(node, blocker)| {
+            let rank = most_relevant_condition(node).as_ref().map(diagnosis::rank);
+            (node.base.spec.suspended, !blocker.is_fault, rank.is_none(), rank)
+        })
         .map(|(_, blocker)| blocker)
 }
 
@@ -256,6 +263,11 @@ fn diagnose_node(node: &CompleteNode, pods: &[Pod]) -> Blocker {
         return Blocker::fault(&name, "spec.replicas is 0");
     }
 
+    let unready_container = pods
+        .iter()
+        .filter(|pod| pod.labels().get(labels::INSTANCE) == Some(&name))
+        .find_map(|pod| find_unready_container(&name, pod));
+
     if let Some(condition) = most_relevant_condition(node) {
         // `Stalled` only summarises another condition, and names that condition's type as its reason, for example
         // `ConfigInvalid`. If the reason names a condition, show that condition's message.
@@ -263,18 +275,16 @@ fn diagnose_node(node: &CompleteNode, pods: &[Pod]) -> Blocker {
             Some(cause) => cause.message.as_str(),
             None => condition.message,
         };
+        if condition.severity == Severity::NeedsUser {
+            return Blocker::fault(&name, message);
+        }
         return Blocker {
-            is_fault: condition.severity == Severity::NeedsUser,
+            logs_command: unready_container.and_then(|blocker| blocker.logs_command),
             ..Blocker::pending(&name, message)
         };
     }
-
-    for pod in pods {
-        if pod.labels().get(labels::INSTANCE) == Some(&name)
-            && let Some(blocker) = find_unready_container(&name, pod)
-        {
-            return blocker;
-        }
+    if let Some(blocker) = unready_container {
+        return blocker;
     }
 
     match find_condition(node, ConditionType::Ready.as_str()) {
@@ -283,28 +293,22 @@ fn diagnose_node(node: &CompleteNode, pods: &[Pod]) -> Blocker {
     }
 }
 
-/// Returns the most severe condition that explains why a node is not up.
-///
-/// Of the conditions that merely report a wait, only `PodBlocked` and `Ledger` say more than the pod's status does. At
-/// equal severity, an unreachable machine comes first, then `Stalled`, then `PodBlocked`.
+/// Returns the condition that best explains why a node is not up.
 fn most_relevant_condition(node: &CompleteNode) -> Option<Condition<'_>> {
-    Condition::stored(&node.base)
-        .map(|(condition, _)| condition)
-        .filter(|condition| match condition.severity {
-            Severity::Healthy => false,
-            Severity::Waiting => {
-                condition.has_type(ConditionType::PodBlocked) || condition.r#type == ledger_condition::CONDITION
-            }
-            Severity::NeedsUser => true,
-        })
-        .max_by_key(|condition| {
-            (
-                condition.severity,
-                condition.r#type == problems::MACHINE,
-                condition.has_type(ConditionType::Stalled),
-                condition.has_type(ConditionType::PodBlocked),
-            )
-        })
+    let conditions = Condition::stored(&node.base).map(|(condition, _)| condition);
+
+    // Other waits, such as a pending restart, do not keep a node from voting or serving.
+    diagnosis::diagnose(conditions.filter(|condition| {
+        condition.severity == Severity::NeedsUser
+            || condition.has_type(ConditionType::PodBlocked)
+            || condition.r#type == ledger_condition::CONDITION
+            || (condition.has_type(ConditionType::Voting) && has_pod(node))
+    }))
+}
+
+/// Without a pod, `Ready` says more than `Voting`, for example that the seed is in use.
+fn has_pod(node: &CompleteNode) -> bool {
+    node.base.status.as_ref().and_then(|status| status.replicas) != Some(0)
 }
 
 fn find_unready_container(object: &str, pod: &Pod) -> Option<Blocker> {

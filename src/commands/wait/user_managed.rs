@@ -145,12 +145,13 @@ impl Progress {
         let has_timed_out = now.saturating_sub(self.last_progress_at) >= timeout;
         let rolling = states.iter().find(|state| state.is_rolling());
 
-        let failing = states.iter().find(|state| {
+        let failing = states.iter().filter(|state| {
             // Being out of sync is no failure while a pod is being replaced, as the new pod may restore the quorum.
             let may_recover = rolling.is_some() && state.reason == NOT_IN_SYNC;
             state.severity == Severity::NeedsUser && !may_recover
         });
-        if let Some(state) = failing {
+        // One broken node can put the others out of sync, so report that node first.
+        if let Some(state) = failing.min_by_key(|state| state.reason == NOT_IN_SYNC) {
             let failing_since = *self.failing_since.get_or_insert(now);
             if has_timed_out || now >= failing_since + FAILURE_GRACE_PERIOD {
                 return Err(WaitError::NeedsUser(state.describe()));
@@ -209,6 +210,7 @@ mod tests {
             (&[(0, "wr")], 100, "--timeout: 1: Rolling"),
             (&[(0, "vw"), (50, "ww"), (90, "vw")], 100, "--timeout"),
             (&[(0, "rw"), (20, "iw")], 30, "0: IdentityChanged"),
+            (&[(0, "ni")], 10, "1: IdentityChanged"),
             (&[(0, "nn"), (3, "rn"), (60, "vv")], 60, "done"),
         ] {
             let (at, how) = end(history);

@@ -1,23 +1,23 @@
-//! Explains in the status of a Horizon or RPC node why its pods are not running.
+//! Explains in the status of a Horizon or RPC node why its pods are not Ready.
 //!
 //! The StellarNode controller writes most of that status, but only discovery watches pods.
 
-use std::collections::BTreeMap;
-
 use super::decide::Plan;
+use super::starting::describe_step;
 use crate::controller::model::conditions::Finding;
 use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
-use crate::controller::observe::consumer_pods::ConsumerPods;
+use crate::controller::model::problems::DiagnosticsTarget;
+use crate::controller::observe::observed::Observed;
 use crate::controller::status::peers::PeersReport;
 use crate::crd::PeersStatus;
-use crate::peers::NodeId;
+use crate::ledger::diagnostics::Step;
 
 const AWAITS_CHECKPOINT: &str = "waiting to reach a validator that has published a history checkpoint; the first is \
                                  published after 64 ledgers (about five minutes), or after 8 with accelerated time";
 
-/// Adds a `PodBlocked` condition for a blocked pod, and a `Ledger` condition while a node awaits its first checkpoint.
-pub(super) fn report(pods_by_node: &BTreeMap<NodeId, ConsumerPods>, plan: &mut Plan) {
-    for (id, pods) in pods_by_node {
+/// Adds a `PodBlocked` condition for a blocked pod, and a `Ledger` condition for a pod that waits for ledgers.
+pub(super) fn report(observed: &Observed, plan: &mut Plan) {
+    for (id, pods) in &observed.consumer_pods {
         let conditions = pods.blocked.iter().map(|(pod, blocker)| {
             let finding = Finding::new(blocker.reason, true, format!("{pod}: {}", blocker.message));
             let is_transient = blocker.passes;
@@ -39,4 +39,42 @@ pub(super) fn report(pods_by_node: &BTreeMap<NodeId, ConsumerPods>, plan: &mut P
             plan.recovery.conditions.entry(id.clone()).or_insert(condition);
         }
     }
+
+    for target in &observed.consumers_to_diagnose {
+        if let Some(condition) = describe_captive_core(observed, target) {
+            plan.recovery.conditions.entry(target.node.clone()).or_insert(condition);
+        }
+    }
+}
+
+/// Describes the captive core of an unready pod. Returns `None` if the sidecar knows nothing about it.
+fn describe_captive_core(observed: &Observed, target: &DiagnosticsTarget) -> Option<LedgerCondition> {
+    let consumer = observed
+        .consumers
+        .iter()
+        .find(|consumer| consumer.node == target.node)?;
+    let diagnostics = observed.diagnostics.get(&target.pod_uid)?.as_ref()?;
+    let catch_up = diagnostics
+        .starting
+        .as_ref()
+        .filter(|progress| progress.step == Step::CatchUp);
+    let ledger = consumer.current_ledger.map(|ledger| ledger.number);
+
+    let Some(progress) = catch_up else {
+        let message = format!(
+            "the captive core is at ledger {} and reports no catch-up, but the pod is not Ready. If this lasts, check \
+             that the validators are voting, and read the pod's log",
+            ledger?
+        );
+        return Some(LedgerCondition::new(LedgerReason::NotServing, &message));
+    };
+
+    let position = ledger.map_or_else(String::new, |number| format!("is at ledger {number} and "));
+    let mut message = format!("the captive core {position}is {}", describe_step(progress));
+    message += if progress.failed_downloads > 0 {
+        ". Downloads from the history archives have failed: if this lasts, read the pod's log"
+    } else {
+        ". Wait for the catch-up, which may need the network's next checkpoint"
+    };
+    Some(LedgerCondition::new(LedgerReason::CatchingUp, &message))
 }

@@ -4,10 +4,9 @@
 //! be cut off from the API server, and a replacement pod would then run with the same seed (rule R11).
 
 use super::decide::Plan;
-use crate::controller::model::conditions::{ConditionType, Finding, Voting};
 use crate::controller::observe::machines::LostMachines;
 
-/// Makes the lost machine each affected node's only problem, and sets the node's `Voting` condition to false.
+/// Makes the lost machine each affected node's only problem.
 pub(super) fn report(lost_machines: &LostMachines, plan: &mut Plan) {
     if let Some(time) = lost_machines.next_check {
         plan.wake_no_later_than(time);
@@ -16,14 +15,5 @@ pub(super) fn report(lost_machines: &LostMachines, plan: &mut Plan) {
     // The pod's status stopped changing when the machine was lost, so discard what was concluded from that status.
     for (node, problem) in &lost_machines.problems {
         plan.problems.insert(node.clone(), vec![problem.clone()]);
-
-        let Some(report) = plan.reports.get_mut(node) else {
-            continue;
-        };
-        for finding in &mut report.conditions {
-            if finding.condition() == ConditionType::Voting {
-                *finding = Finding::new(Voting::PodNotReady, false, problem.message.clone());
-            }
-        }
     }
 }

@@ -8,7 +8,9 @@
 use std::collections::BTreeMap;
 
 use super::backup;
-use crate::controller::model::problems::{DiagnosticsByPod, DiagnosticsTarget, Problem, ProblemReason};
+use crate::controller::model::problems::{
+    DiagnosticsByPod, DiagnosticsTarget, PROTOCOL, Problem, ProblemReason, STORAGE,
+};
 use crate::ledger::diagnostics::{Capacity, Diagnostics, Protocols};
 use crate::peers::NodeId;
 
@@ -21,8 +23,9 @@ const RECOVERED_PERCENT: u128 = 25;
 /// Below this percentage, the volume is blamed if the pod is not Ready. It is not zero because a crash frees a few files.
 const FULL_PERCENT: u128 = 1;
 
-/// The errors that stellar-core 27.1 prints when it exits because of its volume. Some come from libc or SQLite.
-const FATAL_VOLUME_ERRORS: [(&str, ProblemReason); 8] = [
+/// The errors that stellar-core 27.1 prints when it exits because of its volume or its release.
+/// Some come from libc or SQLite.
+const FATAL_ERRORS: [(&str, ProblemReason); 11] = [
     ("No space left on device", ProblemReason::VolumeFull),
     ("Disk quota exceeded", ProblemReason::VolumeFull),
     ("database or disk is full", ProblemReason::VolumeFull),
@@ -32,6 +35,12 @@ const FATAL_VOLUME_ERRORS: [(&str, ProblemReason); 8] = [
     ("Bucket directory is corrupt", ProblemReason::DataCorrupt),
     // The only assertion with this text fails on an unreadable bucket (`LedgerManagerImpl::loadLastKnownLedgerInternal`).
     ("mApp.isStopping()", ProblemReason::DataCorrupt),
+    ("protocol exceeds configured max", ProblemReason::ReleaseTooOld),
+    (
+        "cannot apply ledger with not supported version",
+        ProblemReason::ReleaseTooOld,
+    ),
+    ("newer than application schema", ProblemReason::DatabaseTooNew),
 ];
 
 const RESIZE_HINT: &str = "raise spec.storage.size";
@@ -78,7 +87,13 @@ fn diagnose(target: &DiagnosticsTarget, polled: &DiagnosticsByPod, network_proto
 
     let mut problems = Vec::new();
     problems.extend(storage_problem(target, &diagnostics));
-    problems.extend(protocol_problem(target, diagnostics.protocols, network_protocol));
+    // Only the comparison can name both protocols, but a crash is better evidence than what the peers support.
+    problems.extend(
+        match protocol_problem(target, diagnostics.protocols, network_protocol) {
+            Some(problem) if problem.reason == ProblemReason::ReleaseTooOld => Some(problem),
+            guess => crash_problem(target, PROTOCOL).or(guess),
+        },
+    );
     if let Some(progress) = diagnostics.backup {
         problems.extend(backup::find_problem(&target.node, progress));
     }
@@ -87,7 +102,12 @@ fn diagnose(target: &DiagnosticsTarget, polled: &DiagnosticsByPod, network_proto
     if problems.is_empty() && target.sidecar.is_some() && !polled.contains_key(&target.pod_uid) {
         for stored in &target.stored_problems {
             let would_prevent_readiness = stored.reason.not_ready_cause().is_some();
-            let is_disproved = target.is_ready && would_prevent_readiness;
+            // These need no poll, so they would have been found above. Their advice must not outlive the crash.
+            let needs_crash = matches!(
+                stored.reason,
+                ProblemReason::DataCorrupt | ProblemReason::DatabaseTooNew
+            );
+            let is_disproved = needs_crash || (target.is_ready && would_prevent_readiness);
             if !is_disproved {
                 problems.push(stored.clone());
             }
@@ -140,7 +160,7 @@ fn storage_problem(target: &DiagnosticsTarget, diagnostics: &Diagnostics) -> Opt
         return Some(Problem::new(ProblemReason::VolumeFull, &message));
     }
 
-    if let Some(problem) = target.termination_message.as_deref().and_then(diagnose_crash) {
+    if let Some(problem) = crash_problem(target, STORAGE) {
         return Some(problem);
     }
 
@@ -164,17 +184,30 @@ fn limit_to_requested_size(target: &DiagnosticsTarget, bytes: Capacity) -> Capac
     Capacity { total, ..bytes }
 }
 
+/// Returns the problem that made a container exit, if it belongs to this type of condition.
+fn crash_problem(target: &DiagnosticsTarget, condition_type: &str) -> Option<Problem> {
+    let problem = diagnose_crash(target.termination_message.as_deref()?)?;
+    (problem.reason.condition_type() == condition_type).then_some(problem)
+}
+
 fn diagnose_crash(termination_message: &str) -> Option<Problem> {
-    let (error, reason) = FATAL_VOLUME_ERRORS
+    let (error, reason) = FATAL_ERRORS
         .into_iter()
         .find(|(error, _)| termination_message.contains(error))?;
 
     let message = match reason {
         ProblemReason::VolumeFull => format!("the volume is full (a container exited with \"{error}\"): {RESIZE_HINT}"),
-        _ => format!(
-            "the database or a bucket is corrupt (stellar-core exited with \"{error}\"): restore a snapshot, or wipe \
-             the volume while the other validators are voting; see StellarStorageUnhealthy in docs/operations.md"
+        ProblemReason::ReleaseTooOld => format!(
+            "this node's release is too old for the ledger's protocol (stellar-core exited with \"{error}\"). A \
+             protocol upgrade cannot be undone, so keep the volume and {UPGRADE_HINT}"
         ),
+        ProblemReason::DatabaseTooNew => format!(
+            "a newer release has upgraded the database, and this release cannot open it (stellar-core exited with \
+             \"{error}\"): set spec.version to that newer release. To stay on this release, restore a snapshot from \
+             before the upgrade, which loses any later ledgers that only this volume holds"
+        ),
+        // The next step depends on the other validators, and is added by `wipes`.
+        _ => format!("the database or a bucket is corrupt (stellar-core exited with \"{error}\")"),
     };
     Some(Problem::new(reason, &message))
 }

@@ -123,7 +123,7 @@ fn the_end_of_a_real_log_names_the_fault() {
         ("database with damaged pages", Some(DataCorrupt)),
         ("bucket missing", Some(DataCorrupt)),
         ("bucket cut off", Some(DataCorrupt)),
-        ("ledger of a newer protocol", None),
+        ("ledger of a newer protocol", Some(ReleaseTooOld)),
     ] {
         assert_eq!(found("stellar-core", case), expected, "{case}");
         assert_eq!(found("exporter", case), None, "it has a volume of its own");
@@ -241,4 +241,11 @@ fn the_step_of_a_start_is_told_unless_a_trouble_explains_more() {
         matching.sort_unstable();
         assert_eq!(matching, expected);
     }
+}
+
+#[test]
+fn the_advice_to_wipe_does_not_outlive_the_crash() {
+    let mut new_pod = target("a", false);
+    new_pod.stored_problems = vec![Problem::new(DataCorrupt, "wipe")];
+    assert!(find([&new_pod], &DiagnosticsByPod::new()).is_empty());
 }

@@ -36,6 +36,7 @@ pub(crate) enum ProblemReason {
     VolumeFull,
     DataCorrupt,
     ReleaseTooOld,
+    DatabaseTooNew,
     PeersAreNewer,
     BackupStale,
     ForeignBackup,
@@ -52,7 +53,7 @@ impl ProblemReason {
         match self {
             Self::MachineUnreachable => MACHINE,
             Self::BytesLow | Self::InodesLow | Self::VolumeFull | Self::DataCorrupt => STORAGE,
-            Self::ReleaseTooOld | Self::PeersAreNewer => PROTOCOL,
+            Self::ReleaseTooOld | Self::DatabaseTooNew | Self::PeersAreNewer => PROTOCOL,
             Self::BackupStale | Self::ForeignBackup | Self::BackupMisconfigured | Self::BackupDamaged => BACKUP,
         }
     }
@@ -70,25 +71,21 @@ impl ProblemReason {
             Self::VolumeFull => Some("the volume is full"),
             Self::DataCorrupt => Some("the node's data is corrupt"),
             Self::ReleaseTooOld => Some("the node's release is too old"),
+            Self::DatabaseTooNew => Some("the node's release is too old for its database"),
             Self::PeersAreNewer => Some("the node's release is probably too old"),
         }
     }
 
-    /// Returns the first problem in the node's status that keeps its pod from being Ready.
-    pub(crate) fn find_blocking(node: &StellarNode) -> Option<Self> {
-        let mut reasons = stored(node).map(|(reason, _)| reason);
-        reasons.find(|reason| reason.not_ready_cause().is_some())
-    }
-
-    fn from_condition(condition: &Condition) -> Option<Self> {
-        if !CONDITIONS.contains(&condition.r#type.as_str()) {
+    /// Returns the problem that a condition with this type and reason reports, if any.
+    pub(crate) fn parse(condition_type: &str, name: &str) -> Option<Self> {
+        if !CONDITIONS.contains(&condition_type) {
             return None;
         }
 
         Self::VARIANTS
             .iter()
             .copied()
-            .find(|reason| reason.condition_type() == condition.r#type && reason.as_str() == condition.reason)
+            .find(|reason| reason.condition_type() == condition_type && reason.as_str() == name)
     }
 }
 
@@ -117,7 +114,7 @@ impl Problem {
 
 fn stored(node: &StellarNode) -> impl Iterator<Item = (ProblemReason, &Condition)> {
     let conditions = node.status.iter().flat_map(|status| &status.conditions);
-    conditions.filter_map(|condition| Some((ProblemReason::from_condition(condition)?, condition)))
+    conditions.filter_map(|condition| Some((ProblemReason::parse(&condition.r#type, &condition.reason)?, condition)))
 }
 
 /// A pod to check for problems, with the relevant parts of its node.

@@ -13,6 +13,7 @@ use super::stored::Stored;
 use super::volume::{self, PvcCreator};
 use super::write::{Write, delete_owned, ensure};
 use crate::controller::model::conditions::{ConditionType, Finding, Progressing, Ready};
+use crate::controller::model::diagnosis;
 use crate::controller::model::node::Node;
 use crate::controller::model::upstream::NoUpstream;
 use crate::controller::resources::horizon_rpc::{self, HorizonRpcObjects};
@@ -36,7 +37,15 @@ pub(super) fn decide(
         endpoint: &objects.endpoint,
         deployment: stored.deployment.as_ref(),
     };
-    let mut decision = Decision::report(serving.report());
+    let mut report = serving.report();
+    for finding in &mut report.conditions {
+        if finding.reason == Ready::PodsNotReady.into()
+            && let Some(hint) = diagnosis::not_ready_hint(node)
+        {
+            finding.message = format!("{}: {hint}", finding.message).into();
+        }
+    }
+    let mut decision = Decision::report(report);
 
     match add_writes(node, objects, stored, &mut decision) {
         Ok(()) => decision,
@@ -133,7 +142,7 @@ fn spec_replicas(deployment: &Deployment) -> Option<i32> {
 
 /// Adds a `Progressing=False` condition, for a node that cannot be rolled out.
 pub(super) fn with_rollout_stopped(mut report: NodeReport) -> NodeReport {
-    let message = "the rollout is stopped until the problem in the node's other conditions is fixed";
+    let message = "the rollout is stopped until you fix the problem in the node's Ready condition";
     report
         .conditions
         .push(Finding::new(Progressing::Stopped, false, message));

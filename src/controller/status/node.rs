@@ -58,8 +58,9 @@ pub(crate) fn name_conflict(replicas: i32, obstacle: &Obstacle) -> NodeReport {
     let operator = labels::OPERATOR;
     let message = match obstacle {
         Obstacle::NotOurs(object) => format!(
-            "{object} already exists and is not managed by {operator}: rename or delete that object, or label it \
-             {label}={operator} to hand it over to the operator",
+            "{object} already exists and is not managed by {operator}, so the operator will not change it. Give this \
+             StellarNode a different name, delete that object yourself, or label the object {label}={operator} to \
+             hand it over to the operator",
             label = labels::MANAGED_BY,
         ),
         Obstacle::Owned { object, owner } => format!(
@@ -88,7 +89,10 @@ pub(crate) fn not_ours(replicas: i32, message: String) -> NodeReport {
 
 /// Reports that the API server rejects one of the node's objects for a reason outside the spec, such as a quota.
 pub(crate) fn refused(replicas: i32, ready_replicas: i32, message: &str) -> NodeReport {
-    let message = format!("the API server refuses the node's objects: {message}");
+    let message = format!(
+        "the API server refuses the node's objects: {message}. The operator keeps retrying, but you or a \
+         cluster administrator must remove the cause"
+    );
     NodeReport {
         storage: None,
         replicas,

@@ -40,6 +40,14 @@ use crate::peers::{NodeId, Report};
 /// The number of conditions that a healthy member has.
 const TYPICAL_CONDITION_COUNT: usize = 4;
 
+/// The `Voting` message if nothing more is known about a running stellar-core.
+pub(crate) const ONLY_PORT_IS_OPEN: &str =
+    "the peer port is open, but the validator is not voting: if this lasts, check stellar-core's log for the cause";
+
+/// The next step after a failed change. The operator does not know the previous release, so it states the limit.
+pub(crate) const REVERT_ADVICE: &str = "correct or revert the change, but do not return to an older release if the newer \
+                                        release has upgraded the database or the network's protocol";
+
 /// What peer discovery and the rollout report about one validator.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeersReport {
@@ -248,7 +256,7 @@ impl Reporter<'_> {
         let (_, holder) = stalled_restarts.find(|(peer_list, _)| self.group.includes(peer_list))?;
         let message = format!(
             "the restart of {holder} has not ended within its deadline and blocks all other restarts in the group. \
-             Revert or correct that validator's spec"
+             Follow the advice in that validator's status. If there is none, {REVERT_ADVICE}"
         );
         Some(Finding::new(RolloutStalled::DeadlineExceeded, true, message).warning())
     }
@@ -359,7 +367,7 @@ impl Reporter<'_> {
         }
 
         if self.is_left_behind && self.are_others_voting() {
-            let message = "stellar-core accepts peers but has not voted for over a checkpoint interval, although \
+            let message = "the validator is running but has not voted for over a checkpoint interval, although \
                            other validators are voting. Either no reachable history archive has the missing ledgers, \
                            or this validator's quorum set is not satisfied, or its ledger has diverged from the \
                            network's. Keep its volume until you know the cause: see docs/archives.md, \"A validator \
@@ -373,7 +381,7 @@ impl Reporter<'_> {
             .as_ref()
             .is_some_and(|pod| pod.ready && !pod.deleting);
         let message = if accepts_peers {
-            "stellar-core accepts peers but is not voting: check its log for the cause"
+            ONLY_PORT_IS_OPEN
         } else {
             "the pod is not Ready"
         };
@@ -467,7 +475,7 @@ impl Reporter<'_> {
     fn peers_not_loaded(&self) -> Finding {
         if self.pod_report() == Some(&Report::Unreadable) {
             let message = "the pod could not read the peer list and uses only the spec's knownPeers: delete the pod \
-                           to try again";
+                           to try again, which halts the network meanwhile if the quorum needs this validator";
             return Finding::new(PeersReady::ListUnreadable, false, message).warning();
         }
 

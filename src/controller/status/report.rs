@@ -4,8 +4,6 @@
 //! module merges them, and summarises them in one *progress condition*, either `Reconciling` or `Stalled`. GitOps tools
 //! read that condition (following the kstatus convention) to tell whether a rollout is still under way or has failed.
 
-use std::cmp::Reverse;
-
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -13,6 +11,7 @@ use super::conditions::{are_stored, to_json};
 use super::peers::PeersReport;
 use super::stored_status;
 use crate::controller::model::conditions::{ConditionType, Owner};
+use crate::controller::model::diagnosis;
 use crate::controller::model::ledger_condition::{self, LedgerCondition};
 use crate::controller::model::problems::{self, Problem};
 use crate::controller::model::severity::{Condition, Severity};
@@ -108,7 +107,7 @@ impl Report {
         self.base.tells_progress
     }
 
-    /// Returns the most severe progress condition. Ties go to the ledger, then the rollout, then other faults.
+    /// Returns the progress condition whose cause best explains the state of the node.
     fn overall_progress<'a>(
         &'a self,
         conditions: &[Condition<'a>],
@@ -126,11 +125,10 @@ impl Report {
             .filter(|condition| self.stalls_node(condition))
             .map(Condition::as_kstatus);
 
-        // `min_by_key` returns the first of equal elements, whereas `max_by_key` would return the last.
         ledger_progress
             .chain(rollout_progress)
             .chain(faults)
-            .min_by_key(|condition| Reverse(condition.severity))
+            .min_by_key(|progress| diagnosis::rank(&cause_of(*progress, conditions)))
     }
 
     fn stalls_node(&self, condition: &Condition<'_>) -> bool {
@@ -201,6 +199,17 @@ impl Report {
             patch["observedGeneration"] = json!(observed);
         }
         patch
+    }
+}
+
+/// Returns the condition that `progress` summarises, with the severity of `progress`.
+fn cause_of<'a>(progress: Condition<'a>, conditions: &[Condition<'a>]) -> Condition<'a> {
+    // The conditions of the StellarNode controller are not part of the report, so their reason is unknown.
+    let cause = conditions.iter().find(|condition| condition.r#type == progress.reason);
+    Condition {
+        r#type: progress.reason,
+        reason: cause.map_or("", |cause| cause.reason),
+        ..progress
     }
 }
 

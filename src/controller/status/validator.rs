@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 
 use super::node::NodeReport;
 use crate::controller::model::conditions::{Degraded, Finding, Progressing, Ready};
-use crate::controller::model::problems::ProblemReason;
+use crate::controller::model::diagnosis;
 use crate::controller::model::quorum::is_suspended_but_needed;
 use crate::controller::observe::convert;
 use crate::crd::{Network, Publish, StellarNode};
@@ -93,14 +93,10 @@ impl Running<'_> {
     }
 
     fn not_ready_message(&self) -> String {
-        if let Some(problem) = ProblemReason::find_blocking(self.node)
-            && let Some(cause) = problem.not_ready_cause()
-        {
-            let condition = problem.condition_type();
-            return format!("{cause}: see the condition {condition} for how to fix this");
+        match diagnosis::not_ready_hint(self.node) {
+            Some(hint) => format!("the pod is not Ready: {hint}"),
+            None => "the pod is not Ready".to_owned(),
         }
-
-        "the pod is not Ready".to_owned()
     }
 
     /// Warns if the pod template comes from an earlier release that gave private networks no history archive.
@@ -143,7 +139,7 @@ impl Running<'_> {
             Finding::new(Progressing::RollingOut, true, "waiting for the pod to become ready")
         } else if has_outdated_pod {
             let message = "the StatefulSet's updateStrategy does not replace the pod automatically: delete the pod to \
-                           update it";
+                           update it, which halts the network meanwhile if the quorum needs this validator";
             Finding::new(Progressing::WaitsForPerson, false, message)
         } else if self.replicas > 0 && built_from(stored) != Some(self.spec_hash) {
             let message = "the spec has changed, and the validator is waiting for a restart slot";
@@ -330,7 +326,7 @@ mod tests {
         for (reason, expected) in [
             (
                 "VolumeFull",
-                "the volume is full: see the condition StorageHealthy for how to fix this",
+                "the pod is not Ready: see the condition StorageHealthy (the volume is full)",
             ),
             ("BytesLow", "the pod is not Ready"),
             ("OfALaterRelease", "the pod is not Ready"),

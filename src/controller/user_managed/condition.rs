@@ -193,7 +193,7 @@ fn describe_blocked_drain(
 
     let command = restart_status::delete_command(validator)?;
     Some(format!(
-        "a drain waits until {until}; to move the pod anyway: {command}"
+        "a drain waits until {until}; to move the pod anyway, which can halt the network: {command}"
     ))
 }
 
@@ -238,7 +238,7 @@ fn check_stateful_set(validator: &Validator, node: &UserManagedNode) -> Option<C
     let is_updated_manually = workload.waits_for_person && !node.is_protected();
     if is_updated_manually && validator.pod.is_none() && validator.blocked().is_none() {
         let message = "the StatefulSet has no pod with the operator's sidecar, and its updateStrategy does not replace pods: \
-             delete the old pod manually";
+             delete the old pod manually, which can halt the network if the quorum needs that pod";
         return Some(ConnectedCondition::new(Waiting, "Starting", message));
     }
 
@@ -275,7 +275,8 @@ fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<
     if !stateful_set.is_admitted {
         let message = format!(
             "the StatefulSet was stored while the webhook was down, so its stellar.org label and annotations have no \
-             effect. To apply them, restart its pods: kubectl rollout restart statefulset {name} --namespace {namespace}"
+             effect. To apply them, restart its pods, which can halt the network: \
+             kubectl rollout restart statefulset {name} --namespace {namespace}"
         );
         return Some(ConnectedCondition::new(NeedsUser, "NotAdmitted", &message));
     }
@@ -374,7 +375,10 @@ fn describe_core_state(
         State::Starting => (
             "Starting",
             long_timeout,
-            format!("stellar-core does not answer on port {} yet", injected.command_port),
+            format!(
+                "stellar-core does not answer on port {}: if this lasts, check its log",
+                injected.command_port
+            ),
         ),
         State::CommandPortClosed => (
             "CommandPortClosed",

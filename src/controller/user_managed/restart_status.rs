@@ -18,6 +18,7 @@ use crate::controller::rollout::plan::RolloutPlan;
 use crate::controller::rollout::progress::{deadline, failed_recently, is_triggered};
 use crate::controller::rollout::user_managed_pods::{UserManagedPod, UserManagedPods};
 use crate::controller::rollout::wait::{Need, Wait, wait_for_annotation, wait_if_paused};
+use crate::controller::status::peers::REVERT_ADVICE;
 use crate::labels;
 use crate::peers::NodeId;
 
@@ -105,10 +106,10 @@ impl Restart<'_> {
         }
 
         if self.are_votes_missing {
-            return Some(rolling(
+            return Some(rolling(&format!(
                 "the new pod follows the ledger, but its votes do not reach the other validators, so the rollout is \
-                 waiting. If this persists, roll the change back",
-            ));
+                 waiting. If this persists, {REVERT_ADVICE}"
+            )));
         }
         if let Some(slot) = find_slot(snapshot, validator) {
             return Some(describe_slot(snapshot, options, self.pod, slot, self.may_fix_pod()));
@@ -247,15 +248,15 @@ fn describe_slot(
     let is_slot_overdue = deadline(slot, snapshot, options) <= now;
     let is_attempt_overdue = is_past(slot.since, options.rollout_deadline, now);
     if !is_slot_overdue || !is_attempt_overdue {
-        return rolling(
-            "the new pod does not follow the ledger yet, so the rollout is waiting. If this persists, roll the change \
-             back",
-        );
+        return rolling(&format!(
+            "the new pod does not follow the ledger yet, so the rollout is waiting. If this persists, {REVERT_ADVICE}"
+        ));
     }
 
-    let message = "the new pod did not sync with the network within the deadline, so the rollout is blocked: roll the \
-                   change back, or correct the pod template";
-    ConnectedCondition::new(NeedsUser, RolloutStalled::DeadlineExceeded.into(), message)
+    let message = format!(
+        "the new pod did not sync with the network within the deadline, so the rollout is blocked: {REVERT_ADVICE}"
+    );
+    ConnectedCondition::new(NeedsUser, RolloutStalled::DeadlineExceeded.into(), &message)
 }
 
 fn rolling(message: &str) -> ConnectedCondition {
@@ -277,7 +278,10 @@ fn describe_wait_for_slot(
     let has_command =
         hold.is_some_and(|hold| matches!(hold.remedy, Remedy::InMessage | Remedy::Override | Remedy::Approval(_)));
     if !has_command {
-        message += &format!("; to replace the pod anyway: {}", delete_command(validator)?);
+        message += &format!(
+            "; to replace the pod anyway, which can halt the network: {}",
+            delete_command(validator)?
+        );
     }
 
     Some(ConnectedCondition::new(

@@ -213,3 +213,11 @@ fn a_pod_waits_for_the_min_ready_seconds_of_the_others() {
     assert!(said(&waiting).contains("minReadySeconds of 1001"), "{}", said(&waiting));
     assert_eq!(waiting.wake, Some(at(1001)));
 }
+
+#[test]
+fn the_command_that_skips_a_wait_warns_of_a_halt() {
+    let plan = plan(&created(&protected()), &protected());
+    let (waiting, _) = &plan.user_managed.statuses[&NodeId::new("stellar", "a-1")];
+    let advice = "which can halt the network: kubectl delete pod a-1 --namespace stellar";
+    assert!(waiting.message.contains(advice), "{waiting:?}");
+}

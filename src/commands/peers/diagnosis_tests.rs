@@ -1,0 +1,336 @@
+//! Follows common failures from the operator's observation, through the stored status, to the row that `peers` prints.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use super::rows::{Row, rows};
+use super::settings::OperatorState;
+use super::stored;
+use crate::controller::Options;
+use crate::controller::discovery::decide::make_plan;
+use crate::controller::model::conditions::PodBlocked;
+use crate::controller::model::consumer::{Consumer, PersistentData};
+use crate::controller::model::problems::{DiagnosticsTarget, Problem, ProblemReason};
+use crate::controller::model::snapshot::Blocked;
+use crate::controller::observe::observed::Observed;
+use crate::controller::samples::{at, member, pod, snapshot, workload};
+use crate::crd::Network;
+use crate::ledger::Ledger;
+use crate::ledger::diagnostics::{Diagnostics, StartupProgress, Step};
+use crate::ledger::live;
+use crate::peers::{NodeId, Report};
+
+const PASSPHRASE: &str = "Private ; 2026";
+const CORRUPT: &str = "Got an exception: sqlite3_statement_backend::prepare: file is not a database";
+const WIPE: &str = "kubectl delete pvc/data-a-0 pod/a-0 --namespace stellar";
+
+type Change = fn(&mut Observed);
+
+fn id(name: &str) -> NodeId {
+    NodeId::new("stellar", name)
+}
+
+fn target(name: &str) -> DiagnosticsTarget {
+    DiagnosticsTarget {
+        node: id(name),
+        network: Network::parse(PASSPHRASE),
+        release_protocol: Some(27),
+        volume_size: None,
+        stored_problems: Vec::new(),
+        pod_uid: format!("{name}-pod"),
+        is_ready: false,
+        sidecar: Some((String::new(), 0)),
+        termination_message: None,
+    }
+}
+
+/// Returns the validators `a` and `b` at second 1000. Those that are not `voters` have not been Ready since second 0.
+fn network(voters: &[&str]) -> Observed {
+    let validators = [("a", "10.0.0.1"), ("b", "10.0.0.2")].map(|(name, ip)| {
+        let mut validator = member(name, ip);
+        validator.network = Network::parse(PASSPHRASE);
+        validator.spec_hash = Some("built".to_owned());
+        workload(&mut validator).spec_hash = validator.spec_hash.clone();
+        workload(&mut validator).history = Some(11629);
+
+        let pod = pod(&mut validator);
+        pod.rendered = Some(at(0));
+        if voters.contains(&name) {
+            pod.voting_since = Some(at(0));
+        } else {
+            pod.silent_since = Some(at(0));
+        }
+        validator
+    });
+    Observed::with_sidecars(snapshot(validators.into()))
+}
+
+/// Makes the stellar-core of `a` exit with `error` at each start.
+fn crash(observed: &mut Observed, error: &str) {
+    let pod = pod(&mut observed.snapshot.validators[0]);
+    pod.ready = false;
+    pod.blocked = Some(Blocked {
+        reason: PodBlocked::CrashLoopBackOff,
+        message: error.to_owned(),
+        passes: false,
+    });
+    observed.roster.get_mut(&id("a")).diagnostics_target = Some(Arc::new(DiagnosticsTarget {
+        termination_message: Some(error.to_owned()),
+        ..target("a")
+    }));
+}
+
+/// Lets all pods start at second 900 with the current peers, so that no other condition is pending.
+fn load_peers(observed: &mut Observed) {
+    let plan = make_plan(observed, &Options::default());
+    for validator in &mut observed.snapshot.validators {
+        let view = plan.view(validator).unwrap().clone();
+        pod(validator).report = Some(Report::Loaded {
+            view,
+            peers: None,
+            version: None,
+        });
+        pod(validator).started = Some(at(900));
+    }
+}
+
+fn sidecar_answers(observed: &mut Observed) {
+    observed
+        .diagnostics
+        .insert("a-pod".to_owned(), Some(Diagnostics::default()));
+}
+
+fn core_answers(observed: &mut Observed) {
+    observed.roster.get_mut(&id("a")).polled.ledger_report = Some(ledger_report(1));
+}
+
+fn ledger_report(hash: u64) -> live::Report {
+    live::Report {
+        ledger: Ledger { number: 19, hash },
+        protocol: 27,
+        earlier: Vec::new(),
+        heard: None,
+        upgrades: live::UpgradeReport::default(),
+    }
+}
+
+/// Returns the StellarNode with the status that the operator writes.
+fn stored_node(observed: &Observed, name: &str) -> Value {
+    let mut node = json!({
+        "metadata": { "name": name, "namespace": "stellar" },
+        "spec": { "nodeType": "Validator", "network": PASSPHRASE, "version": "27" },
+    });
+    let reports = make_plan(observed, &Options::default()).take_reports(observed);
+    node["status"] = reports[&id(name)].to_patch(&serde_json::from_value(node.clone()).unwrap(), at(1000));
+    node
+}
+
+/// Returns the reason and the message of a condition. Both are empty if the condition is absent.
+fn condition(observed: &Observed, name: &str, r#type: &str) -> [String; 2] {
+    let node = stored_node(observed, name);
+    let mut conditions = node["status"]["conditions"].as_array().unwrap().iter();
+    let condition = conditions
+        .find(|condition| condition["type"] == r#type)
+        .unwrap_or(&Value::Null);
+    ["reason", "message"].map(|field| condition[field].as_str().unwrap_or_default().to_owned())
+}
+
+/// Returns the row of `a`. The command has the stored status, but not the pod's responses.
+fn row(observed: &Observed) -> Row {
+    row_with_status(observed, stored_node(observed, "a"))
+}
+
+fn row_with_status(observed: &Observed, node: Value) -> Row {
+    let nodes = [Arc::new(serde_json::from_value(node).unwrap())];
+    let (mut observed, options) = (observed.clone(), Options::default());
+    observed.diagnostics.clear();
+    observed.roster.get_mut(&id("a")).polled = Default::default();
+
+    let mut plan = make_plan(&observed, &options);
+    stored::fill_in(&mut plan, &observed, &nodes, &BTreeSet::new());
+    let operator = OperatorState {
+        options,
+        observed,
+        unread_slots_namespace: None,
+    };
+    rows(&[(operator, plan)]).remove(0)
+}
+
+#[test]
+fn a_crash_comes_before_the_halt_that_it_causes() {
+    for (error, status, next_step) in [
+        ("protocol exceeds configured max", "ReleaseTooOld", "raise spec.version"),
+        (
+            "DB schema version 29 is newer than application schema 28",
+            "DatabaseTooNew",
+            "that newer release",
+        ),
+        (CORRUPT, "DataCorrupt", "Keep the volume"),
+        ("Unknown configuration entry: 'X'", "CrashLoopBackOff", "'X'"),
+    ] {
+        let mut observed = network(&[]);
+        crash(&mut observed, error);
+        let [reason, halt] = condition(&observed, "b", "Ledger");
+        assert_eq!(reason, "Halted");
+
+        let row = row(&observed);
+        assert_eq!(row.status, status);
+        assert!(row.why.contains(next_step), "{row:?}");
+        assert_eq!(condition(&observed, "a", "Voting"), ["PodNotReady", &row.why]);
+        assert_eq!(condition(&observed, "a", "Stalled")[1], row.why);
+        assert!(
+            halt.starts_with("stellar/a may have caused") && halt.contains("recover"),
+            "{halt}"
+        );
+    }
+}
+
+#[test]
+fn a_halt_names_a_validator_only_if_its_failure_was_observed() {
+    let lose_machine: Change = |observed| {
+        let problem = Problem::new(ProblemReason::MachineUnreachable, "lost");
+        observed.lost_machines.problems.insert(id("a"), problem);
+    };
+    for (change, is_named) in [
+        (lose_machine, true),
+        (sidecar_answers, true),
+        (core_answers, false),
+        (|_| {}, false),
+    ] {
+        let mut observed = network(&[]);
+        change(&mut observed);
+
+        let [reason, message] = condition(&observed, "b", "Ledger");
+        assert_eq!(
+            (&*reason, message.contains("stellar/a")),
+            ("Halted", is_named),
+            "{message}"
+        );
+    }
+}
+
+#[test]
+fn catching_up_needs_an_answer_from_stellar_core() {
+    let cases: [(Change, &str, &str); 3] = [
+        (core_answers, "CatchingUp", "stellar-core accepts peers"),
+        (sidecar_answers, "PodNotReady", "stellar-core does not answer"),
+        (|_| {}, "PodNotReady", "the peer port is open"),
+    ];
+    for (change, status, start) in cases {
+        let mut observed = network(&["b"]);
+        load_peers(&mut observed);
+        change(&mut observed);
+
+        let row = row(&observed);
+        assert!(row.status == status && row.why.starts_with(start), "{row:?}");
+        assert_eq!(condition(&observed, "a", "Voting"), [row.status, row.why]);
+    }
+}
+
+#[test]
+fn a_wipe_is_advised_only_while_the_ledger_is_safe_elsewhere() {
+    #[rustfmt::skip]
+    let cases: [(&str, Change, bool); 8] = [
+        ("another validator votes", |_| {}, true),
+        ("no voter", |observed| pod(&mut observed.snapshot.validators[1]).voting_since = None, false),
+        ("a halt would not show yet", |observed| pod(&mut observed.snapshot.validators[0]).silent_since = Some(at(990)), false),
+        ("no archive", |observed| workload(&mut observed.snapshot.validators[1]).history = None, false),
+        ("no other PVC", |observed| observed.roster.get_mut(&id("b")).volume.is_ephemeral = true, false),
+        ("another network", |observed| observed.snapshot.validators[1].network = Network::parse("Z z"), false),
+        ("a fork", |observed| {
+            core_answers(observed);
+            observed.roster.get_mut(&id("b")).polled.ledger_report = Some(ledger_report(2));
+        }, false),
+        ("a public network", |observed| {
+            observed.snapshot.validators.truncate(1);
+            observed.snapshot.validators[0].network = Network::parse("testnet");
+        }, true),
+    ];
+    for (case, change, is_advised) in cases {
+        let mut observed = network(&["b"]);
+        crash(&mut observed, CORRUPT);
+        change(&mut observed);
+
+        let [_, message] = condition(&observed, "a", "StorageHealthy");
+        assert_eq!(message.ends_with(WIPE), is_advised, "{case}: {message}");
+        assert_eq!(message.contains("Keep the volume"), !is_advised, "{case}: {message}");
+    }
+}
+
+#[test]
+fn peers_does_not_repeat_outdated_advice_to_wipe() {
+    let mut observed = network(&["b"]);
+    crash(&mut observed, CORRUPT);
+    assert!(row(&observed).why.ends_with(WIPE));
+
+    let outdated = stored_node(&observed, "a");
+    observed.snapshot.validators[1].pod = None;
+    assert!(
+        row_with_status(&observed, outdated.clone())
+            .why
+            .contains("Keep the volume")
+    );
+
+    // The crash is over.
+    let mut observed = network(&["b"]);
+    load_peers(&mut observed);
+    assert!(!row_with_status(&observed, outdated).why.contains(WIPE));
+}
+
+#[test]
+fn discovery_wakes_when_a_wipe_can_be_advised() {
+    let mut observed = network(&["b"]);
+    crash(&mut observed, CORRUPT);
+    pod(&mut observed.snapshot.validators[0]).silent_since = Some(at(941));
+    assert_eq!(make_plan(&observed, &Options::default()).wake, Some(at(1001)));
+}
+
+#[test]
+fn an_unready_rpc_node_shows_the_state_of_its_captive_core() {
+    let catch_up = Some(Step::CatchUp);
+    for (step, ledger, expected, start) in [
+        (
+            catch_up,
+            Some(19),
+            "CatchingUp",
+            "the captive core is at ledger 19 and is catching up",
+        ),
+        (catch_up, None, "CatchingUp", "the captive core is catching up"),
+        (
+            None,
+            Some(19),
+            "NotServing",
+            "the captive core is at ledger 19 and reports no catch-up",
+        ),
+        (None, None, "", ""),
+    ] {
+        let mut observed = network(&["a", "b"]);
+        observed.consumer_pods.entry(id("rpc")).or_default();
+        observed.consumers_to_diagnose.push(target("rpc"));
+        observed.consumers.push(Consumer {
+            node: id("rpc"),
+            uid: "rpc".to_owned(),
+            network: Network::parse(PASSPHRASE).short_hash().to_owned(),
+            pods: vec![("rpc-pod".to_owned(), None)],
+            data: PersistentData::Used,
+            last_ledger: None,
+            current_ledger: ledger.map(|number| Ledger { number, hash: 1 }),
+            recovery_status: None,
+            reset_for_plan: None,
+        });
+        let diagnostics = Diagnostics {
+            starting: step.map(StartupProgress::at),
+            ..Diagnostics::default()
+        };
+        observed.diagnostics.insert("rpc-pod".to_owned(), Some(diagnostics));
+
+        let [reason, message] = condition(&observed, "rpc", "Ledger");
+        assert!(reason == expected && message.starts_with(start), "{reason}: {message}");
+
+        // Only nodes with an unready pod are diagnosed.
+        observed.consumers_to_diagnose.clear();
+        assert_eq!(condition(&observed, "rpc", "Ledger"), ["", ""]);
+    }
+}

@@ -1,0 +1,183 @@
+//! Names the root cause in the two conditions that would otherwise only describe a symptom: `Voting` and a halt.
+//!
+//! Both are first derived from the pods' readiness. This module runs once all other conditions are known, and adds the
+//! result of [`diagnosis`] and what the sidecars have reported.
+
+use std::collections::BTreeMap;
+
+use super::decide::Plan;
+use super::starting::StartupMessages;
+use crate::controller::model::conditions::{ConditionType, Finding, Voting};
+use crate::controller::model::diagnosis;
+use crate::controller::model::ledger_condition::LedgerReason;
+use crate::controller::model::severity::Condition;
+use crate::controller::model::snapshot::{ListId, Validator};
+use crate::controller::observe::observed::Observed;
+use crate::controller::status::peers::ONLY_PORT_IS_OPEN;
+use crate::peers::NodeId;
+
+/// A message for each validator whose generated quorum set is blocked until the user acts.
+pub(super) type QuorumBlockers = BTreeMap<NodeId, String>;
+
+/// The first broken validator of each peer list and network, and a description of its failure.
+type Failures<'a> = BTreeMap<(&'a ListId, &'a str), (&'a NodeId, String)>;
+
+pub(super) fn report(
+    observed: &Observed,
+    quorum_blockers: &QuorumBlockers,
+    startup_messages: &StartupMessages,
+    plan: &mut Plan,
+) {
+    let mut failures = Failures::new();
+
+    for validator in observed
+        .snapshot
+        .validators
+        .iter()
+        .filter(|validator| !validator.is_voting())
+    {
+        let id = &validator.id;
+        let startup_step = startup_messages.get(id);
+        let response = core_response(observed, validator, startup_step.is_some());
+        let cause = match find_cause(plan, id) {
+            Some(cause) => Some(cause),
+            None if response == CoreResponse::Missing => Some(Cause::Failure(describe_missing_response(id))),
+            None => quorum_blockers.get(id).cloned().map(Cause::Other),
+        };
+
+        if let Some(voting) = voting_condition(plan, id) {
+            explain_voting(voting, cause.as_ref(), response, startup_step);
+        }
+
+        // The choice among several failures must not depend on the order of the cache (rule R6).
+        if let Some(Cause::Failure(message)) = cause
+            && validator.is_wanted()
+            && failures.get(&group_key(validator)).is_none_or(|(first, _)| id < *first)
+        {
+            failures.insert(group_key(validator), (id, message));
+        }
+    }
+
+    explain_halts(observed, &failures, plan);
+}
+
+fn group_key(validator: &Validator) -> (&ListId, &str) {
+    (&validator.list, validator.network.short_hash())
+}
+
+/// Why a validator is not voting.
+enum Cause {
+    /// The validator itself is broken.
+    Failure(String),
+    /// The validator may be working, for example while it waits for a recovery.
+    Other(String),
+}
+
+fn find_cause(plan: &Plan, id: &NodeId) -> Option<Cause> {
+    let findings = plan.reports.get(id)?.conditions.iter().map(Condition::from);
+    let problems = plan.problems.get(id).into_iter().flatten().map(Condition::from);
+    let ledger = plan.recovery.conditions.get(id).map(Condition::from);
+
+    let conditions = findings.chain(problems).chain(ledger);
+    let condition = diagnosis::diagnose(conditions.filter(diagnosis::explains_unready_pod))?;
+    let message = condition.message.to_owned();
+    if diagnosis::is_node_failure(&condition) {
+        Some(Cause::Failure(message))
+    } else {
+        Some(Cause::Other(message))
+    }
+}
+
+/// Whether stellar-core has recently responded to its sidecar.
+///
+/// An open peer port does not show this, because the kernel also accepts connections for a process that hangs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CoreResponse {
+    Received,
+    /// The sidecar responds, but has no response from stellar-core to pass on.
+    Missing,
+    /// The sidecar is unreachable, or was not asked.
+    Unknown,
+    /// The pod has no sidecar, so its readiness probes are the only evidence.
+    NoSidecar,
+}
+
+fn core_response(observed: &Observed, validator: &Validator, reports_startup_step: bool) -> CoreResponse {
+    let details = observed.roster.get(&validator.id);
+    let Some(pod) = validator.pod.as_ref().filter(|_| details.has_sidecar) else {
+        return CoreResponse::NoSidecar;
+    };
+    // Once the peer port is open, the only startup step is a catch-up, which stellar-core itself reports.
+    if details.polled.ledger_report.is_some() || reports_startup_step {
+        return CoreResponse::Received;
+    }
+
+    let should_respond = pod.ready && !pod.deleting;
+    let was_ledger_polled = details.polled.progress.is_some();
+    let is_sidecar_reachable = matches!(observed.diagnostics.get(&pod.uid), Some(Some(_)));
+    if should_respond && was_ledger_polled && is_sidecar_reachable {
+        CoreResponse::Missing
+    } else {
+        CoreResponse::Unknown
+    }
+}
+
+fn describe_missing_response(id: &NodeId) -> String {
+    format!(
+        "stellar-core does not answer, although its peer port is open. If this lasts and its log shows no progress, \
+         run `stellar-operator restart {} --namespace {}`",
+        id.name, id.namespace
+    )
+}
+
+fn voting_condition<'a>(plan: &'a mut Plan, id: &NodeId) -> Option<&'a mut Finding> {
+    let mut conditions = plan.reports.get_mut(id)?.conditions.iter_mut();
+    conditions.find(|finding| finding.condition() == ConditionType::Voting)
+}
+
+fn explain_voting(voting: &mut Finding, cause: Option<&Cause>, response: CoreResponse, startup_step: Option<&String>) {
+    let is_unconfirmed = matches!(response, CoreResponse::Missing | CoreResponse::Unknown);
+    if voting.reason == Voting::CatchingUp.into() && is_unconfirmed {
+        *voting = Finding::new(Voting::PodNotReady, false, ONLY_PORT_IS_OPEN);
+    }
+
+    match cause {
+        Some(Cause::Failure(message)) => {
+            *voting = Finding::new(Voting::PodNotReady, false, message.clone());
+            return;
+        }
+        Some(Cause::Other(message)) => voting.message = message.clone().into(),
+        None => {}
+    }
+
+    if let Some(step) = startup_step {
+        let has_specific_message = cause.is_some() || voting.reason != Voting::PodNotReady.into();
+        voting.message = if has_specific_message {
+            format!("{step}; {}", voting.message).into()
+        } else {
+            step.clone().into()
+        };
+    }
+}
+
+/// Puts a broken validator ahead of the advice to recover its halted group, because a recovery would not repair it.
+fn explain_halts(observed: &Observed, failures: &Failures<'_>, plan: &mut Plan) {
+    for validator in &observed.snapshot.validators {
+        let Some((broken, failure)) = failures.get(&group_key(validator)) else {
+            continue;
+        };
+
+        // Older releases of `recover` rely on the layout of a message that presents a plan.
+        let status = plan.recovery.statuses.get(&validator.id);
+        let presents_plan = status.is_some_and(|status| status.plan.is_some());
+        if let Some(condition) = plan.recovery.conditions.get_mut(&validator.id)
+            && condition.reason == LedgerReason::Halted
+            && !presents_plan
+        {
+            condition.message = format!(
+                "{broken} may have caused a halt, so start with that validator: {failure}. Meanwhile, {}",
+                condition.message
+            );
+        }
+    }
+}

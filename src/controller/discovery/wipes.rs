@@ -1,0 +1,104 @@
+//! Adds the next step to the report of a corrupt volume.
+//!
+//! The quickest repair is to wipe the volume and let the validator catch up. But even a damaged volume may hold the only
+//! copy of a private network's newest ledgers, so a wipe is advised only while the ledger is safe elsewhere.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::decide::Plan;
+use crate::controller::model::ledger_condition::LedgerReason;
+use crate::controller::model::problems::{Problem, ProblemReason};
+use crate::controller::model::snapshot::Validator;
+use crate::controller::model::times::later;
+use crate::controller::observe::observed::Observed;
+use crate::labels;
+
+/// How long the others must have voted without the broken validator. Pods stay Ready for up to 45 s into a halt.
+const MIN_TIME_WITHOUT_VALIDATOR: Duration = Duration::from_secs(60);
+
+const KEEP_VOLUME: &str = "Keep the volume, which may hold the only copy of some ledgers, until another validator with a \
+                           history archive has voted without this validator for a minute. If none does, restore a \
+                           snapshot or the backup: see StellarStorageUnhealthy in docs/operations.md";
+
+pub(super) fn advise(observed: &Observed, plan: &mut Plan) {
+    for validator in &observed.snapshot.validators {
+        if corruption(plan, validator).is_none() {
+            continue;
+        }
+
+        let advice = match safe_from(observed, plan, validator) {
+            Some(time) if time <= observed.snapshot.now => describe_wipe(observed, validator),
+            Some(time) => {
+                plan.wake_no_later_than(time);
+                KEEP_VOLUME.to_owned()
+            }
+            None => KEEP_VOLUME.to_owned(),
+        };
+        if let Some(problem) = corruption(plan, validator) {
+            *problem = Problem::new(problem.reason, &format!("{}. {advice}", problem.message));
+        }
+    }
+}
+
+fn corruption<'a>(plan: &'a mut Plan, validator: &Validator) -> Option<&'a mut Problem> {
+    let mut problems = plan.problems.get_mut(&validator.id)?.iter_mut();
+    problems.find(|problem| problem.reason == ProblemReason::DataCorrupt)
+}
+
+/// Returns the time from which the ledger counts as safe without the `broken` validator's volume, if it ever does.
+fn safe_from(observed: &Observed, plan: &Plan, broken: &Validator) -> Option<Timestamp> {
+    if !broken.network.is_private() {
+        return Some(Timestamp::MIN);
+    }
+
+    let validators = observed.snapshot.validators.iter();
+    let mut group = validators.filter(|other| other.list == broken.list && other.network == broken.network);
+    let is_ledger_in_doubt = group
+        .clone()
+        .filter_map(|validator| plan.recovery.conditions.get(&validator.id))
+        .any(|condition| condition.reason != LedgerReason::NewSeed);
+    if is_ledger_in_doubt || !group.any(|other| other.id != broken.id && keeps_ledger(observed, other)) {
+        return None;
+    }
+
+    let not_voting_since = broken.pod.as_ref()?.silent_since?;
+    Some(later(not_voting_since, MIN_TIME_WITHOUT_VALIDATOR))
+}
+
+/// Returns `true` if the validator has the current ledger on a PVC, and an archive from which others can catch up.
+fn keeps_ledger(observed: &Observed, validator: &Validator) -> bool {
+    let volume = &observed.roster.get(&validator.id).volume;
+    let serves_archive = validator
+        .workload
+        .as_ref()
+        .is_some_and(|workload| workload.history.is_some());
+    let has_archive = serves_archive || volume.has_external_archive;
+
+    validator.is_wanted() && validator.is_voting() && has_archive && !volume.is_ephemeral
+}
+
+fn describe_wipe(observed: &Observed, validator: &Validator) -> String {
+    let id = &validator.id;
+    let volume = &observed.roster.get(id).volume;
+
+    let mut advice = "The network has the ledger, so you can wipe this volume".to_owned();
+    if volume.has_external_archive {
+        advice += ", although unpublished checkpoints would leave a hole in this validator's archive";
+    }
+
+    // The name of the PVC is known only if the operator built the pod.
+    let Some(pod) = validator.pod.as_ref().filter(|_| !validator.has_foreign_pod()) else {
+        return advice;
+    };
+    let command = if volume.is_ephemeral {
+        "Run: kubectl delete".to_owned()
+    } else {
+        format!(
+            "Take a snapshot, then run: kubectl delete pvc/{}",
+            labels::pod_claim_name(&id.name)
+        )
+    };
+    format!("{advice}. {command} pod/{} --namespace {}", pod.name, id.namespace)
+}
