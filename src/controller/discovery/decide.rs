@@ -14,9 +14,9 @@ use std::sync::Arc;
 use ahash::AHashMap;
 use jiff::Timestamp;
 
+use super::causes::{self, QuorumBlockers};
 use super::rollouts::RolloutPlanner;
-use super::voting::{self, QuorumBlockers};
-use super::{backup, confine, group_metrics, horizon_rpc, machines, probing, problems, shared_seeds, starting};
+use super::{backup, confine, group_metrics, horizon_rpc, machines, probing, problems, shared_seeds, starting, wipes};
 use crate::controller::model::budget::ExpectedPods;
 use crate::controller::model::conditions::{PeersReady, PodBlocked};
 use crate::controller::model::ledger_condition::LedgerReason;
@@ -136,7 +136,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         probes,
         shared_keys,
         lost_machines,
-        consumer_pods,
+        consumer_pods: _,
         consumers_to_diagnose: _,
         diagnostics,
         unsynced_namespaces,
@@ -157,16 +157,11 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     if let Some(probes) = probes {
         probing::report(probes, snapshot, &mut plan);
     }
-    horizon_rpc::report(consumer_pods, &mut plan);
+    horizon_rpc::report(observed, &mut plan);
     plan.problems = problems::find(observed.nodes_to_diagnose(), diagnostics);
     machines::report(lost_machines, &mut plan);
-    voting::explain(
-        &plan.problems,
-        &plan.recovery.conditions,
-        &quorum_blockers,
-        &startup_messages,
-        &mut plan.reports,
-    );
+    wipes::advise(observed, &mut plan);
+    causes::report(observed, &quorum_blockers, &startup_messages, &mut plan);
 
     plan.user_managed = user_managed::plan(observed, options, group_decisions, &mut plan.reports);
     if let Some(time) = plan.user_managed.wake {

@@ -12,6 +12,7 @@
 
 pub mod apply;
 mod backup;
+mod causes;
 mod confine;
 pub mod decide;
 #[cfg(test)]
@@ -35,7 +36,7 @@ mod rollouts;
 pub(crate) mod shared_seeds;
 mod sidecars;
 mod starting;
-mod voting;
+mod wipes;
 mod write_failures;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -48,20 +48,10 @@ pub(super) fn report(messages: &StartupMessages, reports: &mut BTreeMap<NodeId, 
 }
 
 fn message(progress: &StartupProgress) -> String {
-    let StartupProgress {
-        step,
-        failed_downloads,
-        note,
-    } = progress;
-    let mut message = format!("the pod is {step}");
+    let mut message = format!("the pod is {}", describe_step(progress));
 
-    if !note.is_empty() {
-        // The note is untrusted text from stellar-core, so control characters and secret seeds are removed.
-        let note = truncate(without_seeds(plain(note)), StartupProgress::MAX_NOTE_LENGTH);
-        message += &format!(", and stellar-core says \"{note}\"");
-    }
-
-    if *failed_downloads > 0 && matches!(step, Step::Restore | Step::CatchUp) {
+    let failed_downloads = progress.failed_downloads;
+    if failed_downloads > 0 && matches!(progress.step, Step::Restore | Step::CatchUp) {
         message += &format!(
             ". Downloads from the history archives have failed ({failed_downloads} so far): check the log of \
              container {} for the affected files",
@@ -70,6 +60,17 @@ fn message(progress: &StartupProgress) -> String {
     }
 
     message
+}
+
+/// Returns the step, followed by stellar-core's own status line if there is one.
+pub(super) fn describe_step(progress: &StartupProgress) -> String {
+    if progress.note.is_empty() {
+        return progress.step.to_string();
+    }
+
+    // The note is untrusted text from stellar-core, so control characters and secret seeds are removed.
+    let note = truncate(without_seeds(plain(&progress.note)), StartupProgress::MAX_NOTE_LENGTH);
+    format!("{}, and stellar-core says \"{note}\"", progress.step)
 }
 
 #[cfg(test)]

@@ -39,6 +39,10 @@ pub(crate) enum LedgerReason {
     NewSeed,
     /// A Horizon or RPC node is waiting for the network's first checkpoint.
     AwaitingCheckpoint,
+    /// The captive core of an unready Horizon or RPC pod is catching up.
+    CatchingUp,
+    /// The captive core of an unready Horizon or RPC pod responds, but reports no catch-up.
+    NotServing,
     /// A Horizon or RPC node stays stopped until the user resets its data.
     NeedsReset,
 }

@@ -12,12 +12,13 @@
 //! | Generated quorum sets | [`quorum`] |
 //! | Recovery of a private network | `starts`, `ledger_condition`, `plan_text` |
 //! | Network upgrades | `upgrade_votes` |
-//! | Status conditions | [`conditions`], `problems`, `severity`, [`verdict`] |
+//! | Status conditions | [`conditions`], `problems`, `severity`, `diagnosis`, [`verdict`] |
 //! | Time arithmetic | [`times`] |
 
 pub(crate) mod budget;
 pub mod conditions;
 pub(crate) mod consumer;
+pub(crate) mod diagnosis;
 pub(crate) mod ledger_condition;
 pub(crate) mod node;
 pub mod options;

@@ -13,6 +13,7 @@ use kube::ResourceExt as _;
 use super::blocked::{find_blocker, last_events, mount_failure};
 use super::starts::{awaits_checkpoint, init_container_statuses};
 use crate::controller::model::conditions::{ConditionType, Owner, PodBlocked};
+use crate::controller::model::diagnosis;
 use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::snapshot::Blocked;
 use crate::crd::{GuardedNode, NodeType, StellarNode};
@@ -86,10 +87,11 @@ pub(crate) fn stored_fault(node: &StellarNode) -> Option<(Condition<'_>, Timesta
         return None;
     }
 
-    let (fault, stored) = Condition::stored(node).find(|(condition, _)| {
+    let faults = Condition::stored(node).filter(|(condition, _)| {
         condition.severity == Severity::NeedsUser
             && ConditionType::owner_of(condition.r#type, node_type) != Some(Owner::Controller)
-    })?;
+    });
+    let (fault, stored) = faults.min_by_key(|(condition, _)| diagnosis::rank(condition))?;
     Some((fault, stored.last_transition_time.as_ref()?.0))
 }
 

@@ -17,7 +17,7 @@ use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::cached_node::CachedNode;
 use super::consumer_pods::stored_fault;
-use crate::controller::model::problems::ProblemReason;
+use crate::controller::model::diagnosis;
 use crate::controller::model::quorum::is_suspended_but_needed;
 use crate::controller::model::upstream::{is_consumer, public_key};
 use crate::crd::GuardedNode;
@@ -150,7 +150,7 @@ pub(super) fn node_digest(node: &GuardedNode) -> u64 {
         let must_keep_running = is_suspended_but_needed(node);
         (generated_quorum, public_key(node), must_keep_running)
     });
-    let blocking_problem = parsed.and_then(ProblemReason::find_blocking);
+    let blocking_problem = parsed.and_then(diagnosis::not_ready_hint);
     let consumer_fault = parsed
         .and_then(stored_fault)
         .map(|(fault, since)| (fault.message, since));

@@ -83,6 +83,10 @@ fn phase(reason: LedgerReason) -> Option<RecoveryPhase> {
         LedgerReason::Following => Some(RecoveryPhase::Following),
         LedgerReason::Halted => Some(RecoveryPhase::Halted),
         LedgerReason::Forked => Some(RecoveryPhase::Forked),
-        LedgerReason::NewSeed | LedgerReason::AwaitingCheckpoint | LedgerReason::NeedsReset => None,
+        LedgerReason::NewSeed
+        | LedgerReason::AwaitingCheckpoint
+        | LedgerReason::CatchingUp
+        | LedgerReason::NotServing
+        | LedgerReason::NeedsReset => None,
     }
 }

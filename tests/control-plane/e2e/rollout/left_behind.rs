@@ -23,7 +23,8 @@ async fn status_names_possible_causes_while_the_others_vote() {
         })
         .await;
     };
-    is_said("CatchingUp").await;
+    // The simulated pod runs no sidecar, so nothing confirms that stellar-core is catching up.
+    is_said("PodNotReady").await;
     is_said("LeftBehind").await;
     let note = wait_for("an Event", wait, async || env.events("validator-4", "LeftBehind").pop()).await;
     assert!(note.contains("docs/archives.md"), "{note}");
