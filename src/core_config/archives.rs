@@ -17,7 +17,7 @@ use super::captive::history_archives;
 use super::document::{get_non_empty_str, get_str, is_enabled};
 use super::pod_paths::PEERS_ARCHIVE_PATH;
 use super::problems::Problems;
-use super::{Keys, document, pitfalls, pod_paths};
+use super::{Keys, document, pitfalls, pod_paths, remembered_ledgers};
 use crate::crd::{HistoryCommands, HistoryConfig, Network, Publish, ValidatorConfig};
 use crate::kubernetes::names::is_dns_label;
 use crate::labels;
@@ -37,10 +37,6 @@ const CATCH_UP_SOURCE: &str = "newest";
 
 /// The maximum number of per-member archives in a config.
 const MAX_MEMBER_ARCHIVES: usize = 16;
-
-/// `MAX_SLOTS_TO_REMEMBER` on a private network: how many recent ledgers a validator keeps for its peers. It can resend
-/// up to 100 of them to a peer that was away.
-const REMEMBERED_LEDGERS: i64 = 120;
 
 /// The two names of the key that turns on parallel ledger apply. The newer name comes first, because a release that
 /// knows both may ignore the older name.
@@ -334,8 +330,8 @@ pub(super) fn add_rejoin_defaults(config: &mut Table, network: &Network, version
     }
 
     config
-        .entry("MAX_SLOTS_TO_REMEMBER")
-        .or_insert(Value::Integer(REMEMBERED_LEDGERS));
+        .entry(remembered_ledgers::KEY)
+        .or_insert(remembered_ledgers::FOR_OLD_VOLUMES.into());
     if let Some(key) = PARALLEL_APPLY.into_iter().find(|key| version.knows(key) == Some(true)) {
         config.entry(key).or_insert(Value::Boolean(false));
     }

@@ -18,6 +18,7 @@
 //! | `quorum` | quorum sets, generated from a list of validators, and the failures that they tolerate |
 //! | `seed` | the secret seed, protected against accidental output |
 //! | `archives` | the history archives of a config, and where a validator publishes |
+//! | `remembered_ledgers` | how many ledgers the validators of a private network keep for their peers |
 //! | `sdf` | the network of each of SDF's validators and archives |
 //! | `problems` | a bounded list of error messages |
 //! | `check` | decides whether stellar-core would start with a config |
@@ -47,6 +48,7 @@ pub mod pod_paths;
 pub(crate) mod problems;
 pub(crate) mod quorum;
 pub(crate) mod recovery;
+pub(crate) mod remembered_ledgers;
 pub(crate) mod render;
 #[cfg(test)]
 mod render_tests;

@@ -10,7 +10,7 @@
 use toml::{Table, Value};
 
 use super::render::peers_key;
-use super::{ConfigError, Seed, address, archives, document};
+use super::{ConfigError, Seed, address, archives, document, remembered_ledgers};
 use crate::crd::{HistoryCommands, PeersAs};
 use crate::ledger::Ledger;
 use crate::ledger::start::{Role, Source, StartPermit};
@@ -20,8 +20,8 @@ const LEDGERS_PER_CHECKPOINT: u32 = 64;
 /// 64 is a multiple of 8, so a ledger that ends a normal checkpoint also ends an accelerated checkpoint.
 const LEDGERS_PER_ACCELERATED_CHECKPOINT: u32 = 8;
 
-/// How far a validator may lag and still catch up from its peers, which send at most 100 ledgers
-/// (`LEDGER_VALIDITY_BRACKET`).
+/// How far a validator may lag and still catch up from its peers. This must stay below
+/// [`remembered_ledgers::FOR_NEW_VOLUMES`].
 const MAX_LEDGERS_FROM_PEERS: u32 = 90;
 
 /// A config that `render-config` wrote.
@@ -49,6 +49,14 @@ impl RenderedConfig {
     /// Returns the database's connection string, which may contain a password.
     pub(crate) fn database(&self) -> &str {
         self.0.get("DATABASE").and_then(Value::as_str).unwrap_or_default()
+    }
+
+    pub(crate) fn remembered_ledgers(&self) -> Option<u32> {
+        self.0.get(remembered_ledgers::KEY)?.as_integer()?.try_into().ok()
+    }
+
+    pub(crate) fn set_remembered_ledgers(&mut self, count: u32) {
+        self.set(remembered_ledgers::KEY, count);
     }
 
     pub(crate) fn publishes_to_volume(&self) -> bool {

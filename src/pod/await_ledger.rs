@@ -30,7 +30,7 @@ use super::render_config::{parse_peers_as, write_atomically, write_private};
 use super::start::handover::{Handover, Task};
 use super::{init_diagnostics, script_files};
 use crate::core_config::recovery::RenderedConfig;
-use crate::core_config::{ConfigError, Seed, pod_paths};
+use crate::core_config::{ConfigError, Seed, pod_paths, remembered_ledgers};
 use crate::crd::{BackupUrl, PeersAs};
 use crate::ledger::backup::{LISTEN_ENV, URL_ENV};
 use crate::ledger::diagnostics::Diagnostics;
@@ -46,6 +46,8 @@ const PERMIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const HAS_REPORTED: &str = "ledger-reported";
 /// A file that records which pod has begun to restore which ledger. It is on the volume, so that it survives a reboot.
 const RESTORE_BEGUN: &str = ".restore-begun";
+/// A file on the volume with its default for `MAX_SLOTS_TO_REMEMBER`. Volumes from older releases lack this file.
+const REMEMBERED_LEDGERS: &str = ".remembered-ledgers";
 
 /// Delay a validator's start until the operator has compared its ledger with those of the other validators.
 #[derive(Debug, clap::Args)]
@@ -95,6 +97,9 @@ pub(crate) struct AwaitLedger {
     /// The address at which a restore reports its progress.
     #[arg(long, env = LISTEN_ENV)]
     listen: Option<SocketAddr>,
+    /// Whether the user has set `MAX_SLOTS_TO_REMEMBER`.
+    #[arg(skip = std::env::var_os(remembered_ledgers::USER_SUPPLIED_ENV).is_some())]
+    has_user_supplied_slots: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -169,6 +174,9 @@ impl AwaitLedger {
     pub(super) async fn run_step(&self) -> Result<ExitCode, AwaitError> {
         let has_reported = remove(&self.beside_config(HAS_REPORTED))?;
         let mut pod = self.read_pod_state()?;
+        if self.step != Some(Step::Report) {
+            self.apply_remembered_ledgers(&mut pod)?;
+        }
 
         if let Some(marker) = self.verified_marker(&pod) {
             if self.step != Some(Step::Report) {
@@ -207,6 +215,25 @@ impl AwaitLedger {
             public_key,
             marker,
         })
+    }
+
+    /// Replaces the default for `MAX_SLOTS_TO_REMEMBER` with the volume's value. [`remembered_ledgers`] explains why.
+    fn apply_remembered_ledgers(&self, pod: &mut PodState) -> Result<(), AwaitError> {
+        let has_default_value = pod.config.remembered_ledgers() == Some(remembered_ledgers::FOR_OLD_VOLUMES);
+        if self.has_user_supplied_slots || !has_default_value {
+            return Ok(());
+        }
+
+        let record = self.marker.with_file_name(REMEMBERED_LEDGERS);
+        if pod.handover.ledger.is_some_and(Ledger::is_genesis) {
+            write(&record, &to_text(&remembered_ledgers::FOR_NEW_VOLUMES))?;
+        }
+
+        if let Some(count) = read(&record)?.as_deref().and_then(from_text) {
+            pod.config.set_remembered_ledgers(count);
+            write(&self.config, &pod.config.text())?;
+        }
+        Ok(())
     }
 
     /// Returns the updated marker if it shows that the volume is verified, or `None` if the pod needs a permit.

@@ -33,6 +33,7 @@ impl Pod {
             backup: None,
             keep_ledgers: None,
             listen: None,
+            has_user_supplied_slots: false,
         };
         let pod = Self { dir, command };
         pod.render(1);
@@ -266,4 +267,98 @@ async fn a_restore_goes_on_after_a_reboot_although_the_backup_has_grown() {
         .check_backup_unchanged_once(&grown, planned)
         .await
         .unwrap_err();
+}
+
+impl Pod {
+    /// Starts a pod whose base config has the value `configured`, and returns the value that stellar-core gets.
+    fn remembered_ledgers(&mut self, configured: u32, ledger: u32, role: Role) -> u32 {
+        self.command.step = Some(Step::Wait);
+        self.render(1);
+        let config = format!(
+            "MAX_SLOTS_TO_REMEMBER={configured}\n{}",
+            self.read("stellar-core.cfg").unwrap()
+        );
+        fs::write(&self.command.config, config).unwrap();
+        self.permit("pod", self.holds(ledger), role);
+        self.starts();
+        self.remembered_ledgers_in("stellar-core.cfg")
+    }
+
+    fn remembered_ledgers_in(&self, file: &str) -> u32 {
+        let config = RenderedConfig::parse(&self.read(file).unwrap()).unwrap();
+        config.remembered_ledgers().unwrap()
+    }
+}
+
+#[tokio::test]
+async fn a_volume_keeps_the_number_of_remembered_ledgers_that_it_began_with() {
+    for (case, first_ledger, configured, is_user_supplied, expected) in [
+        ("empty volume", 1, 120, false, 92),
+        ("volume of an older release", 500, 120, false, 120),
+        ("the user wants the old default", 1, 120, true, 120),
+        ("the user's value in an older template", 1, 12, false, 12),
+    ] {
+        let mut pod = Pod::new();
+        pod.command.has_user_supplied_slots = is_user_supplied;
+        assert_eq!(
+            pod.remembered_ledgers(configured, first_ledger, Role::Start),
+            expected,
+            "{case}"
+        );
+        assert_eq!(
+            pod.remembered_ledgers(configured, 600, Role::Start),
+            expected,
+            "{case}: restart"
+        );
+
+        pod.command.volume = "unverified".to_owned();
+        assert_eq!(
+            pod.remembered_ledgers(configured, 700, Role::Resume),
+            expected,
+            "{case}: recovery"
+        );
+        assert_eq!(
+            pod.remembered_ledgers_in(pod_paths::FORGET_VOTE_CONFIG),
+            expected,
+            "{case}"
+        );
+    }
+}
+
+/// Models stellar-core's saved votes. Returns `true` if a source that halted at ledger `newest` restores its votes for
+/// the last `gap` ledgers and for the ledger in progress.
+fn restores_votes(written_with: u32, read_with: u32, newest: u32, gap: u32) -> bool {
+    let records: std::collections::BTreeMap<u32, u32> = (2..=newest + 1)
+        .map(|ledger| (ledger % (written_with + 1), ledger))
+        .collect();
+    (newest - gap + 1..=newest + 1).all(|ledger| records.range(..=read_with).any(|(_, saved)| *saved == ledger))
+}
+
+/// Released followers (adc9470) fetch no checkpoint unless they are over 90 ledgers behind.
+#[tokio::test]
+async fn a_new_source_can_serve_a_released_follower_that_is_80_or_90_ledgers_behind() {
+    let count_stalls = |written_with, read_with, gap| {
+        (200..321)
+            .filter(|newest| !restores_votes(written_with, read_with, *newest, gap))
+            .count()
+    };
+
+    let mut on_new_volume = Pod::new();
+    let new_value = on_new_volume.remembered_ledgers(120, 1, Role::Start);
+    for (mut source, written_with) in [(on_new_volume, new_value), (Pod::new(), 120)] {
+        source.command.volume = "unverified".to_owned();
+        let read_with = source.remembered_ledgers(120, 200, Role::Start);
+        assert_eq!([80, 90].map(|gap| count_stalls(written_with, read_with, gap)), [0, 0]);
+    }
+
+    assert_eq!(
+        count_stalls(120, 92, 80),
+        108,
+        "lowering the value for an existing volume"
+    );
+    assert_eq!(
+        count_stalls(64, 64, 80),
+        121,
+        "the value that would suit accelerated time"
+    );
 }

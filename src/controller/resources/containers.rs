@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::downward::{annotation_path, field_env};
 use super::{ValidatorInput, compute, container_security, pod_settings, without_empty};
 use crate::core_config::pod_paths::{self, CONFIG_DIR, CONFIG_FILE, DATA_DIR, PEERS_DIR, PROGRAM_DIR, START_DIR};
-use crate::core_config::{self, GroupArchives};
+use crate::core_config::{self, GroupArchives, remembered_ledgers};
 use crate::crd::{BackupConfig, KeySource, PeersAs, Publish};
 use crate::labels::{
     self, BASE_VOLUME, CONFIG_VOLUME, DATA_VOLUME, PEERS_VOLUME, SEED_VOLUME, START_VOLUME, TMP_VOLUME,
@@ -175,6 +175,8 @@ fn await_ledger(validator: &ValidatorInput<'_>, name: &str, step: &str) -> Value
         backup(validator)
     };
     let may_restore = backup.is_some() && name == labels::AWAIT_CONTAINER;
+    let has_user_supplied_slots =
+        name == labels::AWAIT_CONTAINER && remembered_ledgers::is_user_supplied(validator.config);
 
     without_empty(json!({
         "name": name,
@@ -198,6 +200,7 @@ fn await_ledger(validator: &ValidatorInput<'_>, name: &str, step: &str) -> Value
             backup.map(backup_url),
             may_restore.then(|| json!({ "name": LISTEN_ENV, "value": health_address() })),
             backup.and_then(backup_region),
+            has_user_supplied_slots.then(|| json!({ "name": remembered_ledgers::USER_SUPPLIED_ENV, "value": "true" })),
         ],
         "envFrom": [backup.and_then(backup_credentials)],
         "volumeMounts": [

@@ -132,3 +132,25 @@ fn the_environment_of_archives_stays_in_stellar_cores_image_and_the_seed_out_of_
         assert_eq!(has("volumeMounts", CONFIG_VOLUME), container["restartPolicy"].is_null());
     }
 }
+
+#[test]
+fn a_pod_is_told_if_the_user_chose_the_number_of_remembered_ledgers() {
+    use crate::core_config::remembered_ledgers::USER_SUPPLIED_ENV;
+
+    for (core_config, expected) in [
+        ("MAX_SLOTS_TO_REMEMBER=120", true),
+        ("# MAX_SLOTS_TO_REMEMBER=120", false),
+    ] {
+        let config = json!({ "quorum": { "from": "Group" }, "coreConfig": core_config });
+        let pod = pod(&json!({ "network": "Ours ; 2026", "validatorConfig": config }));
+        let mut containers = pod["initContainers"].as_array().unwrap().iter();
+        let container = containers
+            .find(|container| container["name"] == labels::AWAIT_CONTAINER)
+            .unwrap();
+        assert_eq!(
+            container["env"].to_string().contains(USER_SUPPLIED_ENV),
+            expected,
+            "{core_config}"
+        );
+    }
+}
