@@ -1,4 +1,4 @@
-//! The report from which the operator diagnoses a full volume, a failing backup, a slow start or an outdated release.
+//! The report from which the operator diagnoses a full volume, a failing backup, a slow start, a hang or an old release.
 //!
 //! The `health` sidecar serves it even while stellar-core is unresponsive. Sidecars from older releases do not serve it.
 
@@ -22,6 +22,9 @@ pub(crate) struct Diagnostics {
     pub(crate) backup: Option<Progress>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) starting: Option<StartupProgress>,
+    /// For how long a stellar-core that was voting has left every request unanswered.
+    #[serde(rename = "hungSeconds", skip_serializing_if = "Option::is_none")]
+    pub(crate) hung_seconds: Option<u64>,
 }
 
 /// What a pod is doing before its stellar-core is in sync with the network.

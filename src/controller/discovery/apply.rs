@@ -310,11 +310,13 @@ pub(crate) fn restart_patch(snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Re
         annotations[labels::VOLUME] = json!(volume_name);
     }
 
+    let mut records = json!({ labels::LAST_RESTART: json_annotation(Some(&last_restart))? });
+    if let Some(hang_restart) = plan.recovery.hang_restart(&slot.node) {
+        records[labels::HANG_RESTART] = json_annotation(Some(hang_restart))?;
+    }
+
     Ok(json!({
-        "metadata": {
-            "resourceVersion": workload.resource_version,
-            "annotations": { labels::LAST_RESTART: json_annotation(Some(&last_restart))? },
-        },
+        "metadata": { "resourceVersion": workload.resource_version, "annotations": records },
         "spec": { "template": { "metadata": { "annotations": annotations } } },
     }))
 }

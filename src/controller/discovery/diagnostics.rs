@@ -1,13 +1,17 @@
 //! Polls the `health` sidecars for their [`Diagnostics`]: free space, protocol versions, and backup and startup progress.
 //!
-//! Pods on all networks are polled, public or private. The results only affect status conditions, never restarts.
+//! Pods on all networks are polled, public or private. A reported hang can restart the pod that reports it. All other
+//! results only affect status conditions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::sidecars::{self, Poller, SidecarAddress};
+use crate::controller::model::hang::HangStage;
 use crate::controller::model::problems::{DiagnosticsByPod, DiagnosticsTarget};
+use crate::controller::observe::observed::Observed;
 use crate::ledger::diagnostics::{Capacity, Diagnostics, PATH};
+use crate::peers::NodeId;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -21,6 +25,18 @@ type Target = (String, SidecarAddress);
 pub(super) fn targets<'a>(pods: impl Iterator<Item = &'a DiagnosticsTarget>) -> Vec<Target> {
     pods.filter_map(|pod| Some((pod.pod_uid.clone(), pod.sidecar.clone()?)))
         .collect()
+}
+
+/// Polls the node's pod again if it has reported a hang, so that a stellar-core that has just recovered is not restarted.
+pub(super) async fn refresh_hang(observed: &mut Observed, node: &NodeId) {
+    if let Some(target) = &observed.roster.get(node).diagnostics_target
+        && let Some(address) = &target.sidecar
+        && let Some(Some(diagnostics)) = observed.diagnostics.get_mut(&target.pod_uid)
+        && diagnostics.hung_seconds.is_some()
+    {
+        let fresh: Option<Diagnostics> = sidecars::fetch(address, PATH).await;
+        diagnostics.hung_seconds = fresh.and_then(|fresh| fresh.hung_seconds);
+    }
 }
 
 #[derive(Default)]
@@ -68,11 +84,13 @@ fn relevant_fields<'a>((pod_uid, diagnostics): (&'a String, &Option<Diagnostics>
         protocols,
         backup,
         starting,
+        hung_seconds,
     } = diagnostics.clone().unwrap_or_default();
     let free_bytes = bytes.and_then(Capacity::percent_free);
     let free_inodes = inodes.and_then(Capacity::percent_free);
+    let hang = hung_seconds.and_then(HangStage::from_seconds);
 
-    (pod_uid, free_bytes, free_inodes, protocols, backup, starting)
+    (pod_uid, free_bytes, free_inodes, protocols, backup, starting, hang)
 }
 
 async fn poll_targets(targets: Vec<Target>, previous: &BTreeMap<String, PollState>) -> BTreeMap<String, PollState> {
@@ -100,6 +118,8 @@ async fn poll(address: SidecarAddress, mut state: PollState) -> PollState {
         // Unlike the other fields, the startup step is dropped at once: the container that reported the step has
         // probably finished it and exited.
         diagnostics.starting = None;
+        // A hang justifies a restart only while the sidecar confirms it.
+        diagnostics.hung_seconds = None;
     }
 
     state
@@ -112,10 +132,65 @@ mod tests {
     use axum::routing::get;
 
     use super::*;
+    use crate::controller::samples::snapshot;
+    use crate::crd::Network;
 
     async fn sidecar(path: &str, response: String) -> Vec<Target> {
         let server = sidecars::fake_sidecar(path, get(move || ready(response.clone()))).await;
         Vec::from([("pod".to_owned(), server)])
+    }
+
+    #[tokio::test]
+    async fn a_hang_triggers_one_cycle_per_stage_and_ends_with_the_first_missed_poll() {
+        let mut poller = DiagnosticsPoller::default();
+        let mut previous = DiagnosticsByPod::new();
+        for (response, seconds, triggers_cycle) in [
+            ("{}", None, true),
+            (r#"{"hungSeconds":59}"#, Some(59), false),
+            (r#"{"hungSeconds":60}"#, Some(60), true),
+            (r#"{"hungSeconds":299}"#, Some(299), false),
+            (r#"{"hungSeconds":300}"#, Some(300), true),
+            ("invalid", None, true),
+        ] {
+            let (current, should_replan) = poller.round(&sidecar(PATH, response.to_owned()).await, &previous).await;
+            assert_eq!(current["pod"].as_ref().unwrap().hung_seconds, seconds, "{response}");
+            assert_eq!(should_replan, triggers_cycle, "{response}");
+            previous = current;
+        }
+    }
+
+    #[tokio::test]
+    async fn the_sidecar_must_confirm_a_hang_just_before_the_restart() {
+        for (response, expected) in [(r#"{"hungSeconds":310}"#, Some(310)), ("{}", None), ("invalid", None)] {
+            let node = NodeId::new("stellar", "a");
+            let (pod_uid, address) = sidecar(PATH, response.to_owned()).await.remove(0);
+            let mut observed = Observed::from(snapshot(Vec::new()));
+            let cached = Diagnostics {
+                hung_seconds: Some(300),
+                ..Diagnostics::default()
+            };
+            observed.diagnostics.insert(pod_uid.clone(), Some(cached));
+            let target = DiagnosticsTarget {
+                node: node.clone(),
+                network: Network::parse("testnet"),
+                release_protocol: None,
+                volume_size: None,
+                stored_problems: Vec::new(),
+                pod_uid,
+                is_ready: false,
+                sidecar: Some(address),
+                termination_message: None,
+            };
+            observed.roster.get_mut(&node).diagnostics_target = Some(target.into());
+
+            refresh_hang(&mut observed, &node).await;
+
+            assert_eq!(
+                observed.diagnostics["pod"].as_ref().unwrap().hung_seconds,
+                expected,
+                "{response}"
+            );
+        }
     }
 
     #[tokio::test]

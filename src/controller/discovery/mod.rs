@@ -19,6 +19,7 @@ mod decide_tests;
 mod diagnostics;
 mod execute;
 pub mod group_metrics;
+mod hangs;
 mod horizon_rpc;
 mod identity_reports;
 mod ledger_progress;

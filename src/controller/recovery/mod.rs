@@ -21,6 +21,7 @@
 //! | `consumers` | stops Horizon and RPC nodes for a plan, and restarts them |
 //! | `split` | detects written quorum sets that would split the network |
 //! | `lagging` | restarts validators that are stuck behind the network |
+//! | `hangs` | restarts validators whose stellar-core has stopped responding |
 //! | `restarts` | adds, delays and cancels ordinary restarts |
 //! | `conditions`, `status` | build the `Ledger` condition and `status.recovery` |
 //! | `forks` | detects validators with different histories |
@@ -34,6 +35,7 @@ mod consumers;
 mod forks;
 mod genesis;
 mod group;
+pub(crate) mod hangs;
 pub(crate) mod lagging;
 mod participant;
 mod plan;
@@ -52,6 +54,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use super::model::consumer::Consumer;
+use super::model::hang::HangRestart;
 use super::model::ledger_condition::LedgerCondition;
 use super::model::options::Options;
 use super::model::roster::{Details, Roster};
@@ -92,6 +95,8 @@ pub(crate) struct Recovery {
     pub(crate) compared: BTreeSet<ListId>,
     /// The validators that need a restart to fetch a checkpoint, each with a new [volume name](StopForInspection::volume).
     pub(crate) lagging: BTreeMap<NodeId, String>,
+    /// The result of [`hangs::plan`], which runs once all other reasons to restart are known.
+    pub(crate) hangs: BTreeMap<NodeId, hangs::Hang>,
     /// The validators whose pods recovery replaces directly, without a restart slot.
     without_slot: BTreeSet<NodeId>,
     /// The followers that must not restart with their own quorum sets yet, each with a status message.
@@ -100,6 +105,13 @@ pub(crate) struct Recovery {
     keeps_voting: BTreeSet<NodeId>,
     /// When to plan again if nothing changes before then.
     pub(crate) requeue_at: Option<Timestamp>,
+}
+
+impl Recovery {
+    /// Returns the record to store with the validator's restart, if that restart is for a hang.
+    pub(crate) fn hang_restart(&self, node: &NodeId) -> Option<&HangRestart> {
+        self.hangs.get(node)?.restart.as_ref()
+    }
 }
 
 /// A start permit to deliver to a waiting pod.

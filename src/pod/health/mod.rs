@@ -14,13 +14,14 @@
 //! | `/maintenance` | the maintenance report: whether the rest of the organisation is voting |
 //! | `/introduction` | the identity report: stellar-core's network, public key and state |
 //! | `/hearing` | the quorum report: whose votes stellar-core receives |
-//! | `/checkup` | the diagnostics: startup and backup progress, free space and protocol versions |
+//! | `/checkup` | the diagnostics: startup and backup progress, hangs, free space and protocol versions |
 //! | `/metrics` | Prometheus metrics |
 
 mod arming;
 mod backup;
 mod connect;
 mod dialling;
+mod hang;
 mod identity_report;
 mod ledgers;
 pub(crate) mod metrics;
@@ -205,6 +206,7 @@ impl Health {
             () = sidecar.ledgers.monitor(&core, latest.clone()) => {}
             () = protocols::monitor(&core, latest.clone(), &diagnostics_tx) => {}
             () = starting::monitor(latest.clone(), history_metrics, &diagnostics_tx) => {}
+            () = hang::monitor(latest.clone(), &diagnostics_tx) => {}
             () = volume::monitor(self.data_dir, &diagnostics_tx) => {}
             () = backup::monitor(backup::fetch_progress, latest.clone(), &diagnostics_tx), if self.backup.is_some() => {}
             () = poll_history_metrics(&core, history_metrics_tx) => {}
@@ -328,6 +330,8 @@ struct LatestPoll {
     info: Option<Arc<Value>>,
     /// Whether stellar-core is not listening on its HTTP port at all, as opposed to being slow.
     command_port_is_closed: bool,
+    /// Whether the request timed out or broke off, although stellar-core appears to be running.
+    is_unanswered: bool,
     // The metrics in each format, rendered on first use.
     open_metrics: OnceLock<Bytes>,
     prometheus: OnceLock<Bytes>,
@@ -350,8 +354,17 @@ impl LatestPoll {
             verdict,
             info: info.map(Arc::new),
             command_port_is_closed: false,
+            is_unanswered: false,
             open_metrics: OnceLock::new(),
             prometheus: OnceLock::new(),
+        }
+    }
+
+    fn failed(verdict: Verdict, failure: &Silence) -> Self {
+        Self {
+            command_port_is_closed: matches!(failure, Silence::Gone(_)),
+            is_unanswered: matches!(failure, Silence::Unanswered(_)),
+            ..Self::new(verdict, None)
         }
     }
 
@@ -458,10 +471,7 @@ async fn poll_info(core: &StellarCore, mut judge: VotingJudge, started_at: Insta
                 }
                 LatestPoll::new(verdict, Some(&body))
             }
-            Err(failure) => LatestPoll {
-                command_port_is_closed: matches!(failure, Silence::Gone(_)),
-                ..LatestPoll::new(judge.silence(started_at.elapsed(), failure), None)
-            },
+            Err(failure) => LatestPoll::failed(judge.silence(started_at.elapsed(), failure.clone()), &failure),
         };
 
         if sender.send(poll).is_err() {

@@ -1,0 +1,263 @@
+//! Restarts a StellarNode's validator whose stellar-core hangs, or explains what the user has to do instead.
+//!
+//! A validator has no liveness probe, because the kubelet knows nothing about slots, rollouts or recoveries. Instead,
+//! the `health` sidecar reports for how long a stellar-core that was voting has not responded. That report is the only
+//! evidence of a hang: an unreachable sidecar or a halted network is not enough. The sidecar reports no hang during a
+//! start or a catch-up.
+//!
+//! The restart takes a slot and keeps the pod template. It costs no vote, so the gate allows it even if the hang has
+//! halted the network. Unlike the rest of recovery, this rule also covers public networks.
+
+use std::collections::BTreeMap;
+
+use super::Recovery;
+use super::participant::Participant;
+use crate::controller::model::hang::{HangRestart, HangStage};
+use crate::controller::model::ledger_condition::LedgerReason;
+use crate::controller::model::options::{Options, RestartMode};
+use crate::controller::model::roster::Details;
+use crate::controller::model::snapshot::{Cause, Pod, Validator};
+use crate::controller::observe::observed::Observed;
+use crate::controller::peering::groups::Group;
+use crate::controller::rollout::wait::{Need, Wait, link_hash, restartable, wait_if_manual_strategy, wait_if_paused};
+use crate::labels;
+use crate::peers::NodeId;
+
+/// Begins every message about a hang.
+pub(crate) const CAUSE: &str = "stellar-core was voting and has stopped responding";
+
+/// A validator whose stellar-core hangs.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Hang {
+    /// Tells the user the cause and the next step.
+    pub(crate) message: String,
+    /// The record to store with the restart. `None` unless the validator may restart for the hang now.
+    pub(crate) restart: Option<HangRestart>,
+}
+
+/// Finds the hung validators, and adds their restarts to `needs`.
+pub(crate) fn plan(
+    observed: &Observed,
+    options: &Options,
+    groups: &[Group<'_>],
+    recovery: &Recovery,
+    needs: &mut BTreeMap<NodeId, Vec<Need>>,
+) -> BTreeMap<NodeId, Hang> {
+    let mut hangs = BTreeMap::new();
+
+    for group in groups {
+        for validator in group.validators.iter().chain(&group.other_network) {
+            let Some((pod, stage)) = find_hung_pod(observed, validator) else {
+                continue;
+            };
+            let hung = HungValidator {
+                observed,
+                options,
+                group,
+                recovery,
+                validator,
+                details: observed.roster.get(&validator.id),
+                pod,
+                stage,
+                is_rollout_pending: is_rollout_pending(observed, group, needs),
+            };
+
+            let wait = hung.find_wait();
+            hangs.insert(validator.id.clone(), hung.to_hang(wait.as_ref()));
+            hung.add_need(wait, needs.entry(validator.id.clone()).or_default());
+        }
+    }
+
+    hangs
+}
+
+fn find_hung_pod<'a>(observed: &Observed, validator: &'a Validator) -> Option<(&'a Pod, HangStage)> {
+    if validator.is_voting() || !validator.is_wanted() || observed.roster.is_user_managed(validator) {
+        return None;
+    }
+    // A pod on a lost machine cannot be replaced, so its restart would only occupy the slot.
+    if observed.lost_machines.problems.contains_key(&validator.id) {
+        return None;
+    }
+
+    let (_, pod) = restartable(validator)?;
+    let diagnostics = observed.diagnostics.get(&pod.uid)?.as_ref()?;
+    Some((pod, HangStage::from_seconds(diagnostics.hung_seconds?)?))
+}
+
+/// Returns `true` if a validator in the group is waiting for a changed template, or still holds its slot for one.
+fn is_rollout_pending(observed: &Observed, group: &Group<'_>, needs: &BTreeMap<NodeId, Vec<Need>>) -> bool {
+    let validators = group.validators.iter().chain(&group.remote_members);
+    let mut group_needs = validators.filter_map(|validator| needs.get(&validator.id)).flatten();
+    let mut slots = observed.snapshot.slots.values().flat_map(|lease| &lease.slots);
+
+    group_needs.any(|need| need.cause == Cause::SpecChanged)
+        || slots.any(|slot| slot.cause == Cause::SpecChanged && group.includes(&slot.group))
+}
+
+struct HungValidator<'a> {
+    observed: &'a Observed,
+    options: &'a Options,
+    group: &'a Group<'a>,
+    recovery: &'a Recovery,
+    validator: &'a Validator,
+    details: &'a Details,
+    pod: &'a Pod,
+    stage: HangStage,
+    is_rollout_pending: bool,
+}
+
+impl HungValidator<'_> {
+    /// Returns the first reason not to restart now. Dangers to the ledger come first, because the later messages
+    /// suggest deleting the pod without a warning.
+    fn find_wait(&self) -> Option<Wait> {
+        self.wait_if_forked()
+            .or_else(|| self.wait_if_ephemeral())
+            .or_else(|| self.wait_for_recovery())
+            .or_else(|| self.wait_for_rollout())
+            .or_else(|| self.wait_if_never_restarted())
+            .or_else(|| wait_if_paused(&self.observed.snapshot, self.validator))
+            .or_else(|| self.wait_for_backoff())
+            .or_else(|| self.wait_for_approval())
+            .or_else(|| self.wait_for_confirmation())
+    }
+
+    fn wait_if_forked(&self) -> Option<Wait> {
+        let forked = self.find_in_group(|other| {
+            let condition = self.recovery.conditions.get(&other.id);
+            condition.is_some_and(|condition| condition.reason == LedgerReason::Forked)
+        })?;
+
+        let message =
+            format!("the network has forked, so no validator is restarted: see the Ledger condition of {forked}");
+        Some(Wait::ForPerson(message.into()))
+    }
+
+    fn wait_if_ephemeral(&self) -> Option<Wait> {
+        self.details.volume.is_ephemeral.then(|| {
+            self.wait_for_deletion(
+                "a restart would delete this validator's ledger (storage.mode: EmptyDir), so first check that other \
+                 validators have that ledger",
+            )
+        })
+    }
+
+    fn wait_for_recovery(&self) -> Option<Wait> {
+        let recovering = self.find_in_group(|other| {
+            let member = Participant::new(other, &self.observed.roster);
+            self.recovery.without_slot.contains(&other.id) || member.is_follower()
+        })?;
+
+        let message = self.with_delete_command(&format!(
+            "the operator does not interrupt a recovery: see the Ledger condition of {recovering}"
+        ));
+        Some(Wait::For(message.into()))
+    }
+
+    /// A new pod would vote for a while, and so let a version that hangs reach the next validator (rule R18).
+    fn wait_for_rollout(&self) -> Option<Wait> {
+        self.is_rollout_pending.then(|| {
+            self.wait_for_deletion(
+                "a change is being rolled out in the group, and a restart could make a bad change look healthy and \
+                 let it spread. If this validator already has the change, revert or fix it",
+            )
+        })
+    }
+
+    fn wait_if_never_restarted(&self) -> Option<Wait> {
+        if self.options.restart == RestartMode::Never {
+            return Some(self.wait_for_deletion("the operator runs with --restart never"));
+        }
+        if self.group.member(self.validator).is_none() {
+            return Some(self.wait_for_deletion("the operator restarts only the members of a peer list"));
+        }
+
+        let manual_strategy = wait_if_manual_strategy(self.validator)?;
+        Some(self.wait_for_deletion(manual_strategy.reason()))
+    }
+
+    fn wait_for_backoff(&self) -> Option<Wait> {
+        let last_restart = self.details.hang_restart.as_ref()?;
+        let end = last_restart.backoff_end(&self.pod.uid, self.observed.snapshot.now)?;
+
+        let message = self.with_delete_command(&format!(
+            "this has happened before, so the next restart waits until {end:.0}. Check stellar-core's log, memory and \
+             volume for the cause"
+        ));
+        Some(Wait::Until(end, message.into()))
+    }
+
+    fn wait_for_approval(&self) -> Option<Wait> {
+        let hash = link_hash(self.validator);
+        if self.options.restart != RestartMode::Manual || self.validator.approved.as_ref() == Some(&hash) {
+            return None;
+        }
+
+        let NodeId { namespace, name } = &self.validator.id;
+        let message = format!(
+            "to approve a restart, run: kubectl annotate stellarnode {name} --namespace {namespace} --overwrite \
+             {annotation}={hash}",
+            annotation = labels::APPROVE_RESTART
+        );
+        Some(Wait::ForPerson(message.into()))
+    }
+
+    fn wait_for_confirmation(&self) -> Option<Wait> {
+        let message = "the operator restarts the validator after five minutes without a response";
+        (self.stage == HangStage::Suspected).then(|| Wait::For(message.into()))
+    }
+
+    fn find_in_group(&self, predicate: impl Fn(&Validator) -> bool) -> Option<&NodeId> {
+        let mut validators = self.group.validators.iter().chain(&self.group.remote_members);
+        validators.find(|other| predicate(other)).map(|other| &other.id)
+    }
+
+    fn wait_for_deletion(&self, reason: &str) -> Wait {
+        Wait::ForPerson(self.with_delete_command(reason).into())
+    }
+
+    fn with_delete_command(&self, reason: &str) -> String {
+        format!(
+            "{reason}. To restart the validator anyway, run: kubectl delete pod {} --namespace {}",
+            self.pod.name, self.validator.id.namespace
+        )
+    }
+
+    fn to_hang(&self, wait: Option<&Wait>) -> Hang {
+        let next_step = wait.map_or(
+            "the operator restarts the validator in the next free slot",
+            Wait::reason,
+        );
+        let last_restart = self.details.hang_restart.as_deref();
+
+        Hang {
+            message: format!("{CAUSE}; {next_step}"),
+            restart: wait
+                .is_none()
+                .then(|| HangRestart::next(last_restart, &self.pod.uid, self.observed.snapshot.now)),
+        }
+    }
+
+    fn add_need(&self, wait: Option<Wait>, pending: &mut Vec<Need>) {
+        // A restart for peers would hide a bad version just as well. A new template may be the fix, and goes first.
+        if self.is_rollout_pending {
+            pending.retain(|need| need.cause == Cause::SpecChanged);
+        }
+        let position = pending
+            .iter()
+            .take_while(|need| need.cause == Cause::SpecChanged)
+            .count();
+
+        let need = Need {
+            // This cause covers all restarts that reconnect a validator to its network.
+            cause: Cause::NotLinked,
+            hash: link_hash(self.validator),
+            wait,
+        };
+        pending.insert(position, need);
+    }
+}
+
+#[cfg(test)]
+#[path = "hangs_tests.rs"]
+mod tests;
