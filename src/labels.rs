@@ -117,6 +117,8 @@ pub const LOADED_PEERS: &str = "stellar.org/loaded-peers";
 /// Annotation of a StatefulSet (metadata): when the validator last restarted to reload the peer list, and for which set
 /// of peers, see `LastRestart`.
 pub const LAST_RESTART: &str = "stellar.org/last-restart";
+/// Annotation of a StatefulSet (metadata): the validator's last restart for a hang, see `HangRestart`.
+pub(crate) const HANG_RESTART: &str = "stellar.org/hang-restart";
 /// Annotation of a StatefulSet (metadata): the time of a restart slot that was released unused, see `Step::GiveBack`.
 pub const SLOT_GIVEN_BACK: &str = "stellar.org/turn-given-back";
 /// Annotation of a StellarNode or a user-managed StatefulSet: approves the pending change with this hash. That can be a
@@ -216,6 +218,7 @@ pub(crate) fn is_operator_annotation(name: &str) -> bool {
             RESTART_ANYWAY,
             SPEC_HASH_WITHOUT_QUORUM,
             VETO,
+            HANG_RESTART,
             ROLLOUT,
             PUBLIC_KEY,
             ADDED,

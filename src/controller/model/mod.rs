@@ -8,7 +8,7 @@
 //! | The operator's settings | [`options`], [`scope`], [`published_settings`] |
 //! | Kinds of nodes | `node` (a StellarNode), `user_managed`, `consumer` and `upstream` (Horizon and RPC) |
 //! | State kept in annotations | [`records`] (StatefulSets), `volumes` (PVCs), `rollout` (Leases) |
-//! | Restarts and evictions | [`template`], `budget`, `organisation`, `quorum_report` |
+//! | Restarts and evictions | [`template`], `budget`, `hang`, `organisation`, `quorum_report` |
 //! | Generated quorum sets | [`quorum`] |
 //! | Recovery of a private network | `starts`, `ledger_condition`, `plan_text` |
 //! | Network upgrades | `upgrade_votes` |
@@ -18,6 +18,7 @@
 pub(crate) mod budget;
 pub mod conditions;
 pub(crate) mod consumer;
+pub(crate) mod hang;
 pub(crate) mod ledger_condition;
 pub(crate) mod node;
 pub mod options;

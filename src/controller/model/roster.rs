@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use ahash::AHashMap;
 
+use super::hang::HangRestart;
 use super::ledger_condition::LedgerCondition;
 use super::organisation::{MaintenancePoll, OrgMembership};
 use super::problems::DiagnosticsTarget;
@@ -62,6 +63,8 @@ pub(crate) struct Details {
     pub(crate) veto: Option<Arc<Veto>>,
     /// Set if the pod template of a StellarNode was built from an older spec.
     pub(crate) pending_update: Option<Arc<PendingUpdate>>,
+    /// The last restart for a hang, as recorded on the StatefulSet.
+    pub(crate) hang_restart: Option<Arc<HangRestart>>,
     pub(crate) polled: PollResults,
 }
 

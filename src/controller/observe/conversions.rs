@@ -154,6 +154,7 @@ impl Converted {
 
         let mut details = details::for_validator(node, &validator.network, cached, pod);
         details.pending_update = stateful_set.and_then(|set| details::pending_update(full_node, &spec_hash, set));
+        details.hang_restart = stateful_set.and_then(details::hang_restart);
         votes::mark_outdated_if_unable_to_vote(&mut validator, &details.upgrades, stateful_set);
 
         Some(Self {

@@ -10,6 +10,7 @@ use kube::ResourceExt as _;
 use super::cached_node::CachedNode;
 use super::convert::json_annotation;
 use super::{organisations, problems, starts, votes};
+use crate::controller::model::hang::HangRestart;
 use crate::controller::model::ledger_condition::LedgerCondition;
 use crate::controller::model::node::Node;
 use crate::controller::model::quorum_report::Veto;
@@ -22,7 +23,7 @@ use crate::kubernetes::stored::built_from;
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 
-/// Returns the validator's details, except for `pending_update` and `polled`, which are filled in later.
+/// Returns the validator's details, except for `pending_update`, `hang_restart` and `polled`, which are filled in later.
 ///
 /// `cached` supplies the fields that `StellarNode` lacks. It is `None` for a node that came through the public API.
 pub(super) fn for_validator(
@@ -43,6 +44,7 @@ pub(super) fn for_validator(
         restart_anyway: node.annotations().get(labels::RESTART_ANYWAY).cloned(),
         veto: veto(pod),
         pending_update: None,
+        hang_restart: None,
         polled: PollResults::default(),
     }
 }
@@ -65,6 +67,10 @@ fn volume_state(node: &StellarNode, cached: Option<&CachedNode>, pod: Option<&Po
 /// Returns the *veto* in the pod's annotations: the leader's record that a quorum report blocks the pod's restart.
 pub(super) fn veto(pod: Option<&Pod>) -> Option<Arc<Veto>> {
     json_annotation(pod?.annotations(), labels::VETO).map(Arc::new)
+}
+
+pub(super) fn hang_restart(stored: &StatefulSet) -> Option<Arc<HangRestart>> {
+    json_annotation(stored.annotations(), labels::HANG_RESTART).map(Arc::new)
 }
 
 /// Describes the update that the StatefulSet still needs, or returns `None` if it was built from the current spec.
