@@ -1,4 +1,4 @@
-//! The `MachineReachable`, `StorageHealthy`, `ProtocolSupported` and `BackupCurrent` conditions, and their inputs.
+//! The conditions for problems with a node's machine, process, volume, release or backup, and their inputs.
 //!
 //! Each condition is `False` while there is a problem, and absent otherwise. They only inform the user, so a false
 //! report from a pod cannot cause a restart.
@@ -17,12 +17,13 @@ use crate::peers::NodeId;
 use crate::util::text::{plain, truncate};
 
 pub(crate) const MACHINE: &str = "MachineReachable";
+pub(crate) const CORE: &str = "CoreResponsive";
 pub(crate) const STORAGE: &str = "StorageHealthy";
 pub(crate) const PROTOCOL: &str = "ProtocolSupported";
 pub(crate) const BACKUP: &str = "BackupCurrent";
 
 /// The types of the conditions.
-pub(crate) const CONDITIONS: [&str; 4] = [MACHINE, STORAGE, PROTOCOL, BACKUP];
+pub(crate) const CONDITIONS: [&str; 5] = [MACHINE, STORAGE, PROTOCOL, CORE, BACKUP];
 
 /// Messages are truncated because they may be read back from a status, which tenants can write.
 const MAX_MESSAGE_LENGTH: usize = 700;
@@ -37,6 +38,7 @@ pub(crate) enum ProblemReason {
     DataCorrupt,
     ReleaseTooOld,
     PeersAreNewer,
+    CoreHung,
     BackupStale,
     ForeignBackup,
     BackupMisconfigured,
@@ -53,6 +55,7 @@ impl ProblemReason {
             Self::MachineUnreachable => MACHINE,
             Self::BytesLow | Self::InodesLow | Self::VolumeFull | Self::DataCorrupt => STORAGE,
             Self::ReleaseTooOld | Self::PeersAreNewer => PROTOCOL,
+            Self::CoreHung => CORE,
             Self::BackupStale | Self::ForeignBackup | Self::BackupMisconfigured | Self::BackupDamaged => BACKUP,
         }
     }
@@ -71,6 +74,7 @@ impl ProblemReason {
             Self::DataCorrupt => Some("the node's data is corrupt"),
             Self::ReleaseTooOld => Some("the node's release is too old"),
             Self::PeersAreNewer => Some("the node's release is probably too old"),
+            Self::CoreHung => Some("stellar-core has stopped responding"),
         }
     }
 

@@ -29,6 +29,7 @@ fn documented_reasons_equal_those_of_the_code() {
         ("Stalled", "Ledger"),
         ("Stalled", "Upgraded"),
         ("Stalled", "MachineReachable"),
+        ("Stalled", "CoreResponsive"),
         ("Stalled", "StorageHealthy"),
         ("Stalled", "ProtocolSupported"),
         ("Stalled", "BackupCurrent"),
