@@ -159,6 +159,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     }
     horizon_rpc::report(consumer_pods, &mut plan);
     plan.problems = problems::find(observed.nodes_to_diagnose(), diagnostics);
+    super::hangs::report(&mut plan);
     machines::report(lost_machines, &mut plan);
     voting::explain(
         &plan.problems,
@@ -237,8 +238,9 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
         volumes,
         options,
     };
-    let recovery = recovery::plan(input, &groups);
+    let mut recovery = recovery::plan(input, &groups);
     restarts::adjust(input, &groups, &recovery, &mut needs);
+    recovery.hangs = recovery::hangs::plan(observed, options, &groups, &recovery, &mut needs);
     // A validator that has left the quorum set is about to stop, so restarting it would be pointless.
     needs.retain(|node, _| !departing.has_left_the_set(node));
 

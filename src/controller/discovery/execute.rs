@@ -21,7 +21,7 @@ use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, lists_with_outdat
 use super::order::{self, Write, run_concurrently};
 use super::probing::ProbeResults;
 use super::write_failures::{self, FailureKind, Subject, lines};
-use super::{apply, identity_reports, maintenance, quorum_reports};
+use super::{apply, diagnostics, identity_reports, maintenance, quorum_reports};
 use crate::controller::ControllerConfig;
 use crate::controller::apply::{ApplyError, StatusPatcher, recorder};
 use crate::controller::model::options::Spacing;
@@ -32,7 +32,7 @@ use crate::controller::observe::caches::Caches;
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::peering::groups;
-use crate::controller::recovery::lagging;
+use crate::controller::recovery::{hangs, lagging};
 use crate::controller::rollout::plan::{PlannedSlots, Step, VetoWrite};
 use crate::controller::status::events::{EventReason, Events, Reporting};
 use crate::controller::user_managed::{UserManagedWrite, restart_status};
@@ -375,6 +375,8 @@ impl Execution<'_> {
         fresh.quorum_reports = Some(quorum_reports.into());
         self.executor.probe_results.mark_reachable_pods(&mut fresh.snapshot);
 
+        diagnostics::refresh_hang(&mut fresh, &slot.node).await;
+
         // User-managed nodes must still be in the state that was recorded for them.
         if !identity_reports::confirm_recorded_statuses(&fresh, slot, &namespaces).await {
             return Err(ApplyError::Outdated);
@@ -434,6 +436,9 @@ impl Execution<'_> {
                     action: "DeletePod",
                     message,
                 });
+            }
+            Step::Restart(slot) if self.plan.recovery.hang_restart(&slot.node).is_some() => {
+                ("RestartForHang", format!("{}: restarting the validator", hangs::CAUSE))
             }
             Step::Restart(slot) if self.plan.recovery.lagging.contains_key(&slot.node) => (
                 "RestartForCheckpoint",

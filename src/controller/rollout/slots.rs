@@ -27,8 +27,8 @@ use super::needs::{Need, Wait};
 use super::observers::VoteStatus;
 use super::plan::{PlannedSlots, RolloutPlan, SlotPlan, Step};
 use super::progress::{
-    awaits_manual_restart, deadline, is_done, is_triggered, mark_as_voting, recently_returned_slot, recently_served,
-    serves_without_voting,
+    awaits_manual_restart, deadline, is_done, is_replaced, is_triggered, mark_as_voting, recently_returned_slot,
+    recently_served, serves_without_voting,
 };
 use super::record;
 use crate::controller::model::options::Options;
@@ -271,7 +271,9 @@ impl<'a> Planner<'a, '_> {
         {
             return Some(self.renewed(slot, validator, need));
         }
-        if serves_without_voting(slot, validator)
+        // The peer port need not be open, because a hung stellar-core eventually stops accepting connections.
+        if voting_since.is_none()
+            && pod.is_some_and(|pod| is_replaced(slot, workload, pod))
             && let Some(need) = self.ready_need(validator, Cause::NotLinked)
         {
             return Some(self.renewed(slot, validator, need));
