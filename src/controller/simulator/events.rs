@@ -99,8 +99,10 @@ pub(super) enum Event {
     /// A drain tries to evict the last pod. If refused, it retries just as the operator stops another pod.
     Evict,
     LoseLastMachine,
-    /// The last validator hangs, and its pod stays.
+    /// The last validator stops voting, and a new pod does not help.
     LastHangs,
+    /// The stellar-core of the first voting StellarNode stops responding until its pod is replaced.
+    Freeze,
     /// The last validator falls behind, but at first still reports that it is voting.
     LastLags,
     /// A validator outside the cluster stops.
@@ -114,11 +116,11 @@ pub(super) enum Event {
 
 impl Event {
     #[rustfmt::skip]
-    pub(super) const ALL: [Self; 23] = [
+    pub(super) const ALL: [Self; 24] = [
         Self::Upgrade(Version::Good(0)), Self::Upgrade(Version::Good(2)), Self::Upgrade(Version::Mute), Self::Upgrade(Version::Slow),
         Self::Upgrade(Version::FailsLate), Self::Upgrade(Version::OtherKey), Self::Upgrade(Version::Watcher(0)),
         Self::Stop, Self::StopLast, Self::Delete, Self::BringBack, Self::AddValidator, Self::Recreate, Self::RemoveLabel, Self::AddLabel,
-        Self::Evict, Self::LoseLastMachine, Self::LastHangs, Self::LastLags, Self::OutsiderStops,
+        Self::Evict, Self::LoseLastMachine, Self::LastHangs, Self::LastLags, Self::OutsiderStops, Self::Freeze,
         Self::NewLeader, Self::EarlierRelease, Self::BlockSidecars,
     ];
 
@@ -167,6 +169,7 @@ impl Event {
             Self::RemoveLabel => is_user_managed && first.joins,
             Self::AddLabel => is_user_managed && !first.joins,
             Self::Evict | Self::LoseLastMachine | Self::LastHangs | Self::LastLags => is_last_healthy,
+            Self::Freeze => world.first_voting_stellar_node().is_some(),
             Self::OutsiderStops => world.consensus.outside.intersection(Keys::outside(1)).count() > 0,
             Self::EarlierRelease => are_all_active && world.processes.values().all(|process| !process.has_old_sidecar),
             Self::BlockSidecars => !world.consensus.is_port_blocked,
@@ -204,12 +207,20 @@ impl World {
                 self.delete(&self.pod(last));
             }
             Event::LastHangs => self.host(last).broken = true,
+            Event::Freeze => self.freeze(self.first_voting_stellar_node().unwrap()),
             Event::LastLags => self.host(last).lags_since = Some(self.now),
             Event::OutsiderStops => self.consensus.outside = self.consensus.outside.without(Keys::outside(1)),
             Event::NewLeader => self.lose_leader(FAILOVER_SECONDS),
             Event::EarlierRelease => self.simulate_older_operator(),
             Event::BlockSidecars => self.consensus.is_port_blocked = true,
         }
+    }
+
+    fn first_voting_stellar_node(&self) -> Option<usize> {
+        self.releases.iter().position(|values| {
+            let process = self.processes.get(&values.pod(0));
+            process.is_some_and(|process| process.is_stellar_node && process.votes())
+        })
     }
 
     /// Removes the quorum reports and annotations that older operators lack, then starts a new leader without delay.
@@ -256,6 +267,10 @@ impl World {
             host.broken = false;
             host.no_machine = false;
             host.lags_since = None;
+        }
+        // A reported hang stays, because the operator or a suggested command has to end it.
+        for process in self.processes.values_mut().filter(|process| process.has_old_sidecar) {
+            process.hung_since = None;
         }
 
         self.upgrade_all(|values| {

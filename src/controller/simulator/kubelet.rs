@@ -112,6 +112,8 @@ pub(super) struct Process {
     pub(super) serves: bool,
     /// Whether stellar-core would close ledgers if it had a quorum.
     pub(super) is_healthy: bool,
+    /// When stellar-core stopped responding, if it hangs.
+    pub(super) hung_since: Option<Millis>,
     /// Whether the pod's votes arrive too late to count.
     is_late: bool,
     /// Whether stellar-core is closing ledgers.
@@ -153,6 +155,7 @@ impl Process {
             started: None,
             serves: false,
             is_healthy: false,
+            hung_since: None,
             is_late: false,
             follows: false,
             in_sync_until: None,
@@ -289,6 +292,8 @@ impl World {
             process.serves = age >= SERVE_DELAY && process.ends_at.is_none() && now >= host.unready_until;
             let is_behind = host.lags_since.is_some_and(|since| now - since >= LAG_DETECTION_DELAY);
             process.is_healthy = process.serves && age >= self.timing.boot && works && !host.broken && !is_behind;
+            process.is_healthy &= process.hung_since.is_none();
+            process.serves &= !process.has_full_backlog(now);
             process.is_late = process.program.version == Version::Slow || host.lags_since.is_some();
         }
     }

@@ -12,6 +12,7 @@
 //! | `kubernetes` | simulates the StatefulSet controller, the garbage collector and evictions |
 //! | `kubelet` | simulates the lifecycle of a pod |
 //! | `consensus` | simulates stellar-core and its sidecar, with a quorum model independent of the operator's |
+//! | `hangs` | simulates a stellar-core that stops responding |
 //! | `operator`, `reconciler` | run peer discovery and the StellarNode controller, and apply their writes |
 //! | `rules` | checks the invariants against the true state whenever a pod is stopped |
 //! | `plan_checks` | checks each plan, and the final state of a test |
@@ -28,6 +29,8 @@ mod disabled_checks;
 mod events;
 mod gate_tests;
 mod groups;
+mod hang_tests;
+mod hangs;
 mod history_tests;
 mod kubelet;
 mod kubernetes;

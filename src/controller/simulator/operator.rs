@@ -23,6 +23,7 @@ use crate::controller::discovery::apply;
 use crate::controller::discovery::decide::{ListWrite, Plan, make_plan};
 use crate::controller::discovery::order::{self, Write};
 use crate::controller::model::conditions::{ConditionType, PeersReady};
+use crate::controller::model::hang::HangStage;
 use crate::controller::model::options::Options;
 use crate::controller::model::quorum_report::{QuorumReports, TrackedQuorumReport};
 use crate::controller::model::snapshot::{ListId, Slot, Snapshot, Validator};
@@ -78,6 +79,7 @@ struct Triggers {
     /// A counter that changes whenever an organisation's restart window, a range of ledgers, may open or close. `None`
     /// unless a restart is waiting for its window.
     window_phase: Option<u32>,
+    hangs: Vec<Option<HangStage>>,
 }
 
 /// The state of the operator's leader.
@@ -181,8 +183,11 @@ impl Operator {
             Some(hold) => hold.check == WINDOW_CHECK || matches!(hold.wait, Wait::Until(..)),
             None => self.plan.slots.values().any(|slots| slots.wake.is_some()),
         });
+        // The cycle that ends a long wait grants a slot, which is not in `self.slots` yet.
+        let writes_slots = self.plan.slots.values().any(|slots| slots.write.is_some());
 
         has_timed_wait
+            || writes_slots
             || self
                 .slots
                 .iter()
@@ -237,6 +242,7 @@ impl World {
                 .values()
                 .map(|process| (self.sidecar_state(process), self.missed_by(process)))
                 .collect(),
+            hangs: self.hang_stages(),
             window_phase: awaits_window.then(|| self.ledger() / window::OPEN_LEDGERS),
         }
     }
@@ -285,6 +291,7 @@ impl World {
             }
         }
 
+        observed.diagnostics = self.hang_diagnostics().into();
         observed.record_responses(&live, &maintenance_reports, &identity_reports);
     }
 

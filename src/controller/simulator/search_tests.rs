@@ -144,6 +144,13 @@ fn a_validator_with_a_new_seed_lags() {
 }
 
 #[test]
+fn a_validator_freezes_during_a_rollout() {
+    let rollouts = [Layout::Generated, Layout::Three, Layout::Mixed, Layout::Organisation]
+        .map(|layout| [(layout, Good(1)), (layout, Crashing)]);
+    assert_sound(rollouts.as_flattened(), &[Event::Freeze], &[Short, Short]);
+}
+
+#[test]
 fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
     let cases: [(&[&str], _, _, _); 10] = [
         (

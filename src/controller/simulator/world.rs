@@ -258,7 +258,7 @@ impl World {
     pub(super) fn settle(&mut self) {
         let start = self.now;
         self.changed = start;
-        while self.now - self.changed < 60_000 || self.operator.waits_for_time {
+        while self.now - self.changed < 60_000 || self.operator.waits_for_time || self.has_unconfirmed_hang() {
             self.step(Millis::MAX);
             assert!(
                 self.now - start < 3_600_000,
