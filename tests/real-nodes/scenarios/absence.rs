@@ -43,10 +43,18 @@ async fn a_validator_returns_from_any_absence() {
     for (ledgers, end) in only.map_or(absences.to_vec(), |ledgers| vec![(ledgers, "-KILL")]) {
         let left = reaches(&network, "validator-4", 10).await;
         let earlier = restarts();
+        // The operator would otherwise end a long absence early, as a hang.
+        network.kubectl("annotate stellarnode validator-4 stellar.org/pause-restarts=true");
         signal("validator-4", "-STOP");
         let back = reaches(&network, "validator-1", left + ledgers).await;
         signal("validator-4", end);
         let began = Instant::now();
+        wait_for("the hang to end", LONG, async || {
+            let reasons = network.kubectl("get stellarnode validator-4 -o jsonpath={.status.conditions[*].reason}");
+            (!reasons.contains("CoreHung")).then_some(())
+        })
+        .await;
+        network.kubectl("annotate stellarnode validator-4 stellar.org/pause-restarts-");
         reaches(&network, "validator-4", back).await;
         network.until_all_vote().await;
         println!(
