@@ -160,6 +160,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     }
     horizon_rpc::report(observed, &mut plan);
     plan.problems = problems::find(observed.nodes_to_diagnose(), diagnostics);
+    super::hangs::report(&mut plan);
     machines::report(lost_machines, &mut plan);
     wipes::advise(observed, &mut plan);
     causes::report(observed, &quorum_blockers, &startup_messages, &mut plan);
@@ -233,7 +234,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
         volumes,
         options,
     };
-    let recovery = recovery::plan(input, &groups);
+    let mut recovery = recovery::plan(input, &groups);
     let generator = Generator::new(snapshot, roster, volumes, &departing, &recovery.compared, options);
     let quorum_sets: Vec<_> = groups.iter().map(|group| generator.generate(group)).collect();
 
@@ -243,6 +244,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
         }
     }
     restarts::adjust(input, &groups, &recovery, &mut needs);
+    recovery.hangs = recovery::hangs::plan(observed, options, &groups, &recovery, &mut needs);
     // A validator that has left the quorum set is about to stop, so restarting it would be pointless.
     needs.retain(|node, _| !departing.has_left_the_set(node));
 

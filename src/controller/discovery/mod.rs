@@ -20,6 +20,7 @@ mod decide_tests;
 mod diagnostics;
 mod execute;
 pub mod group_metrics;
+mod hangs;
 mod holder_ledgers;
 mod horizon_rpc;
 mod identity_reports;

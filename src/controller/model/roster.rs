@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use ahash::AHashMap;
 
+use super::hang::HangRestart;
 use super::ledger_condition::LedgerCondition;
 use super::organisation::{MaintenancePoll, OrgMembership};
 use super::problems::DiagnosticsTarget;
@@ -66,6 +67,8 @@ pub(crate) struct Details {
     pub(crate) software_hash: Option<Arc<str>>,
     /// The `homeDomain` in a StellarNode's spec.
     pub(crate) home_domain: Option<Arc<str>>,
+    /// The last restart for a hang, as recorded on the StatefulSet.
+    pub(crate) hang_restart: Option<Arc<HangRestart>>,
     pub(crate) polled: PollResults,
 }
 
