@@ -1,6 +1,7 @@
 //! Renders the CRD's schema as the Markdown page `docs/api.md`, with a table for each object and a row for each field.
 //!
-//! Objects that have the same fields, such as the three probes, share a table.
+//! Objects that have the same fields share a table. Kubernetes' own types get a link instead, because their tables
+//! would bury the fields that are specific to Stellar.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
@@ -11,10 +12,13 @@ use crate::crd::schema;
 /// Bounds of this size or more come from the integer type, and are not worth documenting.
 const INT32_LIMIT: f64 = i32::MAX as f64;
 
+/// Documents Kubernetes' core types, at an address that does not depend on a Kubernetes release.
+const KUBERNETES_REFERENCE: &str = "https://pkg.go.dev/k8s.io/api/core/v1";
+
 const INTRODUCTION: &str = "# StellarNode
 
 Generated from the CustomResourceDefinition: every field of a StellarNode. Only those marked as required must be
-written.
+written. [Configure a validator](configure-validator.md) has an example.
 
 Editors with the YAML language server complete and check a manifest that begins with this line. `stellar-operator crd
 --output json-schema` prints the file, and it is part of each release.
@@ -72,7 +76,24 @@ fn collect_sections<'a>(path: String, schema: &'a JSONSchemaProps, sections: &mu
         schema,
     });
     for (name, field) in fields {
-        collect_sections(format!("{path}.{name}"), field, sections);
+        if kubernetes_type(name).is_none() {
+            collect_sections(format!("{path}.{name}"), field, sections);
+        }
+    }
+}
+
+/// Returns the Kubernetes type of a field, or of its items. A CRD's schema does not record type names.
+fn kubernetes_type(field_name: &str) -> Option<&'static str> {
+    match field_name {
+        "affinity" => Some("Affinity"),
+        "csi" => Some("CSIVolumeSource"),
+        "env" => Some("EnvVar"),
+        "imagePullSecrets" => Some("LocalObjectReference"),
+        "liveness" | "readiness" | "startup" => Some("Probe"),
+        "resources" | "helperResources" => Some("ResourceRequirements"),
+        "tolerations" => Some("Toleration"),
+        "topologySpreadConstraints" => Some("TopologySpreadConstraint"),
+        _ => None,
     }
 }
 
@@ -112,7 +133,7 @@ impl Section<'_> {
             let description = field.description.as_deref().unwrap_or_default();
             text += &format!(
                 "| `{name}` | {} | {default} | {} |\n",
-                describe_type(field, "", sections),
+                describe_type(name, field, "", sections),
                 table_cell(description)
             );
         }
@@ -129,7 +150,13 @@ impl Section<'_> {
 }
 
 /// Describes a field's type and limits. `plural` is appended to the type name: `"s"` gives "list of strings".
-fn describe_type(schema: &JSONSchemaProps, plural: &str, sections: &[Section<'_>]) -> String {
+fn describe_type(field_name: &str, schema: &JSONSchemaProps, plural: &str, sections: &[Section<'_>]) -> String {
+    if let Some(type_name) = kubernetes_type(field_name)
+        && schema.type_.as_deref() == Some("object")
+    {
+        return format!("[{type_name}{plural}]({KUBERNETES_REFERENCE}#{type_name})");
+    }
+
     let name = match schema.type_.as_deref() {
         _ if schema.x_kubernetes_int_or_string == Some(true) => format!("integer{plural} or string{plural}"),
         _ if schema.enum_.is_some() => {
@@ -140,7 +167,9 @@ fn describe_type(schema: &JSONSchemaProps, plural: &str, sections: &[Section<'_>
                 .join(" or ")
         }
         Some("array") => match &schema.items {
-            Some(JSONSchemaPropsOrArray::Schema(item)) => format!("list of {}", describe_type(item, "s", sections)),
+            Some(JSONSchemaPropsOrArray::Schema(item)) => {
+                format!("list of {}", describe_type(field_name, item, "s", sections))
+            }
             _ => "list".to_owned(),
         },
         Some("object") => match (&schema.properties, &schema.additional_properties) {
@@ -152,7 +181,7 @@ fn describe_type(schema: &JSONSchemaProps, plural: &str, sections: &[Section<'_>
                 format!("[object{plural}](#{link})")
             }
             (None, Some(JSONSchemaPropsOrBool::Schema(value))) => {
-                format!("map of {}", describe_type(value, "s", sections))
+                format!("map of {}", describe_type(field_name, value, "s", sections))
             }
             _ => format!("object{plural}"),
         },
@@ -204,4 +233,20 @@ fn rule_messages(schema: &JSONSchemaProps) -> impl Iterator<Item = String> {
 fn table_cell(text: &str) -> String {
     let first = text.split("\n\n").next().unwrap_or_default();
     first.replace('\n', " ").replace('|', "\\|")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kubernetes_types_get_a_link_instead_of_a_table() {
+        let page = page();
+
+        assert!(page.contains(&format!("| `env` | list of [EnvVars]({KUBERNETES_REFERENCE}#EnvVar) |")));
+        assert!(page.contains(&format!("| `startup` | [Probe]({KUBERNETES_REFERENCE}#Probe) |")));
+        assert!(!page.contains("## spec.env"));
+        assert!(page.contains("\n## spec.validatorConfig.database.secretKeyRef\n"));
+        assert!(!page.contains("](#)"), "an object has neither a table nor a link");
+    }
 }
