@@ -372,6 +372,38 @@ mod tests {
         }
     }
 
+    fn help(arguments: &str) -> String {
+        let words = ["stellar-operator"].into_iter().chain(arguments.split(' '));
+        Cli::read(words.map(OsString::from)).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn the_flags_of_run_are_grouped_by_subject() {
+        let command = Cli::command();
+        let run = command.find_subcommand("run").unwrap();
+
+        for (name, heading) in [
+            ("operator-image", None),
+            ("rollout-spacing", Some("Discovery and restarts")),
+            ("webhook-listen", Some("Webhook, certificates and probes")),
+            ("lease-duration", Some("Replicas")),
+        ] {
+            let flag = run.get_arguments().find(|flag| flag.get_long() == Some(name)).unwrap();
+            assert_eq!(flag.get_help_heading(), heading, "--{name}");
+        }
+    }
+
+    #[test]
+    fn only_the_long_help_of_peers_lists_the_operator_flags() {
+        for command in ["peers", "peers quorum"] {
+            let short = help(&format!("{command} -h"));
+            assert!(short.contains("--namespace"), "{short}");
+            assert!(!short.contains("Discovery and restarts"), "{short}");
+            assert!(help(&format!("{command} --help")).contains("--min-ready"));
+        }
+        assert!(help("run -h").contains("--min-ready"));
+    }
+
     #[test]
     fn the_plugin_says_how_it_is_called() {
         let said = |arguments: &[&str]| {

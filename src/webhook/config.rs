@@ -17,6 +17,7 @@ use crate::util::durations::{duration, lifetime};
 
 /// Flags of the admission webhook.
 #[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Webhook, certificates and probes")]
 pub struct WebhookConfig {
     /// Address that the webhook listens on; port 0 picks a free port.
     #[arg(long, env = "WEBHOOK_LISTEN", default_value = "[::]:9443")]

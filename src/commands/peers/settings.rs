@@ -49,7 +49,16 @@ impl FromArgMatches for OptionOverrides {
 
 impl Args for OptionOverrides {
     fn augment_args(command: Command) -> Command {
-        Options::augment_args(command)
+        // Few users override the operator's flags, so only the long help lists them.
+        let operator = Options::augment_args(Command::new("run"));
+        Options::augment_args(command).mut_args(|flag| {
+            let is_operator_flag = operator.get_arguments().any(|other| other.get_id() == flag.get_id());
+            if is_operator_flag {
+                flag.hide_short_help(true)
+            } else {
+                flag
+            }
+        })
     }
 
     fn augment_args_for_update(command: Command) -> Command {

@@ -79,7 +79,7 @@ pub struct Options {
     /// Join the peer groups of namespaces that list each other in validatorConfig.peerGroup
     #[arg(long, env = "CROSS_NAMESPACE_GROUPS")]
     pub cross_namespace_groups: bool,
-    /// The cluster's DNS domain, for --address-mode dns
+    /// The cluster's DNS domain, used in the addresses of history archives, by the sidecars, and by --address-mode dns
     #[arg(long, env = "CLUSTER_DOMAIN", default_value = "cluster.local")]
     pub cluster_domain: String,
     /// How long to collect changes before writing the peer list
