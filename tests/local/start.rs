@@ -94,6 +94,7 @@ impl Pod {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: it runs glibc's loader")]
 async fn the_copy_uses_its_own_libraries_and_becomes_stellar_core_without_them() {
     let pod = Pod::rendered(&["--copy-to", "own"], json!([])).await;
     // The shell of the fake does not need it.

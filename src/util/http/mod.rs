@@ -324,6 +324,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: it binds 127.0.0.2")]
     async fn an_idle_connection_stays_beside_the_crowd_of_another_client() {
         let address = serving().await;
         let mut own = TcpStream::connect(address).await.unwrap();
