@@ -26,8 +26,13 @@ STEPS_OF_CI = check replicas serial, local,long-histories,smoke,parallel rbac
 # Two clusters and a compiler fit two processors. `real-node` and `upgrade` each start two.
 STEPS_OF_ALL = real-node real-scenario, versions,control-plane-faults,soak,histories,demo nice:search,compatibility,minimum-rust,instructions,image-or-skip upgrade forks variants packaging installed
 
+EVERYDAY = demo up down install quick test
+DESCRIBE = awk -F ':.*\#\# ' '{ printf "  make %-20s %s\n", $$1, $$2 }'
 help: ## Print this list
-	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  make %-20s %s\n", $$1, $$2 }'
+	@echo 'Everyday targets:'
+	@for target in $(EVERYDAY); do grep -h "^$$target:.*## " $(MAKEFILE_LIST); done | $(DESCRIBE)
+	@printf '\nOther targets:\n'
+	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | grep -v $(EVERYDAY:%=-e '^%:') | $(DESCRIBE)
 
 prerequisites:
 	@tests/harness/prerequisites
