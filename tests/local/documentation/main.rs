@@ -12,6 +12,7 @@
 mod certificates;
 mod commands;
 mod completion;
+mod examples;
 #[path = "../../../benches/figures/mod.rs"]
 mod figures;
 mod images;
