@@ -116,3 +116,17 @@ fn another_namespace_replaces_the_default_everywhere() {
     let back = elsewhere.replace("elsewhere", NAMESPACE);
     assert_same(&objects(&back), &objects(&chart(NAMESPACE, &values)));
 }
+
+#[test]
+fn the_production_values_equal_the_production_kustomization() {
+    let page = include_str!("../../../docs/production.md");
+    let (_, section) = page.split_once("## With Helm").expect("the section");
+    let (_, block) = section.split_once("```yaml\n").expect("the values");
+    let (values, _) = block.split_once("```").expect("the end of the values");
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(file.path(), values).expect("written");
+
+    let rendered = chart(NAMESPACE, &["--values", file.path().to_str().expect("a UTF-8 path")]);
+    let expected = objects(&documented_kustomization("production.md"));
+    assert_same(&without_helm(&rendered), &expected);
+}
