@@ -308,8 +308,12 @@ fn the_search_fails_without_any_one_clause_of_the_gate() {
 fn the_manual_names_the_restores_that_the_oracle_excuses() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/snapshots.md")).unwrap();
     let (_, section) = page.split_once("## Restores that the operator cannot see").unwrap();
-    let lines = section.lines().skip_while(|line| !line.starts_with("|---")).skip(1);
-    let names: Vec<&str> = lines.map_while(|line| Some(line.split('|').nth(1)?.trim())).collect();
+    let names: Vec<String> = section
+        .lines()
+        .take_while(|line| !line.starts_with("## "))
+        .filter_map(|line| line.strip_prefix("**")?.split_once(".**"))
+        .map(|(name, _)| name.to_lowercase())
+        .collect();
     let name = |unseen: &Unseen| match unseen {
         Unseen::RolledBack => "rollback in place",
         Unseen::TemplateKept => "same template",
