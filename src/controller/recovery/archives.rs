@@ -29,28 +29,29 @@ const NEW_PATH_HINT: &str = "a new path in validatorConfig.history.commands or c
 /// Returns `true` if the validator's archives permit starting a new network from the genesis ledger.
 ///
 /// The archives must be readable and empty. A validator with an external archive or a backup has to report first.
-pub(super) fn allow_genesis(member: &Participant<'_>) -> bool {
+pub(super) fn allow_genesis(participant: &Participant<'_>) -> bool {
     if !Clause::GenesisOnEmptyArchives.applies() {
         return true;
     }
 
-    let volume = &member.details.volume;
-    let must_report = member.is_active() && (volume.has_external_archive || volume.has_backup);
-    let has_reported = member.is_running() || (member.volume_report().is_some() && !member.is_outdated());
+    let volume = &participant.details.volume;
+    let must_report = participant.is_active() && (volume.has_external_archive || volume.has_backup);
+    let has_reported =
+        participant.is_running() || (participant.volume_report().is_some() && !participant.is_outdated());
     if must_report && !has_reported {
         return false;
     }
 
     let empty_and_readable = Archives::default();
-    member.archives() == empty_and_readable
+    participant.archives() == empty_and_readable
 }
 
 /// Returns `true` if the validator's archives permit it to join the running network.
 ///
 /// The network must have reached the archive's last ledger. If that cannot be checked, because the archive is unreadable
 /// or the voting pods do not respond to the operator, the validator may join, so that an outage does not keep it out.
-pub(super) fn allow_join(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
-    let checkpoint = member.archives().checkpoint;
+pub(super) fn allow_join(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
+    let checkpoint = participant.archives().checkpoint;
     if checkpoint == 0 || !Clause::JoinBeyondArchives.applies() {
         return true;
     }
@@ -59,33 +60,33 @@ pub(super) fn allow_join(group: &RecoveryGroup<'_>, member: &Participant<'_>) ->
         Some(ledger) => ledger < checkpoint,
         None => group.voting().any(Participant::awaits_first_poll),
     };
-    !must_wait && !is_foreign(group, member)
+    !must_wait && !is_foreign(group, participant)
 }
 
 /// Sets the `ForeignArchive` reason on each waiting validator whose archive belongs to another history.
 pub(super) fn report_foreign(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
-    for member in group.waiting().filter(|member| is_foreign(group, member)) {
+    for participant in group.waiting().filter(|participant| is_foreign(group, participant)) {
         let message = format!(
             "the validator's history archive already went up to ledger {archive_ledger} before this network reached \
              that ledger, so the archive belongs to a different history. Publish to an empty archive instead: set \
              {NEW_PATH_HINT}",
-            archive_ledger = member.archives().checkpoint
+            archive_ledger = participant.archives().checkpoint
         );
         let condition = LedgerCondition::new(LedgerReason::ForeignArchive, &message);
-        recovery.conditions.insert(member.id().clone(), condition);
+        recovery.conditions.insert(participant.id().clone(), condition);
     }
 }
 
 /// Checks whether the validator's archives block `plan`, and if so returns the `Ledger` condition's reason and message.
 pub(super) fn find_blocker(
     group: &RecoveryGroup<'_>,
-    member: &Participant<'_>,
+    participant: &Participant<'_>,
     plan: &Plan<'_, '_>,
 ) -> Option<(LedgerReason, String)> {
-    let archives = member.archives();
-    let would_overwrite = archives.checkpoint > plan.newest.number || is_foreign(group, member);
+    let archives = participant.archives();
+    let would_overwrite = archives.checkpoint > plan.newest.number || is_foreign(group, participant);
     if would_overwrite && Clause::PlanBeyondArchives.applies() {
-        return Some(describe_conflict(group, member));
+        return Some(describe_conflict(group, participant));
     }
 
     // A lossless plan never closes a ledger twice, so it is safe whatever an unreadable archive contains.
@@ -93,7 +94,7 @@ pub(super) fn find_blocker(
         return None;
     }
 
-    let id = member.id();
+    let id = participant.id();
     let message = format!(
         "the history archive of {id} cannot be read and may contain later ledgers than the volumes. Either set \
          {NEW_PATH_HINT}, or fix the error that the pod's init containers have logged and then run: kubectl delete \
@@ -105,25 +106,25 @@ pub(super) fn find_blocker(
 }
 
 /// Returns the reason and message for an archive whose history no plan can continue.
-pub(super) fn describe_conflict(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
+pub(super) fn describe_conflict(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> (LedgerReason, String) {
     let message = format!(
         "the history archive of {id} goes up to ledger {archive_ledger}, and may contain a different history from \
          the volumes or the other archives. Either restore a volume that has this ledger, or switch to an empty \
          archive by setting {NEW_PATH_HINT} (docs/existing-data.md). Then run: {recover_command}",
-        id = member.id(),
-        archive_ledger = member.archives().checkpoint,
+        id = participant.id(),
+        archive_ledger = participant.archives().checkpoint,
         recover_command = group.recover_command()
     );
     (LedgerReason::ArchiveAhead, message)
 }
 
-/// Returns the `Ledger` condition's reason for `member`, given the reason that applies to its whole group.
+/// Returns the `Ledger` condition's reason for `participant`, given the reason that applies to its whole group.
 ///
-/// The group's reason is `ForeignArchive` if a *backup* is foreign. However, [`is_foreign`] treats that reason in a stored
-/// condition as proof that the validator's *external archive* is foreign. To avoid that false proof in the next cycle,
-/// a validator with an external archive gets `ArchiveAhead` instead.
-pub(super) fn reason_for(member: &Participant<'_>, group_reason: LedgerReason) -> LedgerReason {
-    let has_external_archive = member.details.volume.has_external_archive || member.archives().checkpoint > 0;
+/// `ForeignArchive` has two meanings: a foreign backup, or a foreign external archive. When [`is_foreign`] reads the
+/// condition back in the next cycle, it assumes the second meaning, and would blame a healthy archive for a bad backup.
+/// A validator with an external archive therefore gets the reason `ArchiveAhead` for a foreign backup.
+pub(super) fn reason_for(participant: &Participant<'_>, group_reason: LedgerReason) -> LedgerReason {
+    let has_external_archive = participant.details.volume.has_external_archive || participant.archives().checkpoint > 0;
     if group_reason == LedgerReason::ForeignArchive && has_external_archive {
         return LedgerReason::ArchiveAhead;
     }
@@ -135,21 +136,22 @@ pub(super) fn reason_for(member: &Participant<'_>, group_reason: LedgerReason) -
 ///
 /// For example, a waiting pod finds ledger 500 in its archive, and the network then closes ledger 90. The archive's
 /// ledgers cannot have come from this network.
-fn is_foreign(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
-    let checkpoint = member.archives().checkpoint;
+fn is_foreign(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
+    let checkpoint = participant.archives().checkpoint;
     if checkpoint == 0 {
         return false;
     }
 
-    // The proof disappears when the network passes the checkpoint, so the stored condition remembers the result.
-    let stored_condition = member.details.volume.ledger_condition.as_ref();
+    // Once the network in the example passes ledger 500, the numbers no longer reveal the conflict. The condition from
+    // an earlier cycle remembers it.
+    let stored_condition = participant.details.volume.ledger_condition.as_ref();
     if stored_condition.is_some_and(|condition| condition.reason == LedgerReason::ForeignArchive) {
         return true;
     }
 
     let network_is_behind = network_ledger(group).is_some_and(|ledger| ledger < checkpoint);
-    // A ledger number that predates the pod's report proves nothing, so a voter must have advanced since the pod began
-    // to wait.
+    // The voters' ledger numbers may simply be stale. They count only if a voter has closed a ledger since the waiting
+    // pod read its archive.
     network_is_behind
         && group
             .voting()

@@ -38,23 +38,23 @@ const DAMAGED_FILE_RETRY_DELAY: Duration = Duration::from_secs(120);
 const NEW_PATH_HINT: &str = "a new path in validatorConfig.history.backup.url";
 
 /// Returns `true` if the validator's backup permits starting a new network from the genesis ledger.
-pub(super) fn allows_genesis(member: &Participant<'_>) -> bool {
+pub(super) fn allows_genesis(participant: &Participant<'_>) -> bool {
     if !Clause::GenesisOnEmptyBackup.applies() {
         return true;
     }
 
-    matches!(member.backup(), None | Some(BackupContents::Empty))
+    matches!(participant.backup(), None | Some(BackupContents::Empty))
 }
 
 /// Returns the ledger that the validator can restore from its backup, if the backup is ahead of its volume.
-pub(super) fn restorable_ledger(member: &Participant<'_>) -> Option<Ledger> {
-    let volume_ledger = member.startup_ledger()?;
-    let backup_ledger = member.backup()?.ledger()?;
+pub(super) fn restorable_ledger(participant: &Participant<'_>) -> Option<Ledger> {
+    let volume_ledger = participant.startup_ledger()?;
+    let backup_ledger = participant.backup()?.ledger()?;
 
     // It is too late to restore once a pod has been told to start. A restore in progress still counts, so that the
     // plan stays the same while it is being carried out.
-    let is_restoring = member.restore_target() == Some(backup_ledger);
-    if member.is_running() && !is_restoring {
+    let is_restoring = participant.restore_target() == Some(backup_ledger);
+    if participant.is_running() && !is_restoring {
         return None;
     }
 
@@ -93,8 +93,8 @@ pub(super) fn find_blocker(
         return None;
     }
 
-    if let Some(member) = find_conflicting_backup(group) {
-        return Some(describe_conflict(group, member));
+    if let Some(participant) = find_conflicting_backup(group) {
+        return Some(describe_conflict(group, participant));
     }
 
     retry_damaged_backups(group, recovery);
@@ -128,31 +128,32 @@ fn extends_volume_history(group: &RecoveryGroup<'_>, ledger: Ledger) -> bool {
     // A configured backup is assumed to be shared, in which case each pod has compared it with its own volume.
     let is_in_configured_backup = group
         .active()
-        .any(|member| member.details.volume.has_backup && restorable_ledger(member) == Some(ledger));
+        .any(|participant| participant.details.volume.has_backup && restorable_ledger(participant) == Some(ledger));
     let all_volumes_empty = !group.active().any(volume_has_history);
     if is_in_configured_backup || all_volumes_empty {
         return true;
     }
 
-    // An external archive is read only by the validator that publishes it, and comparing it with an empty volume
-    // proves nothing. Some non-empty volume must lead up to the ledger, or already be at it.
+    // An external archive is read only by the validator that publishes it. If that validator's volume is empty, no pod
+    // has compared the archive with the history on the other volumes. So require a non-empty volume that is already at
+    // `ledger`, or whose own archive leads there.
     group
         .active()
-        .filter(|member| volume_has_history(member))
-        .any(|member| restorable_ledger(member) == Some(ledger) || member.ledger() == Some(ledger))
+        .filter(|participant| volume_has_history(participant))
+        .any(|participant| restorable_ledger(participant) == Some(ledger) || participant.ledger() == Some(ledger))
 }
 
-fn volume_has_history(member: &Participant<'_>) -> bool {
-    member.ledger().is_some_and(|ledger| !ledger.is_genesis())
+fn volume_has_history(participant: &Participant<'_>) -> bool {
+    participant.ledger().is_some_and(|ledger| !ledger.is_genesis())
 }
 
 /// Finds a validator whose backup belongs to another network, or has diverged from a volume or another backup.
 fn find_conflicting_backup<'a, 'b>(group: &'b RecoveryGroup<'a>) -> Option<&'b Participant<'a>> {
     let disputed_ledger = newest_restorable_ledger(group).filter(|ledger| has_hash_conflict(group, *ledger));
 
-    group.active().find(|member| {
-        let reported_mismatch = member.backup() == Some(BackupContents::Foreign) && !member.is_running();
-        let has_disputed_ledger = disputed_ledger.is_some() && restorable_ledger(member) == disputed_ledger;
+    group.active().find(|participant| {
+        let reported_mismatch = participant.backup() == Some(BackupContents::Foreign) && !participant.is_running();
+        let has_disputed_ledger = disputed_ledger.is_some() && restorable_ledger(participant) == disputed_ledger;
         reported_mismatch || has_disputed_ledger
     })
 }
@@ -167,17 +168,17 @@ fn has_hash_conflict(group: &RecoveryGroup<'_>, ledger: Ledger) -> bool {
 /// A pod that has sent its report and is waiting for permission to start.
 #[derive(Clone, Copy)]
 struct WaitingPod<'a> {
-    member: &'a Participant<'a>,
+    participant: &'a Participant<'a>,
     report: &'a VolumeReport,
     reported_at: Timestamp,
 }
 
 /// Returns the group's waiting pods. Unlike [`RecoveryGroup::waiting`], this includes pods in other namespaces.
 fn waiting_pods<'a>(group: &'a RecoveryGroup<'a>) -> impl Iterator<Item = WaitingPod<'a>> {
-    group.active().filter_map(|member| {
-        let (report, reported_at) = member.waiting_report()?;
+    group.active().filter_map(|participant| {
+        let (report, reported_at) = participant.waiting_report()?;
         Some(WaitingPod {
-            member,
+            participant,
             report,
             reported_at: *reported_at,
         })
@@ -231,17 +232,17 @@ fn wait_for_idle_backup(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> O
 /// Pods in other namespaces are never replaced from here.
 fn reread_backup_after(group: &RecoveryGroup<'_>, pod: WaitingPod<'_>, delay: Duration, recovery: &mut Recovery) {
     if group.elapsed_or_requeue(pod.reported_at, delay, recovery) {
-        group.request_new_report(pod.member, recovery);
+        group.request_new_report(pod.participant, recovery);
     }
 }
 
-fn describe_conflict(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
-    let is_external_archive = member.archives().checkpoint > 0 && !member.details.volume.has_backup;
+fn describe_conflict(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> (LedgerReason, String) {
+    let is_external_archive = participant.archives().checkpoint > 0 && !participant.details.volume.has_backup;
     if is_external_archive {
-        return archives::describe_conflict(group, member);
+        return archives::describe_conflict(group, participant);
     }
 
-    let id = &member.validator.id;
+    let id = &participant.validator.id;
     let message = format!(
         "the backup of {id} belongs to another network, or has diverged from the ledger on a volume. To recover from \
          the volumes, set {NEW_PATH_HINT} on all validators. To recover from the backup, correct spec.network or \
@@ -256,7 +257,7 @@ fn describe_gap(pod: WaitingPod<'_>) -> Option<String> {
         return None;
     }
 
-    let id = &pod.member.validator.id;
+    let id = &pod.participant.validator.id;
     let problem = match &pod.report.culprit {
         Some(file) => format!(
             "the backup is ahead of the volume of {id}, but the backup file {file}, which is needed to catch up, is \
@@ -287,7 +288,7 @@ fn describe_read_error(pod: WaitingPod<'_>) -> Option<String> {
         (BackupContents::Misconfigured | BackupContents::Unreadable, None) => String::new(),
     };
 
-    let validator = pod.member.validator;
+    let validator = pod.participant.validator;
     Some(format!(
         "the backup of {id} cannot be read and may contain later ledgers{cause}. See `kubectl logs {pod_name} \
          --namespace {namespace} -c {container}` for the error. Fix the bucket or the credentials, or set \

@@ -6,8 +6,12 @@
 //! 4. If a generated quorum set can no longer be satisfied, it is replaced by a set of the remaining validators.
 //! 5. The validators with the newest ledger start. The others follow one of them, or join once the network votes.
 //!
-//! The current step is not stored anywhere. A pod's report stays valid from its start until its first vote, so every
-//! planning cycle derives the same plan until the network has recovered.
+//! The operator does not store the current step. A pod's report stays valid until that pod first votes, so every cycle
+//! derives the same plan again, and continues with the first step that is not done.
+//!
+//! The plan covers all active validators, which may be in several namespaces. This module only stops and starts those
+//! in the group's own namespace (`group.local()`). Each pod is in one of three phases: initialising, *waiting* for a
+//! start permit after its report, or *running* stellar-core.
 
 use super::group::RecoveryGroup;
 use super::participant::Participant;
@@ -23,64 +27,66 @@ use crate::crd::RecoveryRole;
 pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let Some(volumes) = group.volumes_with_history() else {
         let message = "waiting for the operator to read the namespace's PVCs";
-        report(group, LedgerReason::Comparing, message, recovery);
+        show_status(group, LedgerReason::Comparing, message, recovery);
         return;
     };
 
-    // Even an incomplete plan is needed here, to recognise the pods that are already carrying it out.
+    // Step 1 must not stop a pod that step 5 started in an earlier cycle. To recognise such pods, derive the plan from
+    // the reports that have arrived so far. The plan is `None` until the first report arrives.
     let plan = Plan::new(group, &volumes);
     let to_stop: Vec<_> = group
         .local()
-        .filter(|member| must_stop(member, plan.as_ref()))
+        .filter(|participant| must_stop(participant, plan.as_ref()))
         .collect();
     if let Some((reason, message)) = find_stop_blocker(group, &to_stop) {
-        report(group, reason, &message, recovery);
+        show_status(group, reason, &message, recovery);
         return;
     }
     stop_validators(group, &to_stop, recovery);
 
-    let unreported = group.active().find(|member| member.ledger().is_none());
-    if let Some(member) = unreported.or(to_stop.first().copied()) {
-        let (reason, message) = describe_missing_report(group, member);
-        report(group, reason, &message, recovery);
+    let unreported = group.active().find(|participant| participant.ledger().is_none());
+    if let Some(participant) = unreported.or(to_stop.first().copied()) {
+        let (reason, message) = describe_missing_report(group, participant);
+        show_status(group, reason, &message, recovery);
         return;
     }
 
+    // Every active validator has reported by now, so the plan is missing only if no validator is active.
     let Some(plan) = plan else { return };
     match find_plan_blocker(group, &plan, recovery) {
-        Some((reason, message)) => report(group, reason, &message, recovery),
-        None if plan.awaits_confirmation() => report_plan(group, &plan, recovery),
+        Some((reason, message)) => show_status(group, reason, &message, recovery),
+        None if plan.awaits_confirmation() => show_plan(group, &plan, recovery),
         None => execute_plan(group, &plan, recovery),
     }
 }
 
 /// Returns `true` if the validator's running pod must be replaced by one that reports its volume and waits.
-fn must_stop(member: &Participant<'_>, plan: Option<&Plan<'_, '_>>) -> bool {
-    if !member.is_active() || !member.is_running() {
+fn must_stop(participant: &Participant<'_>, plan: Option<&Plan<'_, '_>>) -> bool {
+    if !participant.is_active() || !participant.is_running() {
         return false;
     }
 
     // Replacing the pod would delete a ledger that is not stored on a PVC.
-    if member.volume.is_none() || member.is_ephemeral() {
+    if participant.volume.is_none() || participant.is_ephemeral() {
         return false;
     }
 
     // `startup_ledger` is set only for a pod that has reported its volume and has not voted since.
     let is_executing_plan =
-        member.startup_ledger().is_some() && plan.is_some_and(|plan| has_planned_role(member, plan));
-    member.is_stop_requested() || member.is_outdated() || !is_executing_plan
+        participant.startup_ledger().is_some() && plan.is_some_and(|plan| has_planned_role(participant, plan));
+    participant.is_stop_requested() || participant.is_outdated() || !is_executing_plan
 }
 
 /// Returns `true` if the way in which the validator's pod was started is consistent with `plan`.
-fn has_planned_role(member: &Participant<'_>, plan: &Plan<'_, '_>) -> bool {
-    if let Some(key) = member.followed_key() {
+fn has_planned_role(participant: &Participant<'_>, plan: &Plan<'_, '_>) -> bool {
+    if let Some(key) = participant.followed_key() {
         return plan.source.key() == Some(key);
     }
-    if let Some(ledger) = member.restore_target() {
+    if let Some(ledger) = participant.restore_target() {
         return ledger == plan.newest;
     }
 
-    plan.role(member) == RecoveryRole::Continue
+    plan.role(participant) == RecoveryRole::Continue
 }
 
 /// Returns a reason and a message if the validators in `to_stop` may not be stopped until the user requests it.
@@ -91,12 +97,12 @@ fn find_stop_blocker(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>]) ->
 
     let possible_voter = to_stop
         .iter()
-        .find(|member| member.may_close_ledgers() || member.awaits_first_poll());
-    if let Some(member) = possible_voter {
+        .find(|participant| participant.may_close_ledgers() || participant.awaits_first_poll());
+    if let Some(participant) = possible_voter {
         let message = format!(
             "no pod is Ready, but {id} may still be closing ledgers. To stop all validators anyway and recover the \
              network, run: {recover_command}",
-            id = member.id(),
+            id = participant.id(),
             recover_command = group.recover_command()
         );
         return Some((LedgerReason::Comparing, message));
@@ -116,26 +122,28 @@ fn find_stop_blocker(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>]) ->
 
 /// Exempts the group's validators from ordinary rollouts, and replaces the pods that are holding up the comparison.
 fn stop_validators(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>], recovery: &mut Recovery) {
+    // Ordinary rollouts skip the validators in `without_slot`.
     recovery
         .without_slot
-        .extend(group.local().map(|member| member.id().clone()));
+        .extend(group.local().map(|participant| participant.id().clone()));
 
-    for member in to_stop {
-        group.stop_for_inspection(member, recovery);
+    for participant in to_stop {
+        group.stop_for_inspection(participant, recovery);
     }
 
-    // A pod that cannot start, for example because of a wrong image, never reports. If the user has since corrected the
-    // spec, replace the pod here, because rollouts no longer do.
-    for member in group.local() {
-        if member.is_active()
-            && member.is_outdated()
-            && !member.is_running()
-            && !member.is_waiting()
-            && member.is_stuck()
-        {
-            group.stop_for_inspection(member, recovery);
-        }
+    for participant in group.local().filter(|participant| is_stuck_on_old_spec(participant)) {
+        group.stop_for_inspection(participant, recovery);
     }
+}
+
+/// Returns `true` if the pod cannot get as far as its report, and the user has changed the spec since.
+///
+/// For example, the pod's image does not exist and the user has corrected its name. Ordinary rollouts do not run during
+/// a comparison, so the comparison has to replace the pod itself.
+fn is_stuck_on_old_spec(participant: &Participant<'_>) -> bool {
+    let is_initialising = !participant.is_waiting() && !participant.is_running();
+    let cannot_report = is_initialising && participant.is_stuck();
+    participant.is_active() && cannot_report && participant.is_outdated()
 }
 
 /// Returns a reason and a message if the plan is unsafe. The user cannot override these checks by confirming it.
@@ -151,23 +159,26 @@ fn find_plan_blocker(
     }
 
     // Written quorum sets that allow two independent quorums would fork the network as soon as it resumes.
-    if let Some(message) = group.active().find_map(|member| split::explain(group, member)) {
+    if let Some(message) = group
+        .active()
+        .find_map(|participant| split::explain(group, participant))
+    {
         return Some((LedgerReason::Halted, message));
     }
 
-    // An outdated pod is about to be replaced, and its successor may use a different archive or backup. In that case,
-    // wait for the new report instead of showing a problem that the user may already have fixed.
-    for member in group.active() {
-        if let Some(blocker) = archives::find_blocker(group, member, plan) {
-            if member.may_be_outdated() {
-                return Some(describe_missing_report(group, member));
+    // The user may already have fixed a problem with an archive or backup by editing the spec. If a pod may predate the
+    // current spec, wait for its replacement's report instead of showing the old problem.
+    for participant in group.active() {
+        if let Some(blocker) = archives::find_blocker(group, participant, plan) {
+            if participant.may_be_outdated() {
+                return Some(describe_missing_report(group, participant));
             }
             return Some(blocker);
         }
     }
     if let Some(blocker) = backup::find_blocker(group, plan, recovery) {
-        if let Some(member) = group.waiting().find(|member| member.may_be_outdated()) {
-            return Some(describe_missing_report(group, member));
+        if let Some(participant) = group.waiting().find(|participant| participant.may_be_outdated()) {
+            return Some(describe_missing_report(group, participant));
         }
         return Some(blocker);
     }
@@ -180,14 +191,14 @@ fn execute_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut R
     let running_consumer = consumers::stop(group, plan, recovery);
     if let Some(consumer) = running_consumer {
         let message = format!("waiting for the pods of {} to terminate", consumer.node);
-        report(group, LedgerReason::Recovering, &message, recovery);
+        show_status(group, LedgerReason::Recovering, &message, recovery);
     }
 
     // If the plan has failed to restore consensus, report an ordinary halt, even if some pods are still waiting to join.
     if conditions::is_halted(group, recovery) {
         conditions::report_halt(group, recovery);
     } else {
-        report_plan(group, plan, recovery);
+        show_plan(group, plan, recovery);
     }
 
     if running_consumer.is_some() {
@@ -195,17 +206,21 @@ fn execute_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut R
     }
 
     if plan.status.replaces_quorum_set {
-        // Step 4. This lets the quorum set generator shrink the set. The validators start in a later cycle.
+        // Step 4. Marking the group as `compared` allows the quorum set generator to drop the missing validators. The
+        // validators start in a later cycle.
         recovery.compared.insert(group.list.clone());
-    } else if group.waiting().all(|member| is_up_to_date(group, member)) {
+    } else if group
+        .waiting()
+        .all(|participant| has_latest_spec_and_quorum_set(group, participant))
+    {
         let waiting: Vec<_> = group.waiting().collect();
         start_gate::issue_permits(group, &waiting, StartBasis::Plan(plan), recovery);
     }
 }
 
 /// Returns `true` if the validator's pod matches its spec and the group's newest generated quorum set.
-fn is_up_to_date(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
-    if member.is_outdated() {
+fn has_latest_spec_and_quorum_set(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
+    if participant.is_outdated() {
         return false;
     }
     let Some(set) = group.generated_set() else {
@@ -213,31 +228,39 @@ fn is_up_to_date(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
     };
 
     // A validator that has been removed from the set keeps the previous one.
-    group.has_left_generated_set(member) || tally::recorded_set(member.validator) == Some(set)
+    group.has_left_generated_set(participant) || tally::recorded_set(participant.validator) == Some(set)
 }
 
 /// Shows the plan in the `Ledger` condition and in `status.recovery` of the local validators.
-fn report_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut Recovery) {
-    group.set_conditions(recovery, |member| {
-        conditions::for_plan(group, member, &plan.status_for(member), plan.awaits_confirmation())
+fn show_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut Recovery) {
+    group.set_conditions(recovery, |participant| {
+        conditions::for_plan(
+            group,
+            participant,
+            &plan.status_for(participant),
+            plan.awaits_confirmation(),
+        )
     });
 
-    for member in group.local().filter(|member| member.is_active()) {
-        let status = recovery.statuses.entry(member.id().clone()).or_default();
-        status.plan = Some(plan.status_for(member));
+    for participant in group.local().filter(|participant| participant.is_active()) {
+        let status = recovery.statuses.entry(participant.id().clone()).or_default();
+        status.plan = Some(plan.status_for(participant));
     }
 }
 
 /// Sets the group's `Ledger` conditions. Each message begins with the state of that validator's volume.
-fn report(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, recovery: &mut Recovery) {
-    group.set_conditions(recovery, |member| {
-        let reason = archives::reason_for(member, reason);
-        LedgerCondition::new(reason, &format!("{}; {message}", conditions::describe_volume(member)))
+fn show_status(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, recovery: &mut Recovery) {
+    group.set_conditions(recovery, |participant| {
+        let reason = archives::reason_for(participant, reason);
+        LedgerCondition::new(
+            reason,
+            &format!("{}; {message}", conditions::describe_volume(participant)),
+        )
     });
 }
 
-fn describe_missing_report(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> (LedgerReason, String) {
-    let Validator { id, list, .. } = member.validator;
+fn describe_missing_report(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> (LedgerReason, String) {
+    let Validator { id, list, .. } = participant.validator;
     let command = ledger_condition::recover_command(&list.namespace, &list.name);
 
     let message = if list == group.list {

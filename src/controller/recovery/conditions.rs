@@ -21,11 +21,11 @@ const HALT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Describes the contents of the validator's volume. Most condition messages begin with this.
 ///
 /// The text must not contain the separators that older releases parse: see [`for_plan`].
-pub(super) fn describe_volume(member: &Participant<'_>) -> String {
-    match member.ledger() {
+pub(super) fn describe_volume(participant: &Participant<'_>) -> String {
+    match participant.ledger() {
         Some(ledger) if ledger.is_genesis() => "the validator's volume is empty".to_owned(),
         Some(ledger) => format!("the validator's volume holds {ledger}"),
-        None if member.waiting_report().is_some() => {
+        None if participant.waiting_report().is_some() => {
             "stellar-core cannot read the validator's volume (see the log of the new-db container)".to_owned()
         }
         None => "the validator's volume has not been read yet".to_owned(),
@@ -39,11 +39,11 @@ pub(super) fn describe_volume(member: &Participant<'_>) -> String {
 /// first two is shown as the plan's risks, and if there is none, the command promises that no ledger is lost.
 pub(super) fn for_plan(
     group: &RecoveryGroup<'_>,
-    member: &Participant<'_>,
+    participant: &Participant<'_>,
     plan: &RecoveryPlan,
     awaits_confirmation: bool,
 ) -> LedgerCondition {
-    let step = format!("{}; {}", describe_volume(member), plan_text::describe_role(plan));
+    let step = format!("{}; {}", describe_volume(participant), plan_text::describe_role(plan));
     if !awaits_confirmation {
         return LedgerCondition::new(LedgerReason::Recovering, &format!("the recovery is under way: {step}"));
     }
@@ -54,8 +54,8 @@ pub(super) fn for_plan(
             "{step}. {missing} Then run: {command}. If the missing validators are running elsewhere, you can instead \
              start without checking their ledgers: kubectl annotate stellarnode {name} --namespace {namespace} \
              --overwrite {annotation}={hash}",
-            name = member.id().name,
-            namespace = member.id().namespace,
+            name = participant.id().name,
+            namespace = participant.id().namespace,
             annotation = labels::APPROVE_RESTART,
             hash = plan.hash,
         );
@@ -83,19 +83,19 @@ pub(super) fn describe_fork(group: &RecoveryGroup<'_>, other: &str, number: u32)
 pub(super) fn report_running(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let forks = forks::detect(group);
 
-    for member in group.local() {
-        let id = member.id();
+    for participant in group.local() {
+        let id = participant.id();
         let fork = forks.get(id);
         if let Some(fork) = fork {
             recovery.statuses.entry(id.clone()).or_default().fork = Some(fork.ledger.into());
         }
 
         let condition = match fork {
-            Some(fork) if member.is_active() && fork.other.is_active() => {
+            Some(fork) if participant.is_active() && fork.other.is_active() => {
                 let message = describe_fork(group, &fork.other.id().to_string(), fork.ledger.number);
                 Some(LedgerCondition::new(LedgerReason::Forked, &message))
             }
-            _ => for_follower(group, member).or_else(|| for_new_seed(member)),
+            _ => for_follower(group, participant).or_else(|| for_new_seed(participant)),
         };
         if let Some(condition) = condition {
             recovery.conditions.insert(id.clone(), condition);
@@ -103,8 +103,8 @@ pub(super) fn report_running(group: &RecoveryGroup<'_>, recovery: &mut Recovery)
     }
 }
 
-fn for_follower<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Option<LedgerCondition> {
-    let key = member.followed_key()?;
+fn for_follower<'a>(group: &RecoveryGroup<'a>, participant: &Participant<'a>) -> Option<LedgerCondition> {
+    let key = participant.followed_key()?;
     if !group.has_ready_pod() {
         return None;
     }
@@ -113,7 +113,7 @@ fn for_follower<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Opti
         Some(source) => source.id().to_string(),
         None => "another validator".to_owned(),
     };
-    let message = match split::explain(group, member) {
+    let message = match split::explain(group, participant) {
         Some(problem) => format!("the validator temporarily trusts only {source}; {problem}"),
         None => format!(
             "the validator temporarily trusts only {source} to catch up, and will restart with its own \
@@ -123,9 +123,9 @@ fn for_follower<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Opti
     Some(LedgerCondition::new(LedgerReason::Following, &message))
 }
 
-fn for_new_seed(member: &Participant<'_>) -> Option<LedgerCondition> {
-    let key = member.key()?;
-    let (started, _) = member.started()?;
+fn for_new_seed(participant: &Participant<'_>) -> Option<LedgerCondition> {
+    let key = participant.key()?;
+    let (started, _) = participant.started()?;
     if !started.has_new_seed {
         return None;
     }
@@ -146,16 +146,16 @@ pub(super) fn report_unrelated_sets(group: &RecoveryGroup<'_>, voters: &Voters<'
         return;
     }
 
-    for member in group.waiting() {
-        let set = member.validator.quorum_set.as_deref();
+    for participant in group.waiting() {
+        let set = participant.validator.quorum_set.as_deref();
         if set.is_some_and(|set| !set.keys().iter().any(|key| voters.is_ready(key))) {
             let message = format!(
                 "{volume_state}; the validator's quorum set contains none of the voting validators, so starting this \
                  validator would fork the network. Add the voting validators to spec.validatorConfig.quorumSet",
-                volume_state = describe_volume(member)
+                volume_state = describe_volume(participant)
             );
             let condition = LedgerCondition::new(LedgerReason::Comparing, &message);
-            recovery.conditions.entry(member.id().clone()).or_insert(condition);
+            recovery.conditions.entry(participant.id().clone()).or_insert(condition);
         }
     }
 }
@@ -166,7 +166,7 @@ pub(super) fn report_unrelated_sets(group: &RecoveryGroup<'_>, voters: &Voters<'
 pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> bool {
     let has_stalled_validator = group
         .active()
-        .any(|member| member.is_running() && !member.may_close_ledgers());
+        .any(|participant| participant.is_running() && !participant.may_close_ledgers());
     if !has_stalled_validator {
         return false;
     }
@@ -174,7 +174,7 @@ pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> b
     // A Ready pod whose quorum set is unknown may have a quorum that the operator cannot see.
     let has_unknown_quorum = group
         .voting()
-        .any(|member| member.pod_quorum_set().is_none() && !member.is_follower());
+        .any(|participant| participant.pod_quorum_set().is_none() && !participant.is_follower());
     // A proven voter is a Ready pod that demonstrably has a quorum or is closing ledgers.
     if has_unknown_quorum || Voters::new(group).has_proven_voter() {
         return false;
@@ -186,18 +186,18 @@ pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> b
     }
 
     // The timeout starts over whenever a pod ceases to be Ready (`silent_since`) or a new pod renders its config.
-    let pods = group.active().filter_map(|member| member.pod);
+    let pods = group.active().filter_map(|participant| participant.pod);
     let last_change = pods.filter_map(|pod| pod.silent_since.max(pod.rendered)).max();
     last_change.is_some_and(|since| group.elapsed_or_requeue(since, HALT_TIMEOUT, recovery))
 }
 
 /// Returns `true` if the pod was told to restore a backup, and has neither finished nor failed.
-fn is_restoring(member: &Participant<'_>) -> bool {
+fn is_restoring(participant: &Participant<'_>) -> bool {
     // A pod has a `startup_ledger` from its volume report until its first vote.
-    member.restore_target().is_some()
-        && member.startup_ledger().is_some()
-        && !member.is_serving()
-        && member.validator.blocked().is_none()
+    participant.restore_target().is_some()
+        && participant.startup_ledger().is_some()
+        && !participant.is_serving()
+        && participant.validator.blocked().is_none()
 }
 
 /// Reports the halt, together with the command that ends it (rule R14).
@@ -210,8 +210,8 @@ fn describe_halt(group: &RecoveryGroup<'_>) -> String {
     let command = group.recover_command();
     let followers: Vec<String> = group
         .active()
-        .filter(|member| member.is_follower())
-        .map(|member| member.id().to_string())
+        .filter(|participant| participant.is_follower())
+        .map(|participant| participant.id().to_string())
         .collect();
     if followers.is_empty() {
         return format!(
@@ -220,9 +220,9 @@ fn describe_halt(group: &RecoveryGroup<'_>) -> String {
         );
     }
 
-    // A follower catches up by replaying its source's saved consensus messages. Those have a gap if the source has
-    // changed its seed or has itself caught up. The follower then needs a new checkpoint, which a halted network cannot
-    // produce, so the other validators must first resume without it.
+    // A follower catches up by replaying the consensus messages that its source has saved. Some of those messages are
+    // missing if the source has changed its seed, or has itself caught up recently. The follower then needs a new
+    // checkpoint instead, but a halted network publishes none. So the advice is to resume without the followers.
     let remove_from_quorum_sets = match group.generated_set() {
         Some(_) => "",
         None => ", remove them from the quorum sets",

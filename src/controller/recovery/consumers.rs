@@ -35,8 +35,9 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, newest
         return false;
     }
 
-    // A consumer on hold no longer reports its ledger, so reuse the decision in the hold. A required reset carries over
-    // to any later plan, whereas "no reset" is valid only for a plan that resumes from the same ledger.
+    // A stopped consumer cannot report its ledger, so reuse the decision that was stored when the operator stopped it.
+    // "Needs a reset" applies to every later plan. "Needs no reset" applies only to the same ledger: data that is fine
+    // for a plan from ledger 100 is too new for a plan from ledger 90.
     if let Some(hold) = consumer.hold()
         && (hold.needs_reset || hold.ledger == newest.into())
     {
@@ -48,17 +49,19 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, newest
         return false;
     }
 
-    // Otherwise, only a report of exactly the plan's ledger proves that the consumer has nothing newer. A checkpoint or
-    // genesis is no proof: a captive core that starts during a halt stays there, even if the database is further ahead.
+    // Otherwise, the consumer keeps its data only if it reports exactly the plan's ledger. Even that report can mislead
+    // if the ledger is genesis or ends a checkpoint. For example, a captive core that restarts during the halt stays at
+    // checkpoint 63, although the consumer's database has already ingested ledger 70.
     let may_be_checkpoint = newest.number % MIN_CHECKPOINT_LENGTH == MIN_CHECKPOINT_LENGTH - 1;
-    consumer.current_ledger != Some(newest) || may_be_checkpoint || newest.is_genesis()
+    let report_may_mislead = may_be_checkpoint || newest.is_genesis();
+    consumer.current_ledger != Some(newest) || report_may_mislead
 }
 
 /// Returns `true` if no local validator has reported a ledger that a consumer could have ingested.
 fn is_new_cluster(group: &RecoveryGroup<'_>) -> bool {
-    group
-        .local()
-        .all(|member| is_none_or_genesis(member.ledger()) && is_none_or_genesis(member.last_live_ledger()))
+    group.local().all(|participant| {
+        is_none_or_genesis(participant.ledger()) && is_none_or_genesis(participant.last_live_ledger())
+    })
 }
 
 fn is_none_or_genesis(ledger: Option<Ledger>) -> bool {

@@ -2,7 +2,8 @@
 //!
 //! The evidence is short-lived. A stopped validator reports only the last ledger on its volume, and a running pod
 //! remembers only the ledgers that it has seen. The ledger at which a validator was found to differ is therefore stored
-//! in `status.recovery.fork`. It identifies the validator's *side* of the fork until one side gives up its history.
+//! in `status.recovery.fork`. That ledger identifies the validator's *side* of the fork. For example, if A and B stored
+//! ledger 54 with one hash and C stored it with another, A and B are on one side and C is on the other.
 //!
 //! A pod's `startup_ledger` is the last ledger that it found on its volume before starting. Its `live_report` contains
 //! ledgers that it has seen while running.
@@ -26,7 +27,7 @@ pub(super) struct Fork<'a> {
 /// A validator, and the version of the disputed ledger that is in its history.
 #[derive(Clone, Copy)]
 struct Side<'a> {
-    member: &'a Participant<'a>,
+    participant: &'a Participant<'a>,
     ledger: Ledger,
 }
 
@@ -37,28 +38,28 @@ pub(super) fn detect<'a>(group: &'a RecoveryGroup<'a>) -> BTreeMap<&'a NodeId, F
     // A sidecar misses ledgers that close between two of its polls, possibly including the disputed ledger. Such a
     // validator is assigned to the side of any validator with which it shares a later ledger.
     let mut sides = Vec::new();
-    for member in &group.participants {
+    for participant in &group.participants {
         let known_ledger = known
             .iter()
-            .find(|side| side.member.id() == member.id())
+            .find(|side| side.participant.id() == participant.id())
             .map(|side| side.ledger);
-        if let Some(ledger) = known_ledger.or_else(|| infer_fork_ledger(member, &known)) {
-            sides.push(Side { member, ledger });
+        if let Some(ledger) = known_ledger.or_else(|| infer_fork_ledger(participant, &known)) {
+            sides.push(Side { participant, ledger });
         }
     }
 
     let mut forks = BTreeMap::new();
-    for &Side { member, ledger } in &sides {
+    for &Side { participant, ledger } in &sides {
         // Prefer an active validator, because a fork affects the network only if both sides are meant to run.
         let other = sides
             .iter()
             .filter(|side| {
-                side.ledger.conflicts_with(ledger) && !share_ledger_since(member, side.member, ledger.number)
+                side.ledger.conflicts_with(ledger) && !share_ledger_since(participant, side.participant, ledger.number)
             })
-            .map(|side| side.member)
+            .map(|side| side.participant)
             .min_by_key(|other| !other.is_active());
         if let Some(other) = other {
-            forks.insert(member.id(), Fork { ledger, other });
+            forks.insert(participant.id(), Fork { ledger, other });
         }
     }
 
@@ -67,55 +68,61 @@ pub(super) fn detect<'a>(group: &'a RecoveryGroup<'a>) -> BTreeMap<&'a NodeId, F
 
 /// Returns the sides that follow from the stored statuses and from conflicts between the running pods' reports.
 fn known_sides<'a>(group: &'a RecoveryGroup<'a>) -> Vec<Side<'a>> {
-    let members = group.participants.iter().enumerate();
-    let live_forks = find_forks(members.filter_map(|(index, member)| Some((index, member.live_report()?))));
+    let participants = group.participants.iter().enumerate();
+    let live_forks =
+        find_forks(participants.filter_map(|(index, participant)| Some((index, participant.live_report()?))));
 
     let mut stored = Vec::new();
-    for member in &group.participants {
-        if let Some(ledger) = stored_fork_ledger(member) {
-            stored.push(Side { member, ledger });
+    for participant in &group.participants {
+        if let Some(ledger) = stored_fork_ledger(participant) {
+            stored.push(Side { participant, ledger });
         }
     }
 
     let mut sides = Vec::new();
-    for (index, member) in group.participants.iter().enumerate() {
-        let live_ledger = live_forks
-            .get(&index)
-            .and_then(|(_, number)| member.live_report()?.ledgers().find(|ledger| ledger.number == *number));
+    for (index, participant) in group.participants.iter().enumerate() {
+        let live_ledger = live_forks.get(&index).and_then(|(_, number)| {
+            participant
+                .live_report()?
+                .ledgers()
+                .find(|ledger| ledger.number == *number)
+        });
 
-        // Sides can only be compared at the same ledger number. If the others have stored ledger 54 and this validator
-        // first differs from a peer at ledger 60, it therefore adopts its side's version of ledger 54.
-        let ledger = stored_fork_ledger(member)
-            .or_else(|| infer_fork_ledger(member, &stored))
+        // Two sides can only be compared at the same ledger number, so stored ledgers take priority. Suppose that A has
+        // stored ledger 54, and that D is first seen at ledger 60, with the same hash as A. D then takes A's ledger 54
+        // as its side, instead of ledger 60.
+        let ledger = stored_fork_ledger(participant)
+            .or_else(|| infer_fork_ledger(participant, &stored))
             .or(live_ledger);
         if let Some(ledger) = ledger {
-            sides.push(Side { member, ledger });
+            sides.push(Side { participant, ledger });
         }
     }
 
     sides
 }
 
-/// Returns the ledger of the first side whose history `member` is shown to share.
-fn infer_fork_ledger(member: &Participant<'_>, sides: &[Side<'_>]) -> Option<Ledger> {
+/// Returns the ledger of the first side whose history `participant` is shown to share.
+fn infer_fork_ledger(participant: &Participant<'_>, sides: &[Side<'_>]) -> Option<Ledger> {
     sides
         .iter()
-        .find(|side| share_ledger_since(member, side.member, side.ledger.number))
+        .find(|side| share_ledger_since(participant, side.participant, side.ledger.number))
         .map(|side| side.ledger)
 }
 
 /// Returns the ledger in `status.recovery.fork`, unless the volume has been wiped, replaced or rolled back past it.
-fn stored_fork_ledger(member: &Participant<'_>) -> Option<Ledger> {
-    let fork_ledger = Ledger::from_status(member.stored_status()?.fork.as_ref()?)?;
-    let Some(volume_ledger) = member.startup_ledger() else {
+fn stored_fork_ledger(participant: &Participant<'_>) -> Option<Ledger> {
+    let fork_ledger = Ledger::from_status(participant.stored_status()?.fork.as_ref()?)?;
+    let Some(volume_ledger) = participant.startup_ledger() else {
         return Some(fork_ledger);
     };
 
-    // The data on a volume records the PVC that it was on (`claim`). If that is not the current PVC, the data was
-    // restored from elsewhere. This voids the stored ledger only until the validator votes with the current PVC: after
-    // that, the fork may have happened since the restore.
-    let is_restored = member.volume_report().is_some_and(|report| report.claim.is_some()) && !member.has_original_pvc();
-    let is_freshly_restored = is_restored && member.volume.is_some_and(|volume| !volume.has_voted());
+    // A file on the volume names the PVC that the data was written on (`claim`). If the data is now on another PVC, the
+    // user has restored it, and the stored fork describes data that is gone. Once the validator has voted with the new
+    // PVC, however, the stored fork may be a new fork, and counts again.
+    let is_restored =
+        participant.volume_report().is_some_and(|report| report.claim.is_some()) && !participant.has_original_pvc();
+    let is_freshly_restored = is_restored && participant.volume.is_some_and(|volume| !volume.has_voted());
     if is_freshly_restored || volume_ledger.number < fork_ledger.number {
         return None;
     }
@@ -131,9 +138,9 @@ fn share_ledger_since(first: &Participant<'_>, second: &Participant<'_>, min_num
 }
 
 /// Returns the ledgers that the validator's pod has reported, both while running and before it started.
-fn reported_ledgers<'a>(member: &Participant<'a>) -> impl Iterator<Item = Ledger> + use<'a> {
-    let live = member.live_report().into_iter().flat_map(Report::ledgers);
-    live.chain(member.startup_ledger())
+fn reported_ledgers<'a>(participant: &Participant<'a>) -> impl Iterator<Item = Ledger> + use<'a> {
+    let live = participant.live_report().into_iter().flat_map(Report::ledgers);
+    live.chain(participant.startup_ledger())
 }
 
 /// Two validators whose volumes have different hashes for one ledger.
@@ -146,9 +153,9 @@ pub(super) struct VolumeFork<'a> {
 /// Finds two active validators whose volumes contain different histories.
 pub(super) fn among_volumes<'a>(group: &RecoveryGroup<'a>) -> Option<VolumeFork<'a>> {
     let mut ledgers = BTreeSet::new();
-    for member in group.active() {
-        for ledger in member.ledger().into_iter().chain(stored_fork_ledger(member)) {
-            ledgers.insert((ledger, member.id()));
+    for participant in group.active() {
+        for ledger in participant.ledger().into_iter().chain(stored_fork_ledger(participant)) {
+            ledgers.insert((ledger, participant.id()));
         }
     }
 

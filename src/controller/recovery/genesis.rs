@@ -22,54 +22,63 @@ pub(super) fn is_new_network(group: &RecoveryGroup<'_>) -> bool {
         return group.waiting().all(has_empty_volume);
     }
 
-    user_managed::allow_genesis(group)
-        && pvcs_that_may_have_ledgers
-            .iter()
-            .all(|volume| is_proven_empty(group, volume))
-        && group.participants.iter().all(|member| {
-            has_no_history(group, member) && archives::allow_genesis(member) && backup::allows_genesis(member)
-        })
+    let all_pvcs_are_empty = pvcs_that_may_have_ledgers
+        .iter()
+        .all(|volume| is_known_to_be_empty(group, volume));
+    if !all_pvcs_are_empty || !user_managed::allow_genesis(group) {
+        return false;
+    }
+
+    group.participants.iter().all(|participant| {
+        has_no_history(group, participant)
+            && archives::allow_genesis(participant)
+            && backup::allows_genesis(participant)
+    })
 }
 
 /// Returns `true` if the PVC's validator has reported it as empty, and the PVC lacks the record that the operator adds
 /// when a validator votes.
-fn is_proven_empty(group: &RecoveryGroup<'_>, volume: &Volume) -> bool {
+fn is_known_to_be_empty(group: &RecoveryGroup<'_>, volume: &Volume) -> bool {
     volume.record.is_none()
         && group
             .local()
-            .any(|member| member.id().name == volume.node && has_empty_volume(member))
+            .any(|participant| participant.id().name == volume.node && has_empty_volume(participant))
 }
 
 /// Returns `true` if the validator's pod reported, before starting, that its volume has no ledger after genesis.
-fn has_empty_volume(member: &Participant<'_>) -> bool {
-    member.startup_ledger().is_some_and(Ledger::is_genesis)
+fn has_empty_volume(participant: &Participant<'_>) -> bool {
+    participant.startup_ledger().is_some_and(Ledger::is_genesis)
 }
 
 /// Returns `true` if nothing suggests that the validator has, or once had, a ledger after genesis.
-fn has_no_history(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
-    let has_reported = member.is_waiting() || member.startup_ledger().is_some();
+fn has_no_history(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
+    let has_reported = participant.is_waiting() || participant.startup_ledger().is_some();
 
     // Ephemeral data is meant to disappear with its pod, so only the current pod matters.
-    if member.is_ephemeral() {
-        let may_have_ledgers = has_reported || (member.is_running() && member.has_voted());
-        return has_empty_volume(member) || !may_have_ledgers;
+    if participant.is_ephemeral() {
+        if has_reported {
+            return has_empty_volume(participant);
+        }
+        return !(participant.is_running() && participant.has_voted());
     }
 
-    let has_closed_ledgers = member.last_live_ledger().is_some_and(|ledger| !ledger.is_genesis());
-    let pvc_records_vote = member.volume.is_some_and(|volume| volume.record.is_some());
-    if member.has_ever_voted() || has_closed_ledgers || pvc_records_vote {
+    let has_closed_ledgers = participant
+        .last_live_ledger()
+        .is_some_and(|ledger| !ledger.is_genesis());
+    let pvc_records_vote = participant.volume.is_some_and(|volume| volume.record.is_some());
+    if participant.has_ever_voted() || has_closed_ledgers || pvc_records_vote {
         return false;
     }
 
     if has_reported {
-        return has_empty_volume(member);
+        return has_empty_volume(participant);
     }
 
     // Without a report, the PVC must be absent or have been created for this StellarNode: it is no older than the node,
     // and has the operator's label. Any other PVC may contain a ledger even though no vote is recorded on it.
-    let pvcs_are_known = group.input.volumes.in_namespace(&member.id().namespace).is_some();
+    let pvcs_are_known = group.input.volumes.in_namespace(&participant.id().namespace).is_some();
     pvcs_are_known
-        && member
+        && participant
             .volume
-            .is_none_or(|volume| member.validator.created <= volume.created && volume.is_labelled)
+            .is_none_or(|volume| participant.validator.created <= volume.created && volume.is_labelled)
 }

@@ -115,12 +115,12 @@ impl<'a> RecoveryGroup<'a> {
 
     /// Returns the local and remote participants that should be running.
     pub(super) fn active(&self) -> impl Iterator<Item = &Participant<'a>> + Clone {
-        self.participants.iter().filter(|member| member.is_active())
+        self.participants.iter().filter(|participant| participant.is_active())
     }
 
     /// Returns the local participants whose pods are waiting for a start permit.
     pub(super) fn waiting(&self) -> impl Iterator<Item = &Participant<'a>> + Clone {
-        self.local().filter(|member| member.is_waiting())
+        self.local().filter(|participant| participant.is_waiting())
     }
 
     /// Returns `true` if any pod is Ready. Readiness can be stale: see [`Voters`](super::voters::Voters).
@@ -133,7 +133,7 @@ impl<'a> RecoveryGroup<'a> {
         self.participants
             .iter()
             .chain(&self.user_managed)
-            .filter(|member| member.validator.is_voting())
+            .filter(|participant| participant.validator.is_voting())
     }
 
     /// Returns `true` if the user has requested a comparison. By itself, a request does not stop Ready pods.
@@ -157,9 +157,10 @@ impl<'a> RecoveryGroup<'a> {
 
     /// Returns `true` if the validator is in the generated set in its own status, but not in the group's newest set.
     ///
-    /// If such validators were started with their old set, they could form a second quorum.
-    pub(super) fn has_left_generated_set(&self, member: &Participant<'_>) -> bool {
-        let validator = member.validator;
+    /// For example, the set shrank from A, B, C and D to just A while the other three were suspended. If B, C and D
+    /// started with their old set, they would form a second quorum without A.
+    pub(super) fn has_left_generated_set(&self, participant: &Participant<'_>) -> bool {
+        let validator = participant.validator;
         tally::recorded_set(validator).is_some_and(|set| tally::is_in_set(validator, set))
             && self
                 .generated_set()
@@ -183,14 +184,17 @@ impl<'a> RecoveryGroup<'a> {
     fn is_plain_resume(&self) -> bool {
         let active_keys = self.keys_where(Participant::is_active);
 
-        self.waiting().next().is_some()
-            && self
-                .waiting()
-                .all(|member| member.is_intact() && !member.has_edited_set())
-            && self
-                .quorum_sets()
-                .iter()
-                .all(|set| is_satisfied(set, |key| active_keys.contains(key)))
+        let has_waiting_pods = self.waiting().next().is_some();
+        let all_are_unchanged = self
+            .waiting()
+            .all(|participant| participant.is_intact() && !participant.has_edited_set());
+        if !has_waiting_pods || !all_are_unchanged {
+            return false;
+        }
+
+        self.quorum_sets()
+            .iter()
+            .all(|set| is_satisfied(set, |key| active_keys.contains(key)))
     }
 
     /// Returns `true` if all participants are local, and their restarts are neither paused nor manual.
@@ -200,10 +204,10 @@ impl<'a> RecoveryGroup<'a> {
             return false;
         }
 
-        !self.active().any(|member| {
-            let workload = member.validator.workload.as_ref();
+        !self.active().any(|participant| {
+            let workload = participant.validator.workload.as_ref();
             let is_updated_manually = workload.is_some_and(|workload| workload.waits_for_person);
-            wait_if_paused(self.input.snapshot, member.validator).is_some() || is_updated_manually
+            wait_if_paused(self.input.snapshot, participant.validator).is_some() || is_updated_manually
         })
     }
 
@@ -217,7 +221,7 @@ impl<'a> RecoveryGroup<'a> {
     pub(super) fn keys_where(&self, predicate: impl Fn(&Participant<'a>) -> bool) -> BTreeSet<&'a str> {
         self.participants
             .iter()
-            .filter(|member| predicate(member))
+            .filter(|participant| predicate(participant))
             .filter_map(Participant::key)
             .collect()
     }
@@ -276,19 +280,25 @@ impl<'a> RecoveryGroup<'a> {
         recovery: &mut Recovery,
         condition_for: impl Fn(&Participant<'a>) -> LedgerCondition,
     ) {
-        for member in self.local() {
-            if member.validator.is_voting() || !member.is_active() {
+        for participant in self.local() {
+            if participant.validator.is_voting() || !participant.is_active() {
                 continue;
             }
 
-            let keep_existing = match recovery.conditions.get(member.id()).map(|condition| condition.reason) {
+            let keep_existing = match recovery
+                .conditions
+                .get(participant.id())
+                .map(|condition| condition.reason)
+            {
                 Some(LedgerReason::Forked) => true,
                 // Keep `NewSeed` only while the status has no `Ledger` condition yet, so that it is announced once.
-                Some(LedgerReason::NewSeed) => member.details.volume.ledger_condition.is_none(),
+                Some(LedgerReason::NewSeed) => participant.details.volume.ledger_condition.is_none(),
                 _ => false,
             };
             if !keep_existing {
-                recovery.conditions.insert(member.id().clone(), condition_for(member));
+                recovery
+                    .conditions
+                    .insert(participant.id().clone(), condition_for(participant));
             }
         }
     }
@@ -306,7 +316,7 @@ impl<'a> RecoveryGroup<'a> {
         let user_managed = self
             .user_managed
             .iter()
-            .map(|member| &member.validator)
+            .map(|participant| &participant.validator)
             .filter(|validator| self.input.roster.is_user_managed(validator));
         let records = self
             .validators
@@ -325,10 +335,10 @@ impl<'a> RecoveryGroup<'a> {
             roster,
             ..
         } = self.input;
-        let member = Participant::new(validator, roster);
-        let pod = member.pod?;
-        let is_starting_or_running = member.is_waiting() || member.is_running();
-        if !member.is_active() || !is_starting_or_running {
+        let participant = Participant::new(validator, roster);
+        let pod = participant.pod?;
+        let is_starting_or_running = participant.is_waiting() || participant.is_running();
+        if !participant.is_active() || !is_starting_or_running {
             return None;
         }
 
@@ -358,16 +368,16 @@ impl<'a> RecoveryGroup<'a> {
     }
 
     /// Replaces a waiting local pod to get a fresh report. Each pod reports only once.
-    pub(super) fn request_new_report(&self, member: &Participant<'_>, recovery: &mut Recovery) {
-        if member.validator.list != *self.list || !member.is_replaceable() {
+    pub(super) fn request_new_report(&self, participant: &Participant<'_>, recovery: &mut Recovery) {
+        if participant.validator.list != *self.list || !participant.is_replaceable() {
             return;
         }
-        let (Some(pod), Some(start)) = (member.pod, member.start) else {
+        let (Some(pod), Some(start)) = (participant.pod, participant.start) else {
             return;
         };
 
-        // Either name is new, and so replaces the pod. The kind of name records whether a comparison stopped the
-        // validator, which must carry over to the next pod.
+        // Any new volume name replaces the pod. An inspection's name also tells later cycles that the operator, and not
+        // the user, stopped the validator. Keep the same kind of name, so that this fact is not lost.
         let volume = if start.is_for_inspection() {
             inspected_volume_name(&pod.uid)
         } else {
@@ -375,39 +385,39 @@ impl<'a> RecoveryGroup<'a> {
         };
 
         // A stop that was planned earlier in this cycle would restore the old volume name.
-        let node = member.id().clone();
+        let node = participant.id().clone();
         recovery.stops.retain(|stop| stop.node != node);
         recovery.stops.push(StopForInspection { node, volume });
     }
 
     /// Replaces the validator's pod with one that has the current spec, reports its volume and waits for a permit.
-    pub(super) fn stop_for_inspection(&self, member: &Participant<'_>, recovery: &mut Recovery) {
-        let Some(pod) = member.pod else { return };
-        if !member.is_replaceable() || !self.can_stop_promptly(member, recovery) {
+    pub(super) fn stop_for_inspection(&self, participant: &Participant<'_>, recovery: &mut Recovery) {
+        let Some(pod) = participant.pod else { return };
+        if !participant.is_replaceable() || !self.can_stop_promptly(participant, recovery) {
             return;
         }
 
-        let volume = match member.start {
+        let volume = match participant.start {
             // A pod from an older release (format 3) may lose its report, but its template counts as up to date. Adding
             // a suffix to the volume name changes the template, and so replaces the pod.
-            Some(start) if !member.is_running() && start.is_legacy => format!("{}.4", start.volume_name),
+            Some(start) if !participant.is_running() && start.is_legacy => format!("{}.4", start.volume_name),
             // The pod has not started, so it is replaced only to apply the current spec.
-            Some(start) if !member.is_running() => start.volume_name.clone(),
+            Some(start) if !participant.is_running() => start.volume_name.clone(),
             // A new name makes the next pod report and wait.
             _ => inspected_volume_name(&pod.uid),
         };
-        let node = member.id().clone();
+        let node = participant.id().clone();
         recovery.stops.push(StopForInspection { node, volume });
     }
 
     /// Returns `false`, and requeues the group, if one of the pod's containers may be too young to handle SIGTERM.
-    fn can_stop_promptly(&self, member: &Participant<'_>, recovery: &mut Recovery) -> bool {
-        if let Some((_, started_at)) = member.started()
-            && !member.is_serving()
+    fn can_stop_promptly(&self, participant: &Participant<'_>, recovery: &mut Recovery) -> bool {
+        if let Some((_, started_at)) = participant.started()
+            && !participant.is_serving()
         {
             return self.elapsed_or_requeue(*started_at, CONTAINER_START_DELAY, recovery);
         }
-        if let Some((_, reported_at)) = member.waiting_report() {
+        if let Some((_, reported_at)) = participant.waiting_report() {
             return self.elapsed_or_requeue(*reported_at, AWAIT_LEDGER_START_DELAY, recovery);
         }
 
@@ -440,7 +450,8 @@ fn trusted_remote_validators<'a>(local: &[&'a Validator], remote: &[&'a Validato
         }
     }
 
-    // A key that is still unaccounted for may belong to a validator that has not reported its key yet.
+    // If the quorum sets name more remote keys than were found, a validator that has not reported its key yet may own
+    // one of them. Include all such validators, so that a comparison does not overlook a volume.
     if trusted.len() < non_local_keys.len() {
         trusted.extend(unidentified);
     }

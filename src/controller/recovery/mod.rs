@@ -187,12 +187,12 @@ fn has_recovery_state(validator: &Validator, roster: &Roster) -> bool {
 
     let Details { volume, polled, .. } = roster.get(&validator.id);
     let has_generated_set = validator.made_quorum.is_some();
-    has_generated_set
-        || volume.start.is_some()
-        || volume.comparison_request.is_some()
-        || volume.recovery_status.is_some()
-        || (validator.suspended && Participant::new(validator, roster).has_voted())
-        || polled.last_ledger.is_some()
+    let uses_start_permits = volume.start.is_some();
+    let is_in_recovery = volume.comparison_request.is_some() || volume.recovery_status.is_some();
+    let was_suspended_after_voting = validator.suspended && Participant::new(validator, roster).has_voted();
+    let has_reported_ledger = polled.last_ledger.is_some();
+
+    has_generated_set || uses_start_permits || is_in_recovery || was_suspended_after_voting || has_reported_ledger
 }
 
 /// Returns the namespaces whose PVCs must be read before planning.
@@ -219,14 +219,14 @@ pub(crate) fn pvc_namespaces<'a>(snapshot: &'a Snapshot, roster: &Roster) -> BTr
 
 /// Returns `true` if the validator may need a start permit or a comparison, both of which depend on PVCs.
 fn needs_pvcs(validator: &Validator, roster: &Roster) -> bool {
-    let member = Participant::new(validator, roster);
+    let participant = Participant::new(validator, roster);
     if validator.is_voting() {
-        return member.details.volume.comparison_request.is_some() && member.is_comparison_requested();
+        return participant.details.volume.comparison_request.is_some() && participant.is_comparison_requested();
     }
 
     // A suspended validator keeps its pod until the generated quorum set can spare it, so it may need a permit too.
     // `Participant::is_waiting` would leave it out.
-    let is_waiting = member.volume_report().is_some() && !member.is_running();
-    let has_changed_seed = !member.earlier_keys().is_empty();
-    member.is_comparison_requested() || is_waiting || has_changed_seed
+    let is_waiting = participant.volume_report().is_some() && !participant.is_running();
+    let has_changed_seed = !participant.earlier_keys().is_empty();
+    participant.is_comparison_requested() || is_waiting || has_changed_seed
 }

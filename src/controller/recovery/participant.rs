@@ -256,7 +256,8 @@ impl<'a> Participant<'a> {
 
     /// Returns `true` if the pod follows a source that was already closing ledgers, as opposed to the source of a plan.
     ///
-    /// Such a follower has no fixed ledger to reach, so its volume stays unverified and its next pod needs a permit too.
+    /// A follower's volume becomes verified when it passes the ledger in its permit. A source that is still voting has
+    /// no final ledger to put there, so the volume stays unverified, and the follower's next pod needs a permit too.
     pub(super) fn follows_a_voter(&self) -> bool {
         let permit = self.start.and_then(|start| start.permit.as_ref());
         permit.is_some_and(|permit| matches!(&permit.role, Role::Follow(source) if source.ledger.is_none()))
@@ -289,9 +290,9 @@ impl<'a> Participant<'a> {
             return self.is_running() && self.startup_ledger().is_none();
         }
 
-        // After rolling back a volume, the user requests a comparison before resuming the validator. A pod that the
-        // operator did not create for the comparison (an *inspection*) may therefore have a rolled-back volume, even if
-        // no live ledger reveals that.
+        // A volume that was rolled back in place keeps its PVC, so the checks below may miss the rollback. The user
+        // announces it by requesting a comparison while the validator is suspended. During a requested comparison, a
+        // volume is therefore trusted only if the operator itself stopped the validator, for an inspection.
         let may_be_rolled_back = self.start.is_some_and(|start| !start.is_for_inspection());
         if self.is_comparison_requested() && may_be_rolled_back && Clause::RequestShowsRollback.applies() {
             return false;
@@ -304,7 +305,8 @@ impl<'a> Participant<'a> {
             return false;
         };
 
-        // Once the new pod is running, its live reports say nothing about the time before the stop.
+        // The volume must reach the last ledger that the validator reported before it stopped. Once the new pod runs,
+        // polling returns later ledgers, so only the value in the status still dates from before the stop.
         let ledger_before_stop = if self.is_running() {
             self.stored_live_ledger()
         } else {

@@ -11,6 +11,10 @@
 //! - stellar-core saves its vote for the ledger in progress, and repeats it after a restart. These *saved votes* can
 //!   reproduce a ledger that was decided just before the halt but is not on any remaining volume.
 //!
+//! For example, a network needs three of A, B, C and D, and D loses its volume. The other three volumes end at ledger
+//! 100. D may have closed ledger 101, but only with votes from two of the others. Those two repeat their saved votes,
+//! so the network closes the same ledger 101 again, and the plan is lossless.
+//!
 //! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use std::collections::BTreeSet;
@@ -65,8 +69,8 @@ impl<'a, 'b> Plan<'a, 'b> {
             return Some(from_volumes);
         }
 
-        // Either the first plan or the restore from the backup needs the user's confirmation, so build the most
-        // thorough plan. It uses the backup, and drops the saved votes in case they are causing the halt.
+        // The user has to confirm in any case, so prefer the plan that is most likely to end the halt. That plan uses
+        // the backup, and drops the saved votes in case they are the cause.
         let drops_votes = true;
         let mut plan = Self::build(group, volumes, drops_votes, backup)?;
         plan.needs_confirmation = true;
@@ -88,8 +92,9 @@ impl<'a, 'b> Plan<'a, 'b> {
         // `active`, `continuing` and `intact` are sets of public keys.
         let sets = group.quorum_sets();
         let active = group.keys_where(Participant::is_active);
-        let continuing = group.keys_where(|member| {
-            member.is_active() && (can_continue(member, newest, drops_votes) || can_restore(member, backup))
+        let continuing = group.keys_where(|participant| {
+            participant.is_active()
+                && (can_continue(participant, newest, drops_votes) || can_restore(participant, backup))
         });
         let intact = current_and_earlier_keys(group, counts_as_intact);
 
@@ -109,8 +114,8 @@ impl<'a, 'b> Plan<'a, 'b> {
             uses_saved_votes && !sets.iter().any(|set| can_bypass_saved_votes(set, &starting, &intact));
         let last_kept_number = newest.number.saturating_add(keeps_next_ledger.into());
 
-        // Step 3: no node has reported a later ledger. And if the next ledger is not kept, there must be no lost or
-        // absent volume that could have applied it.
+        // Step 3: no node has reported a ledger after `last_kept_number`. If step 2 failed, the plan is still lossless
+        // when every volume is present and intact, because no validator can then have closed the ledger after `newest`.
         let lost_up_to = highest_live_ledger(group)
             .filter(|number| *number > last_kept_number && Clause::NothingHigherReported.applies());
         let not_compared = not_compared(group, volumes, history_is_complete);
@@ -170,12 +175,12 @@ impl<'a, 'b> Plan<'a, 'b> {
     }
 
     /// Returns what the validator does in this plan.
-    pub(super) fn role(&self, member: &Participant<'_>) -> RecoveryRole {
-        if can_continue(member, self.newest, self.drops_votes) {
+    pub(super) fn role(&self, participant: &Participant<'_>) -> RecoveryRole {
+        if can_continue(participant, self.newest, self.drops_votes) {
             RecoveryRole::Continue
-        } else if can_restore(member, self.backup) {
+        } else if can_restore(participant, self.backup) {
             RecoveryRole::Restore
-        } else if member.key().is_some_and(|key| self.followers.contains(key)) {
+        } else if participant.key().is_some_and(|key| self.followers.contains(key)) {
             RecoveryRole::Follow
         } else {
             RecoveryRole::CatchUp
@@ -183,38 +188,38 @@ impl<'a, 'b> Plan<'a, 'b> {
     }
 
     /// Returns the validator's `status.recovery.plan`.
-    pub(super) fn status_for(&self, member: &Participant<'_>) -> RecoveryPlan {
+    pub(super) fn status_for(&self, participant: &Participant<'_>) -> RecoveryPlan {
         RecoveryPlan {
-            role: self.role(member),
+            role: self.role(participant),
             ..self.status.clone()
         }
     }
 }
 
 /// Returns `true` if the validator can resume from the ledger on its own volume.
-fn can_continue(member: &Participant<'_>, newest: Ledger, drops_votes: bool) -> bool {
-    let Some(ledger) = member.ledger() else {
+fn can_continue(participant: &Participant<'_>, newest: Ledger, drops_votes: bool) -> bool {
+    let Some(ledger) = participant.ledger() else {
         return false;
     };
 
     // Validators that stop together can be one ledger apart. Their saved votes then close the same ledger again.
     let is_one_behind = ledger.number.saturating_add(1) == newest.number;
-    ledger == newest || (is_one_behind && !drops_votes && member.is_intact())
+    ledger == newest || (is_one_behind && !drops_votes && participant.is_intact())
 }
 
-fn can_restore(member: &Participant<'_>, backup: Option<Ledger>) -> bool {
-    backup.is_some() && backup::restorable_ledger(member) == backup
+fn can_restore(participant: &Participant<'_>, backup: Option<Ledger>) -> bool {
+    backup.is_some() && backup::restorable_ledger(participant) == backup
 }
 
-fn counts_as_intact(member: &Participant<'_>) -> bool {
-    member.is_intact() || !Clause::IntactInEachQuorum.applies()
+fn counts_as_intact(participant: &Participant<'_>) -> bool {
+    participant.is_intact() || !Clause::IntactInEachQuorum.applies()
 }
 
 /// Returns `true` if an intact validator voted with another quorum set, so that its current slices prove nothing.
 fn has_edited_quorum_set(group: &RecoveryGroup<'_>) -> bool {
     group
         .local()
-        .any(|member| member.is_intact() && member.has_edited_set())
+        .any(|participant| participant.is_intact() && participant.has_edited_set())
         && Clause::UneditedSets.applies()
 }
 
@@ -242,9 +247,11 @@ fn choose_followers<'a>(
     }
     followers.extend(active.difference(continuing));
 
-    // Followers have no saved votes, so remove each one that the quorum does not need. This costly search is done only
-    // for what could be a generated set: one shared set of limited size. With written sets, a plan with followers needs
-    // the user's confirmation, and such a plan drops the saved votes anyway.
+    // Followers have no saved vote for the next ledger, so the fewer followers there are, the likelier the plan is to
+    // be lossless. Remove each follower that the quorum does not need.
+    //
+    // The search is costly, so it runs only for a single small set, such as a generated set. Written sets gain nothing
+    // from it: their followers need the user's confirmation, and a confirmed plan drops the saved votes.
     if uses_saved_votes && sets.len() == 1 && active.len() <= MAX_GENERATED_VALIDATORS {
         for key in followers.clone().into_iter().rev() {
             followers.remove(key);
@@ -278,7 +285,8 @@ fn can_bypass_saved_votes(set: &QuorumSet, starting: &BTreeSet<&str>, intact: &B
         .count();
 
     // The old and the new slice each need `threshold` entries, and may overlap only in forgetful ones. Two such slices
-    // exist if the set has enough entries for both, counting the shared entries twice.
+    // exist if the set has enough entries for both, counting the shared entries twice. In the example, two slices need
+    // 2 * 3 entries, and the set offers 4, plus B and C a second time.
     let max_overlap = (forgetful_validators + forgetful_inner_sets).min(set.threshold);
     is_satisfied(set, |key| starting.contains(key)) && 2 * set.threshold <= set.entry_count() + max_overlap
 }
@@ -289,7 +297,7 @@ fn can_bypass_saved_votes(set: &QuorumSet, starting: &BTreeSet<&str>, intact: &B
 fn has_lost_quorum(group: &RecoveryGroup<'_>) -> bool {
     group
         .active()
-        .filter_map(|member| member.volume?.record.as_ref()?.quorum.as_ref())
+        .filter_map(|participant| participant.volume?.record.as_ref()?.quorum.as_ref())
         .chain(group.generated_set())
         .any(|set| !tally::is_quorum(group.validators, set, tally::is_staying))
 }
@@ -298,16 +306,17 @@ fn has_lost_quorum(group: &RecoveryGroup<'_>) -> bool {
 fn choose_source<'a, 'b>(group: &'b RecoveryGroup<'a>, newest: Ledger) -> Option<&'b Participant<'a>> {
     group
         .active()
-        .filter(|member| member.ledger() == Some(newest) || can_restore(member, Some(newest)))
-        .min_by_key(|member| {
-            let needs_restore = member.ledger() != Some(newest);
-            let is_departing = group.has_left_generated_set(member);
-            let serves_no_archive = member
+        .filter(|participant| participant.ledger() == Some(newest) || can_restore(participant, Some(newest)))
+        .min_by_key(|participant| {
+            let needs_restore = participant.ledger() != Some(newest);
+            let is_departing = group.has_left_generated_set(participant);
+            let serves_no_archive = participant
                 .validator
                 .workload
                 .as_ref()
                 .is_none_or(|workload| workload.history.is_none());
-            (needs_restore, is_departing, serves_no_archive, member.id())
+            // `false` sorts first, so this lists the drawbacks from the most to the least serious.
+            (needs_restore, is_departing, serves_no_archive, participant.id())
         })
 }
 
@@ -319,11 +328,11 @@ fn current_and_earlier_keys<'a>(
     let keys_in_use = group.keys_where(|_| true);
 
     let mut keys = BTreeSet::new();
-    for member in group.active().filter(|member| predicate(member)) {
-        keys.extend(member.key());
+    for participant in group.active().filter(|participant| predicate(participant)) {
+        keys.extend(participant.key());
 
         // A volume that was copied from another validator does not represent that validator.
-        let earlier_keys = member.earlier_keys().iter().map(String::as_str);
+        let earlier_keys = participant.earlier_keys().iter().map(String::as_str);
         keys.extend(earlier_keys.filter(|key| !keys_in_use.contains(key)));
     }
 
@@ -347,7 +356,7 @@ fn not_compared(group: &RecoveryGroup<'_>, volumes: &[&Volume], history_is_compl
     }
 
     for volume in volumes {
-        let owner = group.local().find(|member| member.id().name == volume.node);
+        let owner = group.local().find(|participant| participant.id().name == volume.node);
         let is_compared = owner.is_some_and(Participant::is_active);
         let is_already_named = owner
             .and_then(Participant::key)
@@ -377,9 +386,9 @@ fn missing_validators(
 
 /// Returns the name of the validator with this public key, or the key itself if no such validator is known.
 fn display_name(group: &RecoveryGroup<'_>, key: &str) -> String {
-    let mut members = group.participants.iter().chain(&group.user_managed);
-    match members.find(|member| member.key() == Some(key)) {
-        Some(member) => member.id().to_string(),
+    let mut participants = group.participants.iter().chain(&group.user_managed);
+    match participants.find(|participant| participant.key() == Some(key)) {
+        Some(participant) => participant.id().to_string(),
         None => key.to_owned(),
     }
 }
@@ -392,18 +401,21 @@ fn confirmation_hash(group: &RecoveryGroup<'_>, backup: Option<Ledger>) -> Strin
     let mut validators = Vec::new();
     let mut states = Vec::new();
 
-    for member in group.active() {
-        let pvc_uid = member.volume.map(|volume| &volume.uid);
-        let volume_name = member.start.map(|start| &start.volume_name);
+    for participant in group.active() {
+        let pvc_uid = participant.volume.map(|volume| &volume.uid);
+        let volume_name = participant.start.map(|start| &start.volume_name);
         // Using the target of a restore keeps the hash stable if the restore is interrupted.
-        let ledger = if can_restore(member, backup) {
+        let ledger = if can_restore(participant, backup) {
             backup
         } else {
-            member.ledger()
+            participant.ledger()
         };
 
-        validators.push(member.validator);
-        states.push(format!("{:?} {pvc_uid:?} {volume_name:?} {ledger:?}", member.key()));
+        validators.push(participant.validator);
+        states.push(format!(
+            "{:?} {pvc_uid:?} {volume_name:?} {ledger:?}",
+            participant.key()
+        ));
     }
 
     approval::hash(&validators, &states)

@@ -16,39 +16,36 @@ use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 /// The advice for quorum sets that would split the network.
 pub(super) const SAME_SET_HINT: &str = "Set the same spec.validatorConfig.quorumSet on all validators";
 
-/// Finds validators that form a quorum among themselves, while `member` can satisfy its written set without them.
+/// Finds validators that form a quorum among themselves, while `participant` can satisfy its written set without them.
 ///
 /// Returns an empty list if there are none. Tenants choose the quorum sets and this runs for every waiting validator, so
 /// the number of candidates and of rounds is limited.
 pub(super) fn independent_quorum<'a, 'b>(
     group: &'b RecoveryGroup<'a>,
-    member: &Participant<'a>,
+    participant: &Participant<'a>,
 ) -> Vec<&'b Participant<'a>> {
-    let set = match &member.validator.quorum_set {
-        Some(set) if member.has_written_set() => set,
+    let set = match &participant.validator.quorum_set {
+        Some(set) if participant.has_written_set() => set,
         _ => return Vec::new(),
     };
 
-    // The candidates are the validators in this namespace that `member` trusts and whose quorum set may differ from its
+    // The candidates are the validators in this namespace that `participant` trusts and whose quorum set may differ from its
     // own.
     let trusted_keys: BTreeSet<&str> = set.keys().into_iter().collect();
     let candidates = group
         .local()
         .filter(|other| other.is_active() && !other.is_follower())
         .filter(|other| {
-            is_source_with_unknown_set(other, member)
-                || other
-                    .validator
-                    .quorum_set
-                    .as_ref()
-                    .is_some_and(|other_set| other_set != set)
+            let other_set = other.validator.quorum_set.as_ref();
+            let has_different_set = other_set.is_some_and(|other_set| other_set != set);
+            has_different_set || is_source_with_unknown_set(other, participant)
         })
         .filter(|other| other.key().is_some_and(|key| trusted_keys.contains(key)))
         .take(MAX_GENERATED_VALIDATORS)
         .map(|other| Candidate {
             validator: other,
             key: other.key().unwrap_or_default(),
-            set: if is_source_with_unknown_set(other, member) {
+            set: if is_source_with_unknown_set(other, participant) {
                 None
             } else {
                 other.validator.quorum_set.as_deref()
@@ -103,11 +100,11 @@ fn is_source_with_unknown_set(other: &Participant<'_>, follower: &Participant<'_
 }
 
 /// Returns a status message if running the validator with its own quorum set could split the network.
-pub(super) fn explain<'a>(group: &RecoveryGroup<'a>, member: &Participant<'a>) -> Option<String> {
-    let quorum = independent_quorum(group, member);
+pub(super) fn explain<'a>(group: &RecoveryGroup<'a>, participant: &Participant<'a>) -> Option<String> {
+    let quorum = independent_quorum(group, participant);
     let other = quorum.first()?;
 
-    let id = member.id();
+    let id = participant.id();
     let other_id = other.id();
     if other.has_older_quorum_set() {
         return Some(format!(

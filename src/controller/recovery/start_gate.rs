@@ -4,13 +4,17 @@
 //! with such volumes may have forgotten a ledger, and would fork the network if they formed a quorum among themselves.
 //!
 //! **A validator with an unverified volume starts with its own quorum set only if every slice of that set (every way to
-//! satisfy it) contains a validator that is voting now.** This is safe no matter which other validators are running or
-//! can start without a permit. If too few are voting, or if its set would split the network, the validator follows one
-//! voter instead, which puts that voter in all of its quorums. Otherwise it waits.
+//! satisfy it) contains a validator that is voting now.** Every quorum that the validator joins then includes a
+//! validator that knows the latest ledger.
 //!
-//! Being Ready is not enough to count as voting, because a pod stays Ready for a while after a halt. The waiting
-//! validators may have closed a ledger that the Ready pod never saw, and together they would close that number again.
-//! [`Voters`] therefore calls a validator *proven* only if it demonstrably votes without the waiting validators.
+//! For example, the set needs three of A, B, C and D, and D is waiting. If A and B are voting, any three validators
+//! include one of them, so D starts. If only A is voting, B, C and D could form a quorum without A, so D starts as a
+//! follower that trusts only A. If no validator is voting, D waits.
+//!
+//! Being Ready is not enough to count as voting, because a pod stays Ready for a while after a halt. Suppose that A is
+//! still Ready at ledger 100, while the others closed ledger 101 and then lost their volumes. Joining A would close
+//! ledger 101 a second time. [`Voters`] therefore distinguishes validators that are merely Ready from those that are
+//! *proven* to be voting now, without the waiting validators.
 //!
 //! The rule has two exceptions: the first start of a new network, and a recovery plan that either loses no ledger or has
 //! been confirmed by the user.
@@ -58,37 +62,37 @@ pub(super) fn issue_permits<'a>(
     // A pod that is far behind the local voters' lowest ledger catches up from an archive before it starts.
     let network_ledger = group
         .voting()
-        .filter(|member| member.validator.list == *group.list)
-        .filter_map(|member| Some(member.live_report()?.ledger.number))
+        .filter(|participant| participant.validator.list == *group.list)
+        .filter_map(|participant| Some(participant.live_report()?.ledger.number))
         .min();
     let mut another_is_joining = group
         .participants
         .iter()
-        .any(|member| member.is_running() && !member.validator.is_voting());
+        .any(|participant| participant.is_running() && !participant.validator.is_voting());
 
-    for member in waiting {
+    for participant in waiting {
         let role = match basis {
-            StartBasis::Voters(_) if !archives::allow_join(group, member) => None,
-            StartBasis::Voters(_) if has_trusted_legacy_volume(member) => Some(Role::Start),
-            StartBasis::Voters(voters) => role_for_join(group, member, voters, another_is_joining),
+            StartBasis::Voters(_) if !archives::allow_join(group, participant) => None,
+            StartBasis::Voters(_) if has_trusted_legacy_volume(participant) => Some(Role::Start),
+            StartBasis::Voters(voters) => role_for_join(group, participant, voters, another_is_joining),
             StartBasis::Genesis => Some(Role::Start),
-            StartBasis::Plan(plan) if plan.is_lossless || plan.is_confirmed => role_in_plan(group, member, plan),
+            StartBasis::Plan(plan) if plan.is_lossless || plan.is_confirmed => role_in_plan(group, participant, plan),
             StartBasis::Plan(_) => None,
         };
-        let (Some(role), Some(pod), Some((report, _))) = (role, member.pod, member.waiting_report()) else {
+        let (Some(role), Some(pod), Some((report, _))) = (role, participant.pod, participant.waiting_report()) else {
             continue;
         };
 
         another_is_joining = true;
         recovery.permits.push(IssuedPermit {
-            node: member.id().clone(),
+            node: participant.id().clone(),
             permit: StartPermit {
                 pod: pod.uid.clone(),
                 ledger: report.ledger,
-                claim: member.volume.map(|volume| volume.uid.clone()),
+                claim: participant.volume.map(|volume| volume.uid.clone()),
                 role,
                 reached: network_ledger,
-                request: member.last_request().map(|request| request.digest.to_owned()),
+                request: participant.last_request().map(|request| request.digest.to_owned()),
             },
             peers: (*peers).clone(),
         });
@@ -100,35 +104,37 @@ pub(super) fn issue_permits<'a>(
 /// `another_is_joining` is whether some validator is running but not voting.
 fn role_for_join<'a>(
     group: &RecoveryGroup<'a>,
-    member: &Participant<'a>,
+    participant: &Participant<'a>,
     voters: &Voters<'_>,
     another_is_joining: bool,
 ) -> Option<Role> {
-    let set = member.pod_quorum_set()?;
+    let set = participant.pod_quorum_set()?;
 
     // Without a Ready pod, the only voters are validators outside the cluster, which are merely assumed to vote. That
     // assumption is too weak to skip a requested comparison, or to start a restored copy of a validator that is still
     // running in another namespace.
-    if !group.has_ready_pod()
-        && (group.is_comparison_requested() || (!is_new_validator(member) && group.is_running_elsewhere()))
-    {
-        return None;
+    if !group.has_ready_pod() {
+        let may_be_restored_copy = !is_new_validator(participant) && group.is_running_elsewhere();
+        if may_be_restored_copy || group.is_comparison_requested() {
+            return None;
+        }
     }
 
-    // Unproven Ready pods also count as voting if they satisfy the set without the waiting validators.
-    //
-    // A written set may be unsatisfiable without a validator that has never voted, so that validator may count itself
-    // as Ready. Only one at a time may do so: two quorums that share only such validators could fork.
-    let counts_itself = is_new_validator(member) && (!another_is_joining || !Clause::OneNewcomer.applies());
+    // A new validator has no votes to forget, so it may count itself as Ready. Otherwise, B could never join A under a
+    // set that needs both. Only one validator at a time may do this, because two quorums that overlap only in new
+    // validators could fork.
+    let counts_itself = is_new_validator(participant) && (!another_is_joining || !Clause::OneNewcomer.applies());
     let ready_pods_satisfy_set = is_satisfied(set, |key| {
-        voters.is_ready(key) || (counts_itself && member.key() == Some(key))
+        voters.is_ready(key) || (counts_itself && participant.key() == Some(key))
     });
+
+    // If the Ready pods satisfy the set, they do not depend on the other waiting validators, and need no further proof.
     let has_voter_in_every_slice = every_slice_has(set, |key| {
         voters.is_proven(key) || (ready_pods_satisfy_set && voters.is_ready(key))
     });
 
     // The network could split if some validators form a quorum alone, while this validator's set does not need them.
-    let independent_quorum = split::independent_quorum(group, member);
+    let independent_quorum = split::independent_quorum(group, participant);
     let is_safe = has_voter_in_every_slice && independent_quorum.is_empty();
     if is_safe || (voters.has_proven_voter() && !Clause::VoterInEachSlice.applies()) {
         return Some(Role::Start);
@@ -149,13 +155,13 @@ fn role_for_join<'a>(
 }
 
 /// Returns the role in which `plan` starts the validator, or `None` if it has to wait.
-fn role_in_plan(group: &RecoveryGroup<'_>, member: &Participant<'_>, plan: &Plan<'_, '_>) -> Option<Role> {
+fn role_in_plan(group: &RecoveryGroup<'_>, participant: &Participant<'_>, plan: &Plan<'_, '_>) -> Option<Role> {
     // Validators that were removed from the generated set still have the old set, and could form a second quorum.
-    if group.has_left_generated_set(member) && member.id() != plan.source.id() {
+    if group.has_left_generated_set(participant) && participant.id() != plan.source.id() {
         return None;
     }
 
-    match plan.role(member) {
+    match plan.role(participant) {
         // `Resume` differs from `Start` in discarding the vote that stellar-core saved for the ledger in progress.
         RecoveryRole::Continue if plan.drops_votes => Some(Role::Resume),
         RecoveryRole::Continue => Some(Role::Start),
@@ -179,26 +185,26 @@ fn follow(source: &Participant<'_>, halted_at: Option<u32>) -> Option<Role> {
 }
 
 /// Returns `true` if the validator has an empty volume, and nothing shows that it has ever voted.
-fn is_new_validator(member: &Participant<'_>) -> bool {
-    member.startup_ledger().is_some_and(Ledger::is_genesis)
-        && !member.has_ever_voted()
-        && member.stored_live_ledger().is_none()
+fn is_new_validator(participant: &Participant<'_>) -> bool {
+    participant.startup_ledger().is_some_and(Ledger::is_genesis)
+        && !participant.has_ever_voted()
+        && participant.stored_live_ledger().is_none()
 }
 
 /// Returns `true` if the pod waits only because an older release (format 2) did not mark its volume as verified.
 ///
 /// The validator still has its record of having voted, which a suspension would have cleared, and no comparison has
 /// stopped it. Its volume can therefore be trusted.
-fn has_trusted_legacy_volume(member: &Participant<'_>) -> bool {
-    let Some(report) = member.volume_report() else {
+fn has_trusted_legacy_volume(participant: &Participant<'_>) -> bool {
+    let Some(report) = participant.volume_report() else {
         return false;
     };
 
     !report.is_marked
         && report.ledger.is_some_and(|ledger| !ledger.is_genesis())
-        && member.has_voted()
-        && !member.is_comparison_requested()
-        && member.start.is_some_and(|start| !start.is_for_inspection())
+        && participant.has_voted()
+        && !participant.is_comparison_requested()
+        && participant.start.is_some_and(|start| !start.is_for_inspection())
 }
 
 /// The individual safety checks of recovery. All of them apply in production.

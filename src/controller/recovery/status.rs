@@ -14,14 +14,14 @@ use crate::ledger::backup::BackupContents;
 
 /// Completes the status of each local validator, keeping the plan and the fork that earlier steps have recorded.
 pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
-    for member in group.local() {
-        let id = member.id();
+    for participant in group.local() {
+        let id = participant.id();
         let phase = recovery
             .conditions
             .get(id)
             .and_then(|condition| phase(condition.reason));
-        let volume_ledger = if phase.is_some() { member.ledger() } else { None };
-        let request = member.last_request().map(|request| RecoveryRequest {
+        let volume_ledger = if phase.is_some() { participant.ledger() } else { None };
+        let request = participant.last_request().map(|request| RecoveryRequest {
             digest: request.digest.to_owned(),
             open: request.is_open,
         });
@@ -29,10 +29,10 @@ pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
         let status = RecoveryStatus {
             phase,
             volume: volume_ledger.map(Into::into),
-            last_reported: ledger_to_remember(member).map(Into::into),
-            has_voted: must_remember_history(member),
-            follows: member.followed_key().map(str::to_owned),
-            may_close_ledgers: member.may_close_ledgers() && !member.validator.is_voting(),
+            last_reported: ledger_to_remember(participant).map(Into::into),
+            has_voted: must_remember_history(participant),
+            follows: participant.followed_key().map(str::to_owned),
+            may_close_ledgers: participant.may_close_ledgers() && !participant.validator.is_voting(),
             request,
             ..recovery.statuses.remove(id).unwrap_or_default()
         };
@@ -46,13 +46,13 @@ pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
 ///
 /// It is recorded when stellar-core stops and kept until the validator votes again, so a healthy validator causes no
 /// status writes.
-fn ledger_to_remember(member: &Participant<'_>) -> Option<Ledger> {
-    if !member.is_active() || !member.is_running() {
-        member.last_live_ledger()
-    } else if member.validator.is_voting() {
+fn ledger_to_remember(participant: &Participant<'_>) -> Option<Ledger> {
+    if !participant.is_active() || !participant.is_running() {
+        participant.last_live_ledger()
+    } else if participant.validator.is_voting() {
         None
     } else {
-        member.stored_live_ledger()
+        participant.stored_live_ledger()
     }
 }
 
@@ -60,16 +60,18 @@ fn ledger_to_remember(member: &Participant<'_>) -> Option<Ledger> {
 ///
 /// The record is needed only while the validator is not voting. During that time the other evidence can disappear: a
 /// suspension clears the StatefulSet's record of past votes, and the user may delete a volume, an archive or a backup.
-fn must_remember_history(member: &Participant<'_>) -> bool {
-    if member.is_active() && member.validator.is_voting() {
+fn must_remember_history(participant: &Participant<'_>) -> bool {
+    if participant.is_active() && participant.validator.is_voting() {
         return false;
     }
 
-    (!member.is_active() && member.has_voted())
-        || member.startup_ledger().is_some_and(|ledger| !ledger.is_genesis())
-        || member.archives().checkpoint > 0
-        || member.backup().and_then(BackupContents::ledger).is_some()
-        || member.stored_status().is_some_and(|status| status.has_voted)
+    let was_stopped_after_voting = !participant.is_active() && participant.has_voted();
+    let volume_has_ledgers = participant.startup_ledger().is_some_and(|ledger| !ledger.is_genesis());
+    let archive_has_ledgers = participant.archives().checkpoint > 0;
+    let backup_has_ledgers = participant.backup().and_then(BackupContents::ledger).is_some();
+    let is_already_recorded = participant.stored_status().is_some_and(|status| status.has_voted);
+
+    was_stopped_after_voting || volume_has_ledgers || archive_has_ledgers || backup_has_ledgers || is_already_recorded
 }
 
 fn phase(reason: LedgerReason) -> Option<RecoveryPhase> {

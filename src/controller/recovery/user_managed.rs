@@ -20,7 +20,7 @@ fn nodes<'a, 'b>(group: &'b RecoveryGroup<'a>) -> impl Iterator<Item = (&'b Part
     group
         .user_managed
         .iter()
-        .filter_map(|member| Some((member, member.details.user_managed.as_deref()?)))
+        .filter_map(|participant| Some((participant, participant.details.user_managed.as_deref()?)))
 }
 
 /// Returns the public keys of the user-managed nodes that are voting, except keys that a StellarNode also has.
@@ -30,16 +30,21 @@ pub(super) fn voting_keys<'a>(group: &RecoveryGroup<'a>) -> Vec<&'a str> {
     group
         .user_managed
         .iter()
-        .filter(|member| member.validator.is_voting() && is_advancing(group, member))
+        .filter(|participant| participant.validator.is_voting() && is_advancing(group, participant))
         .filter_map(Participant::key)
-        .filter(|key| group.participants.iter().all(|member| member.key() != Some(key)))
+        .filter(|key| {
+            group
+                .participants
+                .iter()
+                .all(|participant| participant.key() != Some(key))
+        })
         .collect()
 }
 
 /// Returns `true` if the node is closing ledgers. If any pods are waiting for a start permit, the node must have closed
 /// a ledger since they began to wait.
-fn is_advancing(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
-    match member.progress() {
+fn is_advancing(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
+    match participant.progress() {
         Some(LedgerProgress::AdvancedSinceWait) => true,
         Some(LedgerProgress::Advancing) => group.waiting().next().is_none(),
         Some(LedgerProgress::Stalled) | None => false,
@@ -55,10 +60,10 @@ pub(super) fn has_unidentified_node(group: &RecoveryGroup<'_>) -> bool {
 
 /// Returns `true` if no user-managed node is known to have a ledger, and every active one confirms this when polled.
 pub(super) fn allow_genesis(group: &RecoveryGroup<'_>) -> bool {
-    nodes(group).all(|(member, node)| {
+    nodes(group).all(|(participant, node)| {
         // The sidecar's identity report says whether stellar-core has ledgers. `polled_identity` comes from the latest
         // poll, and `node.identity()` is the last known one.
-        let report = member.details.polled.identity_report.as_ref();
+        let report = participant.details.polled.identity_report.as_ref();
         let polled_identity = report.and_then(|report| report.core.as_ref());
         if node.is_active && polled_identity.is_none() {
             return false;
@@ -76,7 +81,7 @@ pub(super) fn find_starting<'a, 'b>(group: &'b RecoveryGroup<'a>) -> Option<&'b 
     group
         .user_managed
         .iter()
-        .find(|member| member.is_active() && !member.is_serving())
+        .find(|participant| participant.is_active() && !participant.is_serving())
 }
 
 /// Returns a status message if user-managed nodes must be stopped before `plan` can begin.
@@ -92,7 +97,7 @@ pub(super) fn find_blocker(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>) -> Op
     // A kubectl command covers one namespace, so the message names only the StatefulSets in the first.
     let mut running = nodes(group)
         .filter(|(_, node)| node.is_active)
-        .map(|(member, _)| member.validator)
+        .map(|(participant, _)| participant.validator)
         .peekable();
     let namespace = &running.peek()?.id.namespace;
     let names: BTreeSet<&str> = running

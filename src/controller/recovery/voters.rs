@@ -38,7 +38,8 @@ pub(super) struct Voters<'a> {
 
 impl<'a> Voters<'a> {
     pub(super) fn new(group: &RecoveryGroup<'a>) -> Self {
-        let mut ready = group.keys_where(|member| member.validator.is_voting() && !member.is_forced_stop_requested());
+        let mut ready = group
+            .keys_where(|participant| participant.validator.is_voting() && !participant.is_forced_stop_requested());
         ready.extend(user_managed::voting_keys(group));
 
         let mut voters = Self {
@@ -55,14 +56,15 @@ impl<'a> Voters<'a> {
     /// Removes validators that are not advancing and lack a quorum. Each removal can cost others their quorum, so this
     /// repeats until nothing changes.
     fn remove_unproven(&mut self, group: &RecoveryGroup<'a>) {
-        let advancing = group.keys_where(|member| member.progress() == Some(LedgerProgress::AdvancedSinceWait));
+        let advancing =
+            group.keys_where(|participant| participant.progress() == Some(LedgerProgress::AdvancedSinceWait));
 
         for _ in 0..MAX_ROUNDS {
             let mut cache = BTreeMap::new();
             let mut unproven = BTreeSet::new();
-            for member in &group.participants {
-                let Some(key) = member.key() else { continue };
-                if self.proven.contains(key) && !advancing.contains(key) && !self.has_quorum(member, &mut cache) {
+            for participant in &group.participants {
+                let Some(key) = participant.key() else { continue };
+                if self.proven.contains(key) && !advancing.contains(key) && !self.has_quorum(participant, &mut cache) {
                     unproven.insert(key);
                 }
             }
@@ -77,12 +79,12 @@ impl<'a> Voters<'a> {
         self.proven.retain(|key| advancing.contains(key));
     }
 
-    /// Returns `true` if the validators that still count as proven satisfy the quorum set of `member`'s pod.
-    fn has_quorum(&self, member: &Participant<'a>, cache: &mut BTreeMap<&'a QuorumSet, bool>) -> bool {
-        if let Some(source) = member.followed_key() {
+    /// Returns `true` if the validators that still count as proven satisfy the quorum set of `participant`'s pod.
+    fn has_quorum(&self, participant: &Participant<'a>, cache: &mut BTreeMap<&'a QuorumSet, bool>) -> bool {
+        if let Some(source) = participant.followed_key() {
             return self.proven.contains(source);
         }
-        let Some(set) = member.pod_quorum_set() else {
+        let Some(set) = participant.pod_quorum_set() else {
             return false;
         };
 

@@ -41,20 +41,21 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let has_ready_pod = group.has_ready_pod();
     let must_compare = must_compare_on_request(group);
 
-    // Candidates for a permit are up-to-date pods. A permit names the pod's PVC, so wait a while for that to be read.
+    // Collect the pods that could get a permit. A pod must have the current spec. The permit also names the pod's PVC,
+    // so the operator must have read that PVC, unless the pod has already waited for `PEER_TIMEOUT`.
     let mut candidates = Vec::new();
     let mut any_timed_out = false;
-    for member in group.waiting() {
+    for participant in group.waiting() {
         // stellar-core is not running in a waiting pod, so replacing the pod needs no restart slot.
-        recovery.without_slot.insert(member.id().clone());
+        recovery.without_slot.insert(participant.id().clone());
 
-        let timed_out = has_waited(group, member, PEER_TIMEOUT, recovery);
+        let timed_out = has_waited(group, participant, PEER_TIMEOUT, recovery);
         any_timed_out |= timed_out;
-        if member.is_outdated() {
+        if participant.is_outdated() {
             // The new pod will have the current spec, and will wait for a permit too.
-            group.stop_for_inspection(member, recovery);
-        } else if member.volume.is_some() || member.is_ephemeral() || timed_out {
-            candidates.push(member);
+            group.stop_for_inspection(participant, recovery);
+        } else if participant.volume.is_some() || participant.is_ephemeral() || timed_out {
+            candidates.push(participant);
         }
     }
 
@@ -62,7 +63,7 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     // is too large for such a list gains nothing by waiting.
     if !has_ready_pod && !any_timed_out && group.fits_in_permit() {
         if let Some(id) = find_pending_validator(group) {
-            report_after_delay(
+            show_status_after_delay(
                 group,
                 &format!("waiting for the pod of {id}, so that all validators start together"),
                 recovery,
@@ -70,16 +71,18 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             return;
         }
         if candidates.len() < group.waiting().count() {
-            report_after_delay(group, "waiting for the operator to read the PVC", recovery);
+            show_status_after_delay(group, "waiting for the operator to read the PVC", recovery);
             return;
         }
     }
 
+    // First option: start a new network.
     if !has_ready_pod && !must_compare && genesis::is_new_network(group) {
         start_gate::issue_permits(group, &candidates, StartBasis::Genesis, recovery);
         return;
     }
 
+    // Second option: join the validators that are voting.
     let voters = Voters::new(group);
     let permits_before = recovery.permits.len();
     start_gate::issue_permits(group, &candidates, StartBasis::Voters(&voters), recovery);
@@ -97,15 +100,15 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
              all validators and resume from the newest ledger on their volumes, run: {recover_command}",
             recover_command = group.recover_command()
         );
-        report(group, LedgerReason::Halted, &message, recovery);
+        show_status(group, LedgerReason::Halted, &message, recovery);
     } else if has_ready_pod {
-        report_after_delay(
+        show_status_after_delay(
             group,
             "waiting for enough validators in the quorum set to vote",
             recovery,
         );
     } else if !any_timed_out && may_vote_soon(group, &voters) {
-        report_after_delay(group, "waiting for the other validators to vote", recovery);
+        show_status_after_delay(group, "waiting for the other validators to vote", recovery);
     } else {
         comparison::plan(group, recovery);
     }
@@ -117,6 +120,8 @@ fn must_compare_on_request(group: &RecoveryGroup<'_>) -> bool {
 }
 
 /// Returns `true` if the network is down, and its generated set still names a key that a validator has replaced.
+///
+/// The set would wait for votes from the old key for ever. A comparison lets the operator generate a new set.
 fn must_compare_for_new_seed(group: &RecoveryGroup<'_>) -> bool {
     if group.has_ready_pod() || !group.may_recover_automatically() {
         return false;
@@ -137,60 +142,70 @@ fn must_compare_for_new_seed(group: &RecoveryGroup<'_>) -> bool {
 /// The permit is an annotation, which a kubelet can miss until its next periodic sync, up to 90 s later. Every change to
 /// the pod gives the kubelet another chance to notice it.
 fn send_reminders(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
-    for member in group.local().filter(|member| member.has_unused_permit()) {
-        recovery.reminders.push(member.id().clone());
+    for participant in group.local().filter(|participant| participant.has_unused_permit()) {
+        recovery.reminders.push(participant.id().clone());
         group.elapsed_or_requeue(group.input.snapshot.now, super::REMINDER_INTERVAL, recovery);
     }
 }
 
 /// Returns `true` if the pod has been waiting for `delay`. Otherwise, requeues the group for that time.
-fn has_waited(group: &RecoveryGroup<'_>, member: &Participant<'_>, delay: Duration, recovery: &mut Recovery) -> bool {
-    member
+fn has_waited(
+    group: &RecoveryGroup<'_>,
+    participant: &Participant<'_>,
+    delay: Duration,
+    recovery: &mut Recovery,
+) -> bool {
+    participant
         .waiting_report()
         .is_some_and(|(_, reported_at)| group.elapsed_or_requeue(*reported_at, delay, recovery))
 }
 
-fn report_after_delay(group: &RecoveryGroup<'_>, message: &str, recovery: &mut Recovery) {
+fn show_status_after_delay(group: &RecoveryGroup<'_>, message: &str, recovery: &mut Recovery) {
     if group
         .waiting()
-        .any(|member| has_waited(group, member, REPORT_DELAY, recovery))
+        .any(|participant| has_waited(group, participant, REPORT_DELAY, recovery))
     {
-        report(group, LedgerReason::Comparing, message, recovery);
+        show_status(group, LedgerReason::Comparing, message, recovery);
     }
 }
 
 /// Sets the `Ledger` condition of each waiting validator that has not been given one in this cycle.
-fn report(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, recovery: &mut Recovery) {
-    for member in group.waiting() {
-        let condition = LedgerCondition::new(reason, &format!("{}; {message}", conditions::describe_volume(member)));
-        recovery.conditions.entry(member.id().clone()).or_insert(condition);
+fn show_status(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, recovery: &mut Recovery) {
+    for participant in group.waiting() {
+        let condition = LedgerCondition::new(
+            reason,
+            &format!("{}; {message}", conditions::describe_volume(participant)),
+        );
+        recovery.conditions.entry(participant.id().clone()).or_insert(condition);
     }
 }
 
 /// Finds a validator whose pod is still starting up, or is about to be replaced.
 fn find_pending_validator<'a>(group: &RecoveryGroup<'a>) -> Option<&'a NodeId> {
-    let mut members = group.local().copied().chain(group.remote_participants());
-    if let Some(member) = members.find(|member| member.is_active() && is_starting(group, member)) {
-        return Some(member.id());
+    let mut participants = group.local().copied().chain(group.remote_participants());
+    if let Some(participant) =
+        participants.find(|participant| participant.is_active() && is_starting(group, participant))
+    {
+        return Some(participant.id());
     }
 
     user_managed::find_starting(group)
-        .or_else(|| group.waiting().find(|member| member.is_outdated()))
+        .or_else(|| group.waiting().find(|participant| participant.is_outdated()))
         .map(Participant::id)
 }
 
 /// Returns `true` if the validator's pod is expected to report its volume or to start shortly.
-pub(super) fn is_starting(group: &RecoveryGroup<'_>, member: &Participant<'_>) -> bool {
-    let expects_pod = match &member.validator.workload {
+pub(super) fn is_starting(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
+    let expects_pod = match &participant.validator.workload {
         // `ours` means that the operator manages the StatefulSet.
         Some(workload) => workload.ours,
         None => {
             let timeout = group.input.options.quiet.max(MIN_CREATION_TIMEOUT);
-            !is_past(member.validator.created, timeout, group.input.snapshot.now)
+            !is_past(participant.validator.created, timeout, group.input.snapshot.now)
         }
     };
 
-    expects_pod && member.volume_report().is_none() && !member.is_running() && !member.is_stuck()
+    expects_pod && participant.volume_report().is_none() && !participant.is_running() && !participant.is_stuck()
 }
 
 /// Returns `true` if the validators that need no permit could form a quorum by themselves, as after a power cut.
@@ -198,9 +213,10 @@ pub(super) fn is_starting(group: &RecoveryGroup<'_>, member: &Participant<'_>) -
 /// External validators, whose keys are unknown to the group, are assumed to vote.
 fn may_vote_soon(group: &RecoveryGroup<'_>, voters: &Voters<'_>) -> bool {
     // A running pod has no `startup_ledger` if it needed no permit, or if it has voted since it started.
-    let mut expected_keys =
-        group.keys_where(|member| member.is_active() && member.is_running() && member.startup_ledger().is_none());
-    let user_managed = group.user_managed.iter().filter(|member| member.is_active());
+    let mut expected_keys = group.keys_where(|participant| {
+        participant.is_active() && participant.is_running() && participant.startup_ledger().is_none()
+    });
+    let user_managed = group.user_managed.iter().filter(|participant| participant.is_active());
     expected_keys.extend(user_managed.filter_map(Participant::key));
     if expected_keys.is_empty() {
         return false;
