@@ -77,6 +77,7 @@ pub(crate) async fn reconcile(node: Arc<CachedNode>, context: Arc<Context>) -> R
         }
     };
 
+    // Reset the backoff for API errors. This also applies after a panic, which has its own fixed delay.
     context.memos.record_success(&node);
     Ok(action)
 }
@@ -107,7 +108,8 @@ async fn reconcile_cached(cached: &CachedNode, context: &Context) -> Result<Acti
 
 /// Reads, decides and writes for up to [`MAX_PASSES`] passes, and then reports the status.
 ///
-/// `complete` pairs the released StellarNode type (`base`) with the spec fields that were added later.
+/// `complete` is the whole StellarNode. Most steps need only `complete.base`, the public type, which lacks the spec
+/// fields that were added after its release.
 async fn reconcile_node(
     complete: Node<'_>,
     is_stopped_by_recovery: bool,
@@ -169,7 +171,10 @@ async fn reconcile_node(
     }
 }
 
-/// Warns if a secret seed was pasted into the node. The webhook warns too, but only on an update, which may never come.
+/// Warns if a secret seed was pasted into the node.
+///
+/// The webhook refuses a new seed, but the node may have been stored without that check. The webhook would then warn
+/// only at the node's next update, which may never come.
 fn warn_of_exposed_seed(node: Node<'_>, events: &Events) -> Result<(), ApplyError> {
     let id = NodeId::new(node.base.namespace().unwrap_or_default(), node.base.name_any());
     let object = node.to_json()?;

@@ -104,7 +104,8 @@ pub struct PeerRecord {
     pub node: NodeId,
     /// Peer port of the validator.
     pub port: u16,
-    /// Peer address, `host:port`. It is absent once the validator has had no pod for longer than the grace period.
+    /// Peer address, `host:port`. It is absent once the validator has had no pod for longer than the operator's
+    /// `--grace` period.
     pub address: Option<String>,
     /// When the member got this address.
     pub since: Timestamp,
@@ -124,6 +125,7 @@ impl PeerRecord {
                 .is_none_or(|address| self.is_valid_address(address))
     }
 
+    /// Returns `true` if `address` has this member's port, and is an IPv4 address or the DNS name of this member's pod.
     fn is_valid_address(&self, address: &str) -> bool {
         port_of_address(&self.node, address) == Some(self.port)
     }

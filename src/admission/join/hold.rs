@@ -92,7 +92,8 @@ pub(super) fn update(
         return Ok(None);
     };
 
-    // The annotation that names the ledger's volume may be removed with the join label, while the old pods still run.
+    // The user may remove the annotation that names the ledger's volume together with the join label. The operator
+    // still needs that name to replace the old pods safely, so the hold keeps a copy.
     let ledger_volume = if desired.is_none() {
         old.and_then(last_ledger_volume)
     } else {
@@ -181,8 +182,8 @@ fn all_pods_are_current(object: &Json<'_>, old: &Json<'_>) -> bool {
 
 /// Refuses a partition on a protected StatefulSet. With `OnDelete`, any deleted pod returns with the newest template.
 ///
-/// The message must not quote the partition. Validation turns an error into a warning if the stored object has an
-/// identical error, and that is what lets a user change an existing partition.
+/// The message must not quote the partition's value. Validation turns an error into a warning if the stored object has
+/// an identical error. Lowering an existing partition from 2 to 1 is allowed only because both give the same message.
 pub(super) fn check_partition(object: &Json<'_>, verdict: &mut Verdict) {
     if !is_protection_requested(object) {
         return;

@@ -191,8 +191,9 @@ impl Change<'_> {
 
     /// Returns `true` if a newly added annotation overrides the command port in the stored record.
     ///
-    /// An earlier release of the operator may have recorded the wrong port. Comparing the old and new settings would
-    /// miss the correction if this release detects the right port even without the annotation.
+    /// For example, an earlier release recorded port 11626 by mistake, and the user adds an annotation with port 8080.
+    /// If this release detects 8080 by itself, the settings are the same with and without the annotation. Only the
+    /// stored record shows that the sidecar still uses the wrong port.
     fn corrects_command_port(&self) -> bool {
         let (Some(previous), Some(desired)) = (self.previous, self.desired) else {
             return false;
@@ -209,9 +210,9 @@ impl Change<'_> {
             return Ok(());
         };
 
-        // The validating webhook only warns about an invalid replica count that is already stored. If the stored
-        // StatefulSet could run several pods, refuse the count here: the new template would stop the extra pods, and
-        // the operator's ValidatingAdmissionPolicy would refuse their replacements.
+        // Suppose that a StatefulSet with three replicas joins without distinct seeds. The new template would stop the
+        // two extra pods, and the operator's ValidatingAdmissionPolicy would refuse their replacements. The validating
+        // webhook would only warn, because the replica count is already stored, so refuse the request here.
         let previously_allowed_several_pods = self.previous.is_none_or(|previous| previous.distinct_seeds);
         if self.desired.is_some() && previously_allowed_several_pods {
             check_replicas(self.object)?;

@@ -112,12 +112,16 @@ fn check_argument(location: &str, previous: &str, argument: &str, node: &mut Imp
 
     let is_path =
         ["/", "./", "../", "~/"].iter().any(|start| value.starts_with(start)) || FILE_OPTIONS.contains(&option);
+
+    // The patterns for password options, such as ` --token `, include the surrounding spaces.
+    let looks_like_password = has_password(&format!(" {previous} {argument} "));
     // A base64 secret can begin with a slash, and must not be printed as a path. A dot or `/etc/` indicates a real path.
-    let is_secret =
-        has_password(&format!(" {previous} {argument} ")) && !value.contains('.') && !value.starts_with("/etc/");
+    let is_secret = looks_like_password && !value.contains('.') && !value.starts_with("/etc/");
     // The import itself assigns the directories `history-2`, `history-3` and so on to additional local archives.
     let exists_in_pod = value == "/dev/null" || value.starts_with(&format!("{HISTORY_DIR}-"));
-    if is_path && !is_secret && value.len() > 1 && !exists_in_pod {
+    // An argument such as `/{0}` has been reduced to `/`, which names no file.
+    let names_file = is_path && value.len() > 1;
+    if names_file && !is_secret && !exists_in_pod {
         check_file(location, value, node);
     }
 }
@@ -150,6 +154,7 @@ pub(super) fn programs(command: &str) -> Vec<&str> {
 /// Checks a PostgreSQL connection. `value` looks up a libpq keyword.
 pub(super) fn check_connection<'a>(value: impl Fn(&str) -> Option<&'a str>, node: &mut ImportedNode) {
     for keyword in LIBPQ_FILE_KEYWORDS {
+        // Neither value names a file: an empty value selects the default, and `system` the system's trusted roots.
         if let Some(path) = value(keyword).filter(|path| !["", "system"].contains(path)) {
             check_file(&format!("{keyword} of DATABASE"), path, node);
         }

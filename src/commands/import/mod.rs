@@ -290,7 +290,8 @@ fn validate(nodes: &mut [ImportedNode]) -> Result<(), InputError> {
             }
         }
 
-        // A warning that quotes the placeholder is about a value that the user has yet to supply.
+        // A warning that quotes the placeholder is about a value that the user has yet to supply. This looks for the
+        // quoted value, and does not depend on the warning's wording.
         node.notes
             .extend(report.warnings.into_iter().filter(|warning| !warning.contains(FILL_IN)));
     }

@@ -40,8 +40,8 @@ use timer::RecoveryTimer;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a halt must last after a plan was confirmed to count as a failure. If the pods waited a long time for the
-/// confirmation, the network is reported as halted until they have started and voted.
+/// How long the network may stay halted after the user confirms a plan, before this command reports a failure. The
+/// status can still show the old halt while the pods are starting.
 const HALT_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Arguments of `recover`.
@@ -245,6 +245,8 @@ impl RecoverArgs {
                 result => result?,
             };
 
+            // An old operator may have written no status before the request, so check again. A recovery is now under
+            // way, so give up only if every validator that is not suspended has a status in the old format.
             let is_old_operator = rows.iter().all(|row| row.is_from_old_operator() || row.is_suspended)
                 && rows.iter().any(Row::is_from_old_operator);
             if is_old_operator {
@@ -380,7 +382,8 @@ impl Group<'_> {
         }
     }
 
-    /// Removes the request annotations. This cancels nothing, because the operator remembers an open request.
+    /// Tidies up by removing the request annotations. The operator keeps an open request in the status, so this does
+    /// not cancel a recovery.
     async fn remove_requests(&self, rows: &[Row]) -> Result<(), ApiError> {
         for row in rows.iter().filter(|row| row.request.is_some()) {
             self.annotate(row, labels::RECOVER, None).await?;

@@ -124,7 +124,11 @@ pub fn taken_into_use(is_to_run: bool, stored: Option<&StatefulSet>) -> Vec<Excl
     if is_starting {
         acquired.push(Exclusive::Seed);
     }
-    if stored.is_none_or(|stored| is_starting && !was_member(stored)) {
+    let acquires_database = match stored {
+        None => true,
+        Some(stored) => is_starting && !was_member(stored),
+    };
+    if acquires_database {
         acquired.push(Exclusive::Database);
     }
     acquired
@@ -132,8 +136,11 @@ pub fn taken_into_use(is_to_run: bool, stored: Option<&StatefulSet>) -> Vec<Excl
 
 /// Returns `true` if the `rival` StatefulSet already holds the resource that a validator wants to acquire.
 ///
-/// `stored` is that validator's own StatefulSet. A rival holds a seed while it runs. It holds a database if the
-/// validator has no StatefulSet yet, or if the rival has joined its group and so has initialised the database.
+/// `stored` is that validator's own StatefulSet.
+///
+/// - A rival holds a seed while it runs.
+/// - A rival holds a database if its StatefulSet was created first. If both StatefulSets already exist, the rival holds
+///   the database only once it has joined its group, which shows that it has initialised the database.
 pub fn has_it(rival: &StatefulSet, what: Exclusive, stored: Option<&StatefulSet>) -> bool {
     match what {
         Exclusive::Seed => runs(rival),

@@ -154,7 +154,8 @@ pub(crate) fn network_hash(
     }
 
     // Older releases set no label. Use the StellarNode's network instead, provided that the pod was built from the
-    // current spec. Hashing `node.spec` is enough: it omits only fields that were added after those releases.
+    // current spec. The hash of `node.spec` leaves out newer spec fields, but the releases that built such pods did not
+    // have those fields either.
     let owner = owner?;
     let mut parsed_nodes = nodes.iter().filter_map(|parse_result| parse_result.0.as_ref().ok());
     let node = parsed_nodes.find(|node| node.metadata.uid.as_ref() == Some(owner))?;

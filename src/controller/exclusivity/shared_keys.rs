@@ -1,9 +1,8 @@
 //! Detects a seed that is in use twice by comparing the public keys that pods report.
 //!
 //! The operator never reads seeds, so it cannot tell in advance that two Secrets contain the same one. However, each
-//! pod's `render-config` init container reports its public key in its termination message. `reported_key` reads that
-//! message from a running pod, and `announced_key` from a pod that is waiting for a quorum set or a start permit.
-//! Their `unchecked_` forms do not validate the key's checksum.
+//! pod's `render-config` init container reports its public key in its termination message. This module reads the
+//! message both from running pods and from pods that are waiting for a quorum set or a start permit.
 //!
 //! Anyone who can run a pod can make it report someone else's key. A shared key therefore only raises a status
 //! condition, and never stops a validator.
@@ -94,7 +93,7 @@ fn pods_by_duplicate_key(pods: &[Arc<Pod>]) -> BTreeMap<&str, Vec<&Arc<Pod>>> {
     let mut seen = AHashMap::with_capacity(pods.len());
     let mut duplicates: BTreeMap<&str, Vec<&Arc<Pod>>> = BTreeMap::new();
     for pod in pods {
-        if let Some(key) = unchecked_reported_key(pod).or_else(|| unchecked_announced_key(pod))
+        if let Some(key) = raw_key_of_running_pod(pod).or_else(|| raw_key_of_waiting_pod(pod))
             && let Some(earlier) = seen.insert(key, pod)
         {
             duplicates.entry(key).or_insert_with(|| vec![earlier]).push(pod);
@@ -155,20 +154,21 @@ impl SharedKey {
             key = self.key,
             other_pods = self.pods.join(", ")
         );
-        Finding::new(SeedInUse::SeedInUse, true, message).warning()
+        let condition_status = true;
+        Finding::new(SeedInUse::SeedInUse, condition_status, message).warning()
     }
 }
 
 /// Returns the public key that a running pod has reported, if it is valid.
 pub(crate) fn reported_key(pod: &Pod) -> Option<&str> {
-    unchecked_reported_key(pod).filter(|key| is_valid(key))
+    raw_key_of_running_pod(pod).filter(|key| is_valid(key))
 }
 
 /// Returns the valid public key of a pod that is deliberately kept from running, which [`reported_key`] would ignore.
 ///
 /// Such a pod either exists only to report its key for a generated quorum set, or may be waiting for a start permit.
 pub(crate) fn announced_key(pod: &Pod) -> Option<&str> {
-    unchecked_announced_key(pod).filter(|key| is_valid(key))
+    raw_key_of_waiting_pod(pod).filter(|key| is_valid(key))
 }
 
 /// Returns `true` if the key is well formed and has the right checksum.
@@ -176,7 +176,7 @@ fn is_valid(key: &str) -> bool {
     PublicKey::from_string(key).is_ok()
 }
 
-fn unchecked_reported_key(pod: &Pod) -> Option<&str> {
+fn raw_key_of_running_pod(pod: &Pod) -> Option<&str> {
     if pod.status.as_ref()?.phase.as_deref() != Some("Running") {
         return None;
     }
@@ -186,7 +186,7 @@ fn unchecked_reported_key(pod: &Pod) -> Option<&str> {
     reported_public_key(terminated.message.as_deref()?)
 }
 
-fn unchecked_announced_key(pod: &Pod) -> Option<&str> {
+fn raw_key_of_waiting_pod(pod: &Pod) -> Option<&str> {
     let render_config = init_container(pod, labels::RENDER_CONTAINER)?;
     let may_wait_for_permit = init_container(pod, labels::AWAIT_CONTAINER).is_some();
 

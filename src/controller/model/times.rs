@@ -24,6 +24,7 @@ pub fn is_past(start: Timestamp, span: Duration, now: Timestamp) -> bool {
 ///
 /// Such a value comes from a wrong clock or a manual edit, and no decision should wait for it.
 pub fn is_credible(time: Timestamp, now: Timestamp) -> bool {
+    // The span is measured forwards from `now`, so this means `time < now + MAX_CLOCK_SKEW`.
     !is_past(now, MAX_CLOCK_SKEW, time)
 }
 

@@ -34,7 +34,8 @@ pub(super) fn membership(node: &CachedNode, pod: Option<&Pod>) -> Option<OrgMemb
 
 /// Returns the number of evictions that each strict PodDisruptionBudget allows.
 ///
-/// A *strict* budget also protects pods that are not Ready, because they may still be voting.
+/// A *strict* budget also protects pods that are not Ready, because they may still be voting. A budget may state only
+/// `minAvailable`, in which case the evictions are the expected number of pods minus that minimum.
 pub(super) fn strict_budgets(snapshot: &Snapshot, objects: &Objects) -> BTreeMap<ListId, u32> {
     let expected_pods = LazyCell::new(|| ExpectedPods::new(&snapshot.validators));
 

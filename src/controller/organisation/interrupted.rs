@@ -1,7 +1,8 @@
 //! Decides what happens to a pending spec change when its validator stops voting before it has been restarted.
 //!
 //! A change made *after* the validator stopped is a repair, and is applied at once. A change made *before* keeps
-//! waiting: the same change may have broken another organisation member, and so cost this validator its quorum.
+//! waiting. For example, a bad version is pending for A and B. A gets it and crashes, and B loses its quorum as a
+//! result. Updating B merely because it no longer votes would break B too.
 //!
 //! Kubernetes records only the time of the last write to a StellarNode, so a later edit of a label would make an old
 //! change look like a repair. The status therefore stores the hash of the spec that was already waiting.
@@ -50,6 +51,8 @@ pub(super) fn waiting_spec<'a>(validator: &'a Validator, membership: &'a OrgMemb
     };
 
     let applied = validator.workload.as_ref()?.spec_hash.as_deref().map(spec_hash_part);
+    // The change is not a repair if the validator has not stopped, if the same spec was already waiting in an earlier
+    // cycle, or if the user made the change before the stop.
     let predates_stop = validator.is_voting() || recorded == Some(desired) || last_write_predates_stop(validator);
     if applied == Some(desired) || !predates_stop {
         return None;

@@ -55,7 +55,10 @@ impl OrgMember<'_> {
         matches!(self.location, Location::Retired)
     }
 
-    /// Returns the member's StellarNode. An untrusted StellarNode is used only if no report covers the member.
+    /// Returns the StellarNode whose pod shows whether the member is voting.
+    ///
+    /// Another tenant could forge the state of a remote StellarNode, so the validator's own maintenance report takes
+    /// priority. This returns a remote StellarNode only if that report says nothing about the member.
     pub(super) fn node(&self) -> Option<&Validator> {
         match self.location {
             Location::Local(node) => Some(node),
@@ -122,8 +125,9 @@ impl<'a> Directory<'a> {
 
     /// Returns the other members of the validator's organisation, sorted by key.
     ///
-    /// These are the members that the running pod reports on (`monitored_keys`), plus any remote members that only the
-    /// spec names (`desired_members`). A new local member counts only once the validator has restarted.
+    /// The running pod reports on the members that its spec named when the pod started (`monitored_keys`). The current
+    /// spec may name more (`desired_members`). Such an added member counts at once if it is remote, but only after the
+    /// validator's restart if it is local.
     pub(super) fn org_members(
         &self,
         validator: &Validator,

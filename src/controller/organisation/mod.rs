@@ -257,10 +257,10 @@ impl Organisation<'_> {
     /// Blocks a restart that adds or removes members.
     ///
     /// Windows are assigned by position in the member list, so two clusters with different lists could use the same
-    /// window.
+    /// window. For example, the first window belongs to B in the list [B, C], but to A in the list [A, B, C].
     fn check_membership_change(&self) -> Option<Blocker> {
-        // Windows coordinate with members that another operator may restart. A remote member has a `node()` only if
-        // this operator sees its StellarNode in another namespace, and no report covers it.
+        // Windows matter only if another operator may restart a member. That applies to a remote member unless this
+        // operator tracks it through a StellarNode in another namespace (`node()`).
         let needs_window = self
             .members
             .iter()
@@ -338,6 +338,9 @@ impl Organisation<'_> {
     }
 
     /// Returns the names of the missing members that the validator's PodDisruptionBudget cannot count by itself.
+    ///
+    /// A budget only counts the pods that it selects. If a member in another cluster is down, Kubernetes would still
+    /// allow this validator's eviction, so the operator has to block it.
     fn members_blocking_eviction(&self) -> Vec<String> {
         if !self.eviction_may_cost_a_vote() {
             return Vec::new();
@@ -363,7 +366,9 @@ impl Organisation<'_> {
             .as_ref()
             .is_some_and(|pod| pod.running && !pod.deleting);
         // A report has a ledger only while the validator is voting.
-        is_running && (self.validator.is_voting() || self.poll.report().is_none_or(|report| report.ledger.is_some()))
+        let reports_not_voting = self.poll.report().is_some_and(|report| report.ledger.is_none());
+        let is_known_not_to_vote = !self.validator.is_voting() && reports_not_voting;
+        is_running && !is_known_not_to_vote
     }
 
     fn is_counted_by_budget(&self, member: &OrgMember<'_>) -> bool {

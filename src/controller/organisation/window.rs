@@ -6,8 +6,9 @@
 //! 3, the second in 12 to 15, the third in 24 to 27, and the first again in 36 to 39.
 //!
 //! Template changes must be [`Spacing`] ledgers apart, so they use only every n-th window, where n is the [`stride`].
-//! This works even if no member notices another's restart. Each window keeps its owner, so an operator that uses every
-//! window cannot collide with an operator that skips some.
+//! With three members and a spacing of 128 ledgers, the stride is 11: window 0 goes to the first member, window 11 to
+//! the third, and window 22 to the second. Skipping windows does not change who owns them, so operators with different
+//! spacings never restart two members in the same window.
 //!
 //! Operators of different releases must agree on the constants below, so they must never change.
 
@@ -47,7 +48,8 @@ pub(super) fn next(ledger: u32, rank: usize, members: usize, spacing: Spacing) -
 
 /// Returns the distance, in windows, between the windows that may be used with this `spacing`.
 ///
-/// The result is coprime with `members`, so that every member still gets a window.
+/// The result is coprime with `members`, so that every member still gets a window. With three members, a stride of 12
+/// would select only the first member's windows.
 fn stride(spacing: Spacing, members: u64) -> u64 {
     let mut stride = u64::from((u32::from(spacing.ledgers) + OPEN_LEDGERS).div_ceil(LENGTH));
     while (2..=members).any(|divisor| members.is_multiple_of(divisor) && stride.is_multiple_of(divisor)) {

@@ -133,7 +133,8 @@ fn initial_members<'a>(staying: &[&'a Validator]) -> Vec<&'a Validator> {
 /// Returns the PVCs that may contain a ledger of the group with these `validators`.
 ///
 /// The operator records the network and peer list on a PVC when its validator votes. A PVC without such a record may
-/// still hold a ledger. It counts as empty if it was created for a StellarNode that still exists.
+/// still hold a ledger, for example if it was restored from a snapshot. It counts as empty only if it was created for a
+/// StellarNode that still exists.
 pub(crate) fn volumes_with_history<'a>(
     snapshot: &Snapshot,
     list: &ListId,

@@ -71,8 +71,9 @@ pub struct Member<'a> {
 impl Member<'_> {
     /// Returns until when other validators' restarts wait for this member's first vote, or `None` if it has voted.
     ///
-    /// Restarts wait because the other validators' quorum sets may already rely on the new member. The wait is limited,
-    /// because the network works without the member, and a delayed restart may be just what it needs in order to vote.
+    /// The other validators' quorum sets may already count on the new member, so restarting one of them could lose the
+    /// quorum. The wait is limited to avoid a deadlock: the new member may be unable to vote until the others have
+    /// restarted.
     pub fn awaited_until(&self, join_wait: Duration) -> Option<Timestamp> {
         if !self.record.never_voted || self.validator.is_voting() {
             return None;
@@ -310,7 +311,10 @@ fn build_group<'a>(
     group
 }
 
-/// Returns the published list's network if a local member cannot be parsed, so that this member stays (rule R5).
+/// Returns the published list's network if one of its local members has a StellarNode that cannot be parsed.
+///
+/// That member is not counted in [`elect_network`]. Another network could then win the list, which would drop the
+/// member (rule R5).
 fn network_of_unreadable_member(snapshot: &Snapshot, id: &ListId, published: &PublishedList) -> Option<Network> {
     let list = published.list.as_ref()?;
     let has_unreadable_member = list

@@ -87,8 +87,9 @@ fn are_linked(members: &[Member<'_>], reports: &Acquaintance, a: usize, b: usize
 pub fn assess(group: &Group<'_>) -> Links {
     let members = &group.members;
 
-    // A member without a report is linked to all others, so enough such members give everyone `MIN_LINKS` links. Large
-    // groups always take this shortcut past the quadratic search, because their peers do not fit in a report.
+    // Skip the quadratic search if more than `MIN_LINKS` members have no report. Each of them counts as linked to all
+    // others, so every member has enough links. A large group always takes this shortcut, because its list of peers is
+    // too long for a pod to report.
     let mut linked_to_all = members.iter().filter(|member| is_linked_to_all(member));
     let all_have_enough_links = linked_to_all.nth(MIN_LINKS).is_some();
     if all_have_enough_links {

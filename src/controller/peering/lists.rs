@@ -239,7 +239,8 @@ pub(crate) fn required_action(list: &PeerList, network: &Network, published: Opt
         // The members have changed, and the ConfigMap may have been edited as well.
         Some(previous) => {
             let names_wrong_network = previous.other_network(network.passphrase()).is_some();
-            // `!intact` is not enough: a list from an older release names no network, and so is never intact.
+            // A list from an older release names no network, so `intact` is false even if nobody has edited it. Compare
+            // the data as well, to avoid reporting such a list as edited.
             names_wrong_network || (!intact && data_of(previous, network) != published.data)
         }
     };

@@ -207,7 +207,7 @@ fn plan_stateful_set_write(
         return UserManagedWrite::for_stateful_set(validator, Change::Release, patch);
     }
 
-    // A single unprotected watcher restarts without a slot.
+    // A watcher has no vote to lose, so a requested restart through its pod template needs no slot.
     let need = restarts::requested_restart(snapshot, options, validator, node)?;
     if node.is_watcher() && need.wait.is_none() {
         return UserManagedWrite::restart(validator, node);

@@ -52,8 +52,9 @@ pub(super) fn update(
         edits.insert(record_name(labels::PROVEN, node.ordinal), proven.as_ref().map(to_text));
     }
 
-    // A restart request marks every existing pod for replacement, so it is accepted only once all pods are visible.
-    // `RESTART_SEEN` records the accepted request, so that the replacements are not marked again.
+    // The user requests a restart for a whole StatefulSet. The operator turns that request into a `REPLACE` record for
+    // each current pod, and so waits until it can see all the pods. `RESTART_SEEN` then marks the request as handled,
+    // or the new pods would be restarted too.
     if let Some(request) = &node.stateful_set.requested_restart
         && node.restarts_by_pod_deletion()
         && !node.stateful_set.has_unseen_pods
@@ -82,8 +83,9 @@ fn next_proven_state(validator: &Validator, node: &UserManagedNode, is_status_cu
     let pod = validator.pod.as_ref();
     let mut proven = node.proven.clone().unwrap_or_default();
 
-    // A changed role is stored only once the user approves it. The first role is stored without approval, unless an
-    // earlier pod ran without a sidecar and so may have had a different role.
+    // A changed role, such as a new key, may be a mistake, so it is stored only once the user approves it. The first
+    // role that a node reports needs no approval. The exception is a node that used to run without a sidecar and whose
+    // template has changed since: the operator cannot tell whether that change also changed the role.
     if let Some(role) = node.changed_role(pod)
         && validator.approved == Some(role_approval_hash(validator, &role))
     {

@@ -1,6 +1,12 @@
 //! Finds the reasons to restart user-managed nodes, and what each restart has to wait for before it may get a slot.
 //!
-//! There are two ways to restart such a node:
+//! Each pending restart is a [`Need`]. It has a cause, a hash that the user copies into an annotation to approve the
+//! restart, and possibly a [`Wait`], the first reason why the restart cannot begin yet.
+//!
+//! Two values describe each node, even a watcher: `validator` has the state that all kinds of node share, and `node`
+//! has the state that only user-managed nodes have.
+//!
+//! There are two ways to restart a user-managed node:
 //!
 //! - If its StatefulSet is protected or has a distinct seed for each pod, the operator deletes the pod. It does so when
 //!   the user requests a restart or changes a protected template. See [`pod_replacement_needs`].
@@ -24,7 +30,7 @@ use crate::labels;
 use crate::ledger::identity_report::State;
 use crate::peers::NodeId;
 
-/// Adds the needs of the group's user-managed nodes that restart through their pod template.
+/// Adds to `needs` the pending restarts of the group's user-managed nodes that restart through their pod template.
 pub(crate) fn add_template_needs(
     snapshot: &Snapshot,
     roster: &Roster,
@@ -48,7 +54,7 @@ pub(crate) fn add_template_needs(
     }
 }
 
-/// Returns a need if the user has requested a restart of a node that restarts through its pod template.
+/// Returns the restart that the user has requested, if the node restarts through its pod template.
 pub(super) fn requested_restart(
     snapshot: &Snapshot,
     options: &Options,
@@ -73,11 +79,13 @@ pub(super) fn requested_restart(
     })
 }
 
-/// Blocks the restart if stellar-core is running but is not known to accept peers, because it may be voting undetected.
+/// Blocks the restart if stellar-core has started, but the operator has not seen its peer port open.
 ///
-/// The gate would treat the validator as not voting, and grant it a slot whatever the state of the others.
+/// The validator may be voting all the same, for example if a NetworkPolicy hides its sidecar from the operator. The
+/// gate would take it for a validator that is already down, and would let it restart even if the quorum needs its vote.
 fn wait_if_voting_unknown(validator: &Validator) -> Option<Wait> {
     let pod = validator.pod.as_ref()?;
+    // This field is not the pod's Ready condition.
     let serves_peer_port = pod.ready;
     if pod.started.is_none() || serves_peer_port {
         return None;
@@ -87,7 +95,7 @@ fn wait_if_voting_unknown(validator: &Validator) -> Option<Wait> {
     ))
 }
 
-/// Returns the needs of the user-managed nodes that restart by pod deletion.
+/// Returns the pending restarts of the user-managed nodes that restart by pod deletion.
 pub(crate) fn pod_replacement_needs(
     snapshot: &Snapshot,
     options: &Options,
@@ -121,6 +129,7 @@ fn replacement_need(
     }
 
     let hash = pod.pending_hash()?;
+    // The ledger is *lost* if it is on no PVC, and *left behind* if the new pod would mount a different PVC or path.
     let wait = wait_for_user(snapshot, options, validator, node, &hash)
         .or_else(|| wait_if_ledger_lost(validator, node))
         .or_else(|| wait_if_ledger_left_behind(validator, node, &hash))
@@ -135,9 +144,15 @@ fn replacement_need(
     })
 }
 
-/// Waits until the operator has polled the pod and recorded its revisions, so that a broken replacement is recognised.
+/// Waits until the operator has polled the pod, and has recorded that the node was working before this update.
+///
+/// For example, a working pod runs template revision 1, and the user applies revision 2. The operator must first record
+/// "up on 1, with 2 pending" on the StatefulSet. If the new pod then fails, that record identifies revision 2 as the
+/// bad change, and a return to revision 1 as a repair.
 fn wait_until_recorded(pod: &UserManagedPod<'_>) -> Option<Wait> {
-    let is_record_pending = pod.availability.is_up() && pod.node.is_protected() && !pod.has_same_revisions_as_when_up();
+    let needs_record = pod.availability.is_up() && pod.node.is_protected();
+    let is_record_current = pod.has_same_revisions_as_when_up();
+    let is_record_pending = needs_record && !is_record_current;
     if pod.availability == Availability::NotPolled || is_record_pending {
         return Some(Wait::For("waiting for a status report from the pod".into()));
     }
@@ -213,7 +228,7 @@ fn wait_for_min_ready_seconds(
     Some(Wait::Until(end, message.into()))
 }
 
-/// Returns a need if the sidecar has failed to deliver the peer list to stellar-core.
+/// Returns a pending restart if the sidecar has failed to deliver the peer list to stellar-core.
 ///
 /// A new pod mounts the list afresh and receives it in `KNOWN_PEERS`. This is tried once per set of members (rule R2).
 fn undelivered_list_need(
@@ -228,7 +243,8 @@ fn undelivered_list_need(
         return None;
     }
 
-    // Public networks are excluded, because the operator does not know a user-managed node's organisation.
+    // On a public network, an automatic restart could cost the node's organisation its vote, because the operator does
+    // not know which validators belong to that organisation.
     let is_allowed = options.restart != RestartMode::Never
         && node.ledger_retention == LedgerRetention::Kept
         && validator.network.is_private();
@@ -239,6 +255,7 @@ fn undelivered_list_need(
         return None;
     }
 
+    // This approval hash is specific to reconnecting the current pod.
     let hash = link_hash(validator);
     // A peer list's version is the time of its last change.
     let undelivered_since = status.since.max(group.list.version);

@@ -114,7 +114,8 @@ impl<'a> Backfill<'a> {
     ///
     /// `tip` is the newest checkpoint that both the volume and the backup have.
     pub(super) async fn run_until(&mut self, tip: &Headers, deadline: Instant) -> Result<(), BackupError> {
-        // The upload of new checkpoints checks only the newest two, so a larger advance may have passed over a hole.
+        // The uploader checks only the tip and the checkpoint before it. If the tip has moved by more than two
+        // checkpoints, one in between may be missing, so start a walk now.
         let may_have_new_hole = tip.last.number.saturating_sub(self.last_seen_tip) > 2 * tip.length;
         let has_walk_result = self.progress.borrow().first.is_some();
         if may_have_new_hole || !has_walk_result {
@@ -188,7 +189,8 @@ impl Walk {
 
     /// Reports from which ledger the backup has no hole (`progress.first`), and how many uploads have failed.
     ///
-    /// The last walk's ledger stays in the report until this walk has a final result or has gone further back.
+    /// Each walk begins at the newest checkpoint, so its early results would make the backup appear to shrink. The
+    /// previous value therefore stays until this walk has gone further back, found a hole or finished.
     fn report(&self, progress: &mut Progress) {
         let first = self.first_contiguous_ledger();
         let is_final = self.is_finished() || self.newest_hole.is_some();
@@ -233,8 +235,8 @@ impl Walk {
 
     /// Uploads as much of the current checkpoint as possible. Fails only if the whole store is down.
     async fn upload(&self, backup: &Backup, is_on_volume: bool) -> Result<UploadOutcome, BackupError> {
-        // If the volume lacks the checkpoint, it may still have the headers. They are useful only for continuing a hash
-        // chain from the last step.
+        // A volume without the checkpoint's state file may still have its headers. Uploading just those headers keeps
+        // the hash chain unbroken, so that older checkpoints can follow. That helps only if the chain reaches this far.
         if !is_on_volume && self.expected_ledger.is_none() {
             return Ok(UploadOutcome::NOTHING_UPLOADED);
         }

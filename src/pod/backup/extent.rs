@@ -43,9 +43,9 @@ impl Archive {
             FileStatus::Missing => newest_state.is_some(),
         };
 
-        // The root state is unusable, so the newest headers may belong to a checkpoint that has lost its state file
-        // too. They are ignored only if they look like an interrupted first upload: no checkpoint was ever complete,
-        // and no earlier headers lead up to them.
+        // The root state is unusable, so headers without a state file are ambiguous: their upload was interrupted, or
+        // the state file was lost. Assume a loss, which is the safe choice, unless this looks like the archive's very
+        // first upload: no checkpoint was ever complete, and no earlier headers lead up to these.
         let Some(newest_headers) = self.search(HEADERS_DIR, u32::MAX, End::Newest).await? else {
             return Ok(newest_state);
         };

@@ -186,9 +186,10 @@ impl Backup {
 
     /// Returns the volume's headers of checkpoint `backup_end`, if they can safely replace the backup's lost headers.
     ///
-    /// Without those headers, the hashes at `backup_end` cannot be compared. So this walks back along the volume's hash
-    /// chain until it reaches a ledger whose hash the backup still has. The histories could have forked after that
-    /// ledger, so every state file that the backup has along the way must also list the same buckets as the volume's.
+    /// For example, the backup ends at checkpoint 191 and has lost its headers, so the hash of ledger 191 cannot be
+    /// compared. This function walks back to 127, 63 and so on, until the backup has a hash to compare with the
+    /// volume's. A match at 127 does not rule out a fork after 127. So each state file that the backup has for a later
+    /// checkpoint must also list the same buckets as the volume's.
     async fn find_replacement_headers(&self, backup_end: u32) -> Result<Option<Headers>, BackupError> {
         let mut on_volume = self.volume.checkpoint(backup_end).await?;
         let replacement = on_volume.headers.content.clone();
@@ -219,8 +220,8 @@ impl Backup {
                 None => {}
             }
 
-            // Go back one checkpoint. If the backup had no state to compare at `backup_end`, the evidence is weaker,
-            // and the walk may not pass a second checkpoint without a state.
+            // Go back one checkpoint. Give up if the backup has a state file neither there nor at `backup_end`, because
+            // too little would have been compared to rule out a fork.
             on_volume = self.volume.checkpoint(previous.number).await?;
             let has_evidence = end_state_was_compared || self.remote.has_state(previous.number).await?;
             if on_volume.last_ledger() != previous || !has_evidence {

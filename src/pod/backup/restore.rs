@@ -142,7 +142,8 @@ impl Backup {
             status.required(path)?;
         }
 
-        // A file that only this volume's replay needs gets a distinct error: an empty volume may still be restorable.
+        // Damage in an older checkpoint matters only because this volume has to replay it. That gets a distinct error,
+        // because the user may still be able to restore to an empty volume.
         match self.remote.precheck_replay(target, volume_ledger).await {
             Err(BackupError::Damaged(path)) if volume_ledger.is_some() => Err(BackupError::Unreplayable(path)),
             other => other,
@@ -247,9 +248,9 @@ impl Backup {
 
     /// Makes one attempt at the download. Files left by an earlier attempt are checked and reused.
     ///
-    /// A checkpoint's state file marks it as complete, and is written only after everything needed to restore it. This
-    /// matters if the attempt fails and the user restores an earlier ledger instead: the `history` sidecar would upload
-    /// any complete checkpoint that was left on the volume, although it belongs to the abandoned history.
+    /// The state file, which marks the checkpoint as complete, is written only after everything needed to restore it.
+    /// Suppose that a restore of checkpoint 191 fails, and the user resumes from 127 instead. If 191 looked complete on
+    /// the volume, the `history` sidecar would upload it, although the network has abandoned those ledgers.
     pub(super) async fn fetch(&self, planned: Ledger, volume_ledger: Option<Ledger>) -> Result<(), BackupError> {
         let Self { volume, remote } = self;
         let checkpoint = remote.checkpoint(planned.number).await?;

@@ -186,8 +186,9 @@ impl TipUploader<'_> {
         self.progress
             .send_modify(|progress| progress.is_stale = tip.is_far_behind(volume_end));
 
-        // Repair the current tip first, because new checkpoints share its bucket files. A failed repair must not delay
-        // their upload, so its error is returned at the end, and only if the tip has not moved.
+        // Repair the current tip first, because new checkpoints share its bucket files. If the repair fails, upload the
+        // new checkpoints anyway. A restore starts from the newest checkpoint, so the result for a new tip replaces the
+        // result for the old tip.
         let mut repair_result = Box::pin(self.make_safe(&tip, volume_end)).await;
         if tip.last.number < volume_end {
             let append_result = Box::pin(self.append_all(&mut tip, volume_end)).await;
@@ -341,7 +342,8 @@ impl Backup {
     /// Repairs all checkpoints that a validator needs to restore `tip`. Returns the ledger before the oldest of them.
     async fn repair_required_checkpoints(&self, tip: &Headers) -> Result<Ledger, BackupError> {
         let checkpoint = self.checkpoint_ending_at(tip.last).await?;
-        // Only the side effect matters: deleted or resized buckets are no longer cached as valid, and so get repaired.
+        // `add_checkpoint` skips the buckets that are cached as valid. This check removes deleted or resized buckets
+        // from that cache, so that they get repaired. Its result is not needed.
         none_if_damaged(self.remote.check_files_exist(&checkpoint).await)?;
         self.remote.add_checkpoint(&self.volume, &checkpoint).await?;
 

@@ -77,8 +77,9 @@ impl Archive {
         let mut number = end;
         let mut expected_ledger = None;
         let mut checkpoint_length = None;
-        // The newest intact checkpoint that may be restorable. Normally that is settled at once, but a very young
-        // network is replayed from genesis, so the walk must first find all earlier checkpoints intact too.
+        // The newest checkpoint whose own files are intact. Normally that makes it restorable. Below ledger 64,
+        // however, a restore replays from genesis, so it stays a candidate until all earlier checkpoints have passed
+        // too.
         let mut candidate: Option<Headers> = None;
 
         while number > 0 && (number >= oldest || candidate.is_some()) {

@@ -40,9 +40,10 @@ const MAX_METRICS_BYTES: usize = 1 << 20;
 pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Result<(), StartError> {
     let mut handover = Handover::load(host)?.ok_or(StartError::Missing(HANDOVER))?;
     if handover.has_run {
-        // The container is restarting, so stellar-core may be crashing on its volume. By default, the kubelet uses a
-        // truncated log as the termination message, which loses the fatal error. This program is gone once it has
-        // executed stellar-core, so it tests the volume now and writes any error as that message in advance.
+        // The container is restarting, perhaps because stellar-core crashed on a damaged volume. The operator learns
+        // the cause from the termination message, but the kubelet's default is a truncated log that lacks the fatal
+        // error. This program cannot write a better message after a crash, because stellar-core replaces its process.
+        // So it opens the volume now, and writes any error as the termination message in advance.
         host.enter(Step::Exec);
         if let Some(error) = stellar_core::volume_error(host) {
             write_termination_message(host, &error);
@@ -144,9 +145,9 @@ fn has_archive_advanced(host: &Host, archive: &Archive, handover: &Handover) -> 
 ///
 /// `is_external` means that the ledgers come from an external archive, rather than from a downloaded backup.
 fn restore(host: &Host, target: &str, ledger: Ledger, is_external: bool) -> Result<(), StartError> {
-    // The volume may have old checkpoints queued for publishing. Publishing them would make the external archive name
-    // an older checkpoint as its newest. Leaving them queued could block the replay, which waits for a long queue to
-    // drain (`DownloadApplyTxsWork`). So the queue is moved away.
+    // Move stellar-core's queue of unpublished checkpoints away. Suppose that the archive is at checkpoint 639, and an
+    // old volume still has 127 queued. Publishing 127 would make the archive name it as the newest checkpoint. Leaving
+    // it queued is no option either, because the replay waits for a long queue to drain (`DownloadApplyTxsWork`).
     let queue = Path::new(BUCKET_DIR).join("publishqueue");
     let has_queued_external_uploads = is_external && host.entry_in(&queue, |_| true).exists()?;
     if has_queued_external_uploads {

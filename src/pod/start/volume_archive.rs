@@ -37,7 +37,8 @@ fn needs_initialisation(
     };
     let state = parse_state(&bytes);
 
-    // `new-hist` only writes ledger 0. A later state was copied here by the user, and must be kept despite the marker.
+    // Repeat an interrupted `new-hist`, unless the user has copied an archive here since. `new-hist` only writes ledger
+    // 0, so any later ledger reveals such a copy.
     let may_have_history = match &state {
         Observation::Present(state) => state.ledger > 0,
         // The content does not resemble a state file.

@@ -148,9 +148,11 @@ fn impact_on(
         return None;
     }
 
-    // With a generated set, a suspended validator keeps running until the others have restarted with a smaller set. If
-    // the others form a quorum by themselves, its extra vote covers for whichever validator is restarting. The
-    // suspension is then harmless, provided that the smaller set can spare a validator too.
+    // Suspending a validator of a generated set can be harmless even so, because the operator keeps it running until
+    // the others have restarted with a smaller set. For example, a set needs 4 of 5 validators:
+    //
+    // - During the change, all five still run, so four vote while one restarts.
+    // - After the change, the set needs 3 of 4, and can spare a validator again.
     let remaining = set.remaining_entries(&down_after);
     let others_form_quorum = failures_to_halt > 0;
     if others_form_quorum
@@ -182,6 +184,8 @@ fn impact_on(
     })
 }
 
+/// If the others still form a quorum, they keep voting but have no validator to spare. If they do not, a deletion halts
+/// them at once, whereas a suspended validator keeps voting with them until the set has shrunk.
 fn consequence_for_generated_set(others_form_quorum: bool, removal: Removal) -> &'static str {
     if others_form_quorum {
         return "all of them are needed, so the network halts whenever one restarts; the operator will remove this \

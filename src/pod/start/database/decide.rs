@@ -174,6 +174,7 @@ fn use_sqlite(sqlite: &SqliteFacts) -> Result<Action, StartError> {
 fn first_start_with_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, StartError> {
     let is_confirmed = postgres.is_confirmed;
 
+    // Files on the volume are an imported ledger, unless an interrupted `new-db` can explain them.
     if facts.ledger_files.exists()? {
         if !facts.may_be_interrupted_creation()? {
             return adopt_postgres(facts, postgres);

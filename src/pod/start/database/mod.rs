@@ -57,9 +57,9 @@ fn create(host: &Host, database: &Database, uid: &str, is_confirmed: bool) -> Re
     let result = stellar_core::run(host, &["new-db"]);
 
     if matches!(database, Database::Postgres) {
-        // Recording the owner after a failure lets the next attempt drop the half-created tables without asking the
-        // user. That is unsafe if this attempt needed a confirmation, because someone else's tables may still be there.
-        // It is also unsafe if the database now has a ledger, which another program may have written.
+        // The owner record lets a later start drop the tables without asking the user. After a failed `new-db`, write
+        // it only if the tables can be nothing but this attempt's leftovers. They may be someone else's if the user had
+        // to confirm this attempt, or if they contain a ledger.
         let owns_tables =
             result.is_ok() || (!is_confirmed && postgres::last_ledger_buckets(host) == Observation::Absent);
         if owns_tables {

@@ -131,8 +131,9 @@ fn postgres_facts(host: &Host, args: &Prepare) -> PostgresFacts {
     // The database's last ledger counts as being on this volume if the volume has all of that ledger's bucket files.
     let buckets = match tables {
         Observation::Present(_) => postgres::last_ledger_buckets(host),
-        // `new-db` creates its tables before its bucket. If there are no tables, a bucket on the volume must belong to
-        // another database, so the ledger counts as unknown rather than absent.
+        // `Absent` would tell the decision that a bucket on the volume is a leftover of an interrupted `new-db`. But
+        // `new-db` creates its tables before its bucket. With no tables, the bucket must come from another database, so
+        // report the ledger as unknown.
         Observation::Absent | Observation::Unknown(_) => postgres::unreadable(),
     };
 
