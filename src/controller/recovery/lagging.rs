@@ -45,11 +45,13 @@ pub(super) fn find(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             continue;
         };
 
-        // Restart only if the next pod would get a start permit: validators known to be voting must satisfy its set.
+        // Restart only if the next pod would get a start permit: the validators that are voting right now must satisfy
+        // its quorum set. `set` comes from the spec, so the check is valid only if the pod has no older set.
         let set = member.validator.quorum_set.as_deref();
         let can_rejoin = set.is_some_and(|set| is_satisfied(set, |key| voters.is_proven(key)));
         if can_rejoin && !pod.has_older_quorum_set {
-            // A volume is verified under the name that the pod template gives it, so a new name makes it unverified.
+            // The volume name is a token in the pod template. Changing it replaces the pod, and makes the new pod
+            // report its ledger and wait for a start permit.
             let new_volume_name = inspected_volume_name(&pod.uid);
             recovery.lagging.insert(member.id().clone(), new_volume_name);
         }

@@ -145,15 +145,15 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
 fn can_stop_following(member: &Participant<'_>, set: &QuorumSet, voters: &Voters<'_>) -> bool {
     let is_other_and_ready = |key: &str| voters.is_ready(key) && member.key() != Some(key);
 
-    // A follower of a voting validator has no fixed ledger to reach, so its volume stays unverified. Its next pod
-    // therefore waits for a start permit, and the others must satisfy the set without it.
+    // A follower that joined a running network keeps an unverified volume, so its next pod waits for a start permit.
+    // That pod does not vote while it waits, so the other validators must satisfy the set by themselves.
     if member.follows_a_voter() {
         return is_satisfied(set, is_other_and_ready);
     }
 
-    // A follower in a recovery plan has a fixed ledger to reach, and needs no further permit. If every way to satisfy
-    // its set includes another Ready validator, it cannot close a ledger without one of them. A validator that is
-    // alone in its set has nobody to wait for.
+    // A follower in a recovery plan has a verified volume once it has caught up, so its next pod starts without a
+    // permit. If every way to satisfy its set includes another Ready validator, it cannot close a ledger without one of
+    // them. A validator that is alone in its set has nobody to wait for.
     set.keys().len() == 1 || every_slice_has(set, is_other_and_ready)
 }
 
