@@ -53,7 +53,8 @@ pub fn of_group(
             .own_members()
             .filter(|member| member.validator.is_voting())
             .count(),
-        // A group can span namespaces. The two counts above cover this namespace, and these cover the whole group.
+        // A group can span namespaces. `members` and `voting` cover this namespace, and the next two fields cover the
+        // whole group.
         group_members: group.members.len(),
         group_voting: group
             .members

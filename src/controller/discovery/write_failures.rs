@@ -142,7 +142,7 @@ pub(super) fn log(failures: &Failures, error: &ApplyError, subject: Subject<'_>,
         first_failure,
         repeated_failure,
     } = *lines;
-    // A write is identified by its object and its kind. The message stands in for the kind.
+    // A failure counts as a repeat if it has the same object and the same `repeated_failure` text.
     let write_key = format!("{subject:?} {repeated_failure}");
     let is_conflict = error.is_conflict();
     let error = error as &dyn Error;

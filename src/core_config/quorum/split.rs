@@ -12,7 +12,8 @@ const MAX_VALIDATORS: usize = 12;
 
 /// Returns the public keys of two disjoint quorums.
 ///
-/// `None` proves that there are none only for up to `MAX_VALIDATORS` validators. A larger network is not checked.
+/// Returns `None` if there are no such quorums. It also returns `None`, without checking, for a network of more than
+/// `MAX_VALIDATORS` validators.
 ///
 /// `sets` pairs each validator's public key with its quorum set. A quorum must satisfy the set of each of its members,
 /// so a validator that is missing from `sets` belongs to no quorum.

@@ -97,7 +97,8 @@ impl LedgerInfo {
         self.seconds_left(vote).is_some_and(|left| left <= 0)
     }
 
-    /// Returns the time to arm `vote` with. On a private network, a time in the past is moved up to renew the vote.
+    /// Returns the time to arm `vote` with. On a private network, the last ledger's close time replaces an earlier
+    /// time, which renews the vote.
     fn effective_time(&self, vote: &Parameters) -> i64 {
         if self.network.is_private() {
             vote.time.max(self.values.time)
