@@ -139,8 +139,8 @@ pub fn taken_into_use(is_to_run: bool, stored: Option<&StatefulSet>) -> Vec<Excl
 /// `stored` is that validator's own StatefulSet.
 ///
 /// - A rival holds a seed while it runs.
-/// - A rival holds a database if its StatefulSet was created first. If both StatefulSets already exist, the rival holds
-///   the database only once it has joined its group, which shows that it has initialised the database.
+/// - A rival holds a database if only the rival has a StatefulSet. If both have one, the rival holds the database only
+///   once it has joined its group, which shows that it has initialised the database.
 pub fn has_it(rival: &StatefulSet, what: Exclusive, stored: Option<&StatefulSet>) -> bool {
     match what {
         Exclusive::Seed => runs(rival),

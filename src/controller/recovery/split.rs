@@ -29,8 +29,8 @@ pub(super) fn independent_quorum<'a, 'b>(
         _ => return Vec::new(),
     };
 
-    // The candidates are the validators in this namespace that `participant` trusts and whose quorum set may differ from its
-    // own.
+    // The candidates are the validators in this namespace that `participant` trusts and whose quorum set may differ
+    // from its own.
     let trusted_keys: BTreeSet<&str> = set.keys().into_iter().collect();
     let candidates = group
         .local()

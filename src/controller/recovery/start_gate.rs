@@ -9,7 +9,7 @@
 //!
 //! For example, the set needs three of A, B, C and D, and D is waiting. If A and B are voting, any three validators
 //! include one of them, so D starts. If only A is voting, B, C and D could form a quorum without A, so D starts as a
-//! follower that trusts only A. If no validator is voting, D waits.
+//! follower that trusts only A. D also follows if its set would split the network. If no validator is voting, D waits.
 //!
 //! Being Ready is not enough to count as voting, because a pod stays Ready for a while after a halt. Suppose that A is
 //! still Ready at ledger 100, while the others closed ledger 101 and then lost their volumes. Joining A would close
@@ -120,9 +120,9 @@ fn role_for_join<'a>(
         }
     }
 
-    // A new validator has no votes to forget, so it may count itself as Ready. Otherwise, B could never join A under a
-    // set that needs both. Only one validator at a time may do this, because two quorums that overlap only in new
-    // validators could fork.
+    // A new validator has no votes to forget, so it may count itself as Ready. This matters if the set cannot be
+    // satisfied without it, as when B joins A under a set that needs both. Only one validator at a time may do this,
+    // because two quorums that overlap only in new validators could fork.
     let counts_itself = is_new_validator(participant) && (!another_is_joining || !Clause::OneNewcomer.applies());
     let ready_pods_satisfy_set = is_satisfied(set, |key| {
         voters.is_ready(key) || (counts_itself && participant.key() == Some(key))
