@@ -1,4 +1,4 @@
-# Prometheus finds the validators of this namespace by this, with the Prometheus operator. Without it, scrape port 11628
+# Tells the Prometheus operator to scrape this namespace's validators. With a plain Prometheus, scrape port 11628
 # of their pods at /metrics.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor

@@ -8,7 +8,7 @@ spec:
     - name: stellar-operator
       rules:
         - alert: StellarOperatorWithoutLeader
-          # The second part is for an install that is gone, the third for one that never was: not both at once.
+          # The second clause detects an operator whose metrics have disappeared, and the third a day without any metrics.
           expr: >-
             max by (job, namespace) (stellar_operator_leader) == 0
             or (max by (job, namespace) (max_over_time(stellar_operator_leader[1d])) unless max by (job, namespace) (stellar_operator_leader))
@@ -17,8 +17,8 @@ spec:
           labels:
             severity: critical
           annotations:
-            summary: No stellar-operator leads.
-            description: Lists of peers are not updated and no slot is granted. Validators keep running with the peers that they loaded.
+            summary: No stellar-operator replica is the leader.
+            description: Validators keep running, but peer lists and rollouts are frozen. Check the operator's pods and their logs.
             runbook_url: docs/operations.md#stellaroperatorwithoutleader
         - alert: StellarOperatorTwoLeaders
           expr: count by (job, namespace) (stellar_operator_leader == 1) > 1
@@ -26,8 +26,8 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: More than one stellar-operator reports that it leads.
-            description: Slots stay exclusive because each is taken with a precondition. One of the operators may be cut off from the API server.
+            summary: More than one stellar-operator replica claims to be the leader.
+            description: Check whether a replica has lost its connection to the API server. Two leaders cannot grant the same restart slot.
             runbook_url: docs/operations.md#stellaroperatortwoleaders
         - alert: StellarOperatorNotReady
           expr: min by (job, namespace, pod) (stellar_operator_ready) == 0
@@ -44,11 +44,11 @@ spec:
           labels:
             severity: critical
           annotations:
-            summary: "The leader cannot watch namespace {{ $labels.namespace }}."
-            description: It writes no list there, and restarts no validator of the networks there. Its log has the API server's answer.
+            summary: "The operator cannot watch namespace {{ $labels.namespace }}."
+            description: The operator does not update that namespace's peer lists or restart the validators of its networks. Check the leader's log for the API error.
             runbook_url: docs/operations.md#stellarnamespacenotwatched
         - alert: StellarVolumeFills
-          # Less than 10 % is free, or less than 30 % and the rest lasts less than four days.
+          # Less than 10 % is free, or less than 30 % and the volume will be full within four days.
           expr: >-
             (kubelet_volume_stats_available_bytes < 0.1 * kubelet_volume_stats_capacity_bytes
             or (kubelet_volume_stats_available_bytes < 0.3 * kubelet_volume_stats_capacity_bytes
@@ -63,7 +63,7 @@ spec:
             description: A node stops when its volume is full. Raise spec.storage.size of its StellarNode.
             runbook_url: docs/operations.md#stellarvolumefills
         - alert: StellarVolumeRunsOutOfInodes
-          # As for bytes. A file system without a limit reports 0 for both.
+          # The thresholds match StellarVolumeFills. A file system without an inode limit reports 0 for both metrics.
           expr: >-
             (kubelet_volume_stats_inodes_free < 0.1 * kubelet_volume_stats_inodes
             or (kubelet_volume_stats_inodes_free < 0.3 * kubelet_volume_stats_inodes
@@ -84,14 +84,14 @@ spec:
             severity: warning
           annotations:
             summary: "Validators in {{ $labels.namespace }} whose backup is behind or damaged ({{ $labels.reason }}): {{ $value }}."
-            # As a label, a file that changes would start the five minutes again.
+            # The file is not a label of the alert, because each change of a label would restart the five-minute timer.
             description: >-
-              A restore would lose the ledgers after status.backup.ledger. The condition BackupCurrent says why.
+              A restore would lose the ledgers after status.backup.ledger. See the BackupCurrent condition for the cause.
               {{- range printf "topk(5, count by (file) (stellar_health_backup_damaged{namespace=%q}))" $labels.namespace | query }}
               Missing or damaged: {{ .Labels.file }}{{ end }}
             runbook_url: docs/operations.md#stellarbackupstale
         - alert: StellarStorageUnhealthy
-          # A kubelet has no metrics of a local path or an emptyDir. The range bridges the restarts of a container that fails.
+          # This also covers local paths and emptyDirs, which have no kubelet metrics. The 2m range spans container restarts.
           expr: >-
             max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="StorageHealthy", reason!~".*Low"}[2m])) > 0
             or (max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="StorageHealthy", reason=~".*Low"}[2m])) > 0
@@ -101,7 +101,7 @@ spec:
             severity: warning
           annotations:
             summary: "Validators in {{ $labels.namespace }} whose volume needs attention ({{ $labels.reason }}): {{ $value }}."
-            description: The condition StorageHealthy of each has the way out.
+            description: See each validator's StorageHealthy condition for the problem and its fix.
             runbook_url: docs/operations.md#stellarstorageunhealthy
         - alert: StellarReleaseTooOld
           expr: max by (namespace, node_type, reason) (max_over_time(stellar_operator_nodes{condition="ProtocolSupported"}[2m])) > 0
@@ -110,17 +110,17 @@ spec:
             severity: critical
           annotations:
             summary: "StellarNodes in {{ $labels.namespace }} of type {{ $labels.node_type }} that are too old for their network ({{ $labels.reason }}): {{ $value }}."
-            description: They follow no further ledger. The condition ProtocolSupported of each names both protocols.
+            description: These nodes cannot follow the ledger. Raise spec.version to a release that supports the network's protocol, which the ProtocolSupported condition names.
             runbook_url: docs/operations.md#stellarreleasetooold
         - alert: StellarSeedInUse
           expr: max by (namespace, configmap) (stellar_operator_shared_seeds) > 0
-          # A new leader has no metrics of groups before its first decision.
+          # Keep firing across a change of leader, which interrupts the group metrics.
           keep_firing_for: 5m
           labels:
             severity: critical
           annotations:
             summary: "Validators of {{ $labels.namespace }}/{{ $labels.configmap }} that share a seed with another running pod: {{ $value }}."
-            description: Two nodes with one seed harm consensus. The condition SeedInUse of each names the pods. Suspend one of the two at once.
+            description: Two nodes with one seed harm consensus. Suspend one of the nodes immediately. The SeedInUse condition names the pods.
             runbook_url: docs/operations.md#stellarseedinuse
         - alert: StellarGroupLosesQuorum
           # With fewer than three members there is no majority to lose.
@@ -128,16 +128,16 @@ spec:
             3 * max by (namespace, configmap) (stellar_operator_group_voting_members)
             < 2 * (max by (namespace, configmap) (stellar_operator_group_members) > 2)
           for: 5m
-          # A new leader has no metrics of groups before its first decision.
+          # Keep firing across a change of leader, which interrupts the group metrics.
           keep_firing_for: 5m
           labels:
             severity: critical
           annotations:
             summary: "Fewer than two thirds of the members of {{ $labels.namespace }}/{{ $labels.configmap }} vote."
-            description: A network whose quorum sets consist of this group has stopped closing ledgers or is about to stop.
+            description: If the network depends on this group, it has halted or is about to halt. Run stellar-operator peers to see which validators are not voting.
             runbook_url: docs/operations.md#stellargrouplosesquorum
         - alert: StellarLedgerStalled
-          # A validator that catches up has an old ledger while its network goes on, and so has one whose clock is ahead.
+          # An old ledger does not indicate a halt if the validator is catching up, or if its clock is ahead.
           # StellarGroupLosesQuorum covers groups of three or more.
           expr: >-
             min by (namespace, network) (stellar_core_ledger_age unless stellar_core_catching_up == 1) > 60
@@ -151,7 +151,7 @@ spec:
             description: The network has halted, or these validators have lost their connection to it.
             runbook_url: docs/operations.md#stellarledgerstalled
         - alert: StellarGroupToleratesNoFailure
-          # Three equal validators or fewer never tolerate one.
+          # Groups of up to three validators are excluded, because they normally tolerate no failure.
           expr: >-
             max by (namespace, configmap) (stellar_operator_tolerated_failures) == 0
             and max by (namespace, configmap) (stellar_operator_group_members) > 3
@@ -163,7 +163,7 @@ spec:
             description: The network halts if one more validator fails or restarts.
             runbook_url: docs/operations.md#stellargrouptoleratesnofailure
         - alert: StellarArchiveNotPublished
-          # A checkpoint is due every 64 ledgers. A failure that the next attempt mends does not count.
+          # A checkpoint is due every 64 ledgers. A failure is ignored if a retry succeeds.
           expr: >-
             increase(stellar_core_history_publish_failure_count[20m]) > 0
             and increase(stellar_core_history_publish_success_count[20m]) == 0
@@ -172,20 +172,20 @@ spec:
             severity: warning
           annotations:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} fails to publish to its history archives."
-            description: A validator that was away for long can only return with a published checkpoint.
+            description: Other validators need published checkpoints to catch up after a long outage. Check stellar-core's log for the error.
             runbook_url: docs/operations.md#stellararchivenotpublished
         - alert: StellarArchiveFallsBehind
-          # An upload that hangs or is slow counts no failure.
+          # stellar-core does not count a slow or hanging upload as a failure.
           expr: max by (namespace, pod) (stellar_core_history_publish_queue) > 2
           for: 10m
           labels:
             severity: warning
           annotations:
             summary: "Checkpoints that {{ $labels.namespace }}/{{ $labels.pod }} has not published yet: {{ $value }}."
-            description: Only its volume has them. If the volume is lost now, they are missing in the archive.
+            description: Losing the validator's volume now would leave a gap in its history archive. Check for slow or hanging uploads.
             runbook_url: docs/operations.md#stellararchivefallsbehind
         - alert: StellarQuorumAtRisk
-          # A set that never tolerates a failure stops once one is missing. Where all validators are in the cluster,
+          # Requiring a missing validator excludes sets that never tolerate a failure. If all validators are in the cluster,
           # StellarGroupToleratesNoFailure covers this.
           expr: >-
             count by (namespace, network) (stellar_core_quorum_fail_at == 1 and stellar_core_quorum_missing > 0)
@@ -194,8 +194,8 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: "Validators in {{ $labels.namespace }} that stop if one more of their quorum set fails: {{ $value }}."
-            description: At least one validator of the set is silent already.
+            summary: "Validators in {{ $labels.namespace }} that will halt if one more validator in their quorum set fails: {{ $value }}."
+            description: Votes from at least one validator in the quorum set are already missing.
             runbook_url: docs/operations.md#stellarquorumatrisk
         - alert: StellarQuorumsDoNotIntersect
           expr: min by (namespace, network) (stellar_core_quorum_transitive_intersection) == 0
@@ -205,10 +205,10 @@ spec:
             severity: critical
           annotations:
             summary: "Validators in {{ $labels.namespace }} report that not all quorums of {{ $labels.network }} intersect."
-            description: The network can split into two that disagree.
+            description: Two groups of validators could close different ledgers, which would fork the network. Check the quorum sets.
             runbook_url: docs/operations.md#stellarquorumsdonotintersect
         - alert: StellarValidatorStoppedVoting
-          # The sidecar knows first, and needs no operator. The second part is for a pod that is gone.
+          # The sidecar's metric reacts first, even while the operator is down. The second clause detects a missing pod.
           expr: >-
             count by (namespace) (stellar_health_voting == 0 and max_over_time(stellar_health_voting[1h]) == 1)
             or sum by (namespace) (max by (namespace, configmap) (stellar_operator_members) - max by (namespace, configmap) (stellar_operator_voting_members)) > 0
@@ -217,7 +217,7 @@ spec:
             severity: warning
           annotations:
             summary: "Validators in {{ $labels.namespace }} that have stopped voting: {{ $value }}."
-            description: Unless this is a planned restart, stop no other validator of the organisation.
+            description: Unless this is a planned restart, do not stop any other validator of the organisation.
             runbook_url: docs/operations.md#stellarvalidatorstoppedvoting
         - alert: StellarValidatorDoesNotVote
           expr: max by (namespace, configmap) (stellar_operator_members) - max by (namespace, configmap) (stellar_operator_voting_members) > 0
@@ -226,7 +226,7 @@ spec:
             severity: warning
           annotations:
             summary: "Members of {{ $labels.namespace }}/{{ $labels.configmap }} that do not vote: {{ $value }}."
-            description: Restarts wait if the quorum sets cannot spare another member.
+            description: The operator delays restarts if the quorum sets cannot spare another validator. Run stellar-operator peers to see the cause.
             runbook_url: docs/operations.md#stellarvalidatordoesnotvote
         - alert: StellarValidatorNotJoined
           expr: max by (namespace, configmap) (stellar_operator_validators) - max by (namespace, configmap) (stellar_operator_members) > 0
@@ -235,7 +235,7 @@ spec:
             severity: warning
           annotations:
             summary: "Validators of {{ $labels.namespace }}/{{ $labels.configmap }} that have not joined: {{ $value }}."
-            description: Each of them was never Ready, cannot be built, or belongs to another network. The members do not connect to it.
+            description: These validators are not on the peer list, so the others do not connect to them. Check for a pod that has never started, an invalid spec or a different network.
             runbook_url: docs/operations.md#stellarvalidatornotjoined
         - alert: StellarPodBlocked
           expr: sum by (namespace, configmap, reason) (max without (instance, pod) (stellar_operator_pods_blocked)) > 0
@@ -244,7 +244,7 @@ spec:
             severity: warning
           annotations:
             summary: "{{ $value }} pods of {{ $labels.namespace }}/{{ $labels.configmap }} cannot run ({{ $labels.reason }})."
-            description: The condition PodBlocked of the validator has the words of the scheduler or the kubelet.
+            description: See the validator's PodBlocked condition for the error from the scheduler or the kubelet.
             runbook_url: docs/operations.md#stellarpodblocked
         - alert: StellarLedgerForked
           expr: sum by (namespace) (max without (instance, pod) (stellar_operator_nodes{condition="Ledger", reason="Forked"})) > 0
@@ -253,7 +253,7 @@ spec:
             severity: critical
           annotations:
             summary: "Validators in {{ $labels.namespace }} hold different ledgers."
-            description: The condition Ledger of each names the other side. Keep all volumes.
+            description: The network has forked. Do not delete any volume. Each validator's Ledger condition names a validator with a different history.
             runbook_url: docs/operations.md#stellarledgerforked
         - alert: StellarNodeDegraded
           expr: >-
@@ -264,7 +264,7 @@ spec:
             severity: warning
           annotations:
             summary: "StellarNodes in {{ $labels.namespace }} of type {{ $labels.node_type }} that are {{ $labels.condition }} ({{ $labels.reason }}): {{ $value }}."
-            description: The condition's message says what is wrong.
+            description: Run kubectl describe stellarnode to see the condition's message.
             runbook_url: docs/operations.md#stellarnodedegraded
         - alert: StellarStatefulSetNotConnected
           expr: max by (namespace, reason) (max_over_time(stellar_operator_nodes{condition="Connected", status="False"}[2m])) > 0
@@ -273,7 +273,7 @@ spec:
             severity: warning
           annotations:
             summary: "StatefulSets in {{ $labels.namespace }} with stellar.org/join that need intervention ({{ $labels.reason }}): {{ $value }}."
-            description: The command stellar-operator peers names each, with its fix.
+            description: Run stellar-operator peers to see the affected StatefulSets and how to fix them.
             runbook_url: docs/operations.md#stellarstatefulsetnotconnected
         - alert: StellarApiNotReady
           expr: >-
@@ -293,7 +293,7 @@ spec:
             severity: warning
           annotations:
             summary: "Not all members of {{ $labels.namespace }}/{{ $labels.configmap }} can reach each other."
-            description: This follows from the addresses that they loaded. The operator restarts as few members as reconnect the group, if restarts are allowed.
+            description: Some validators started with peer addresses that are now outdated. If restarts are allowed, the operator restarts just enough validators to reconnect the group.
             runbook_url: docs/operations.md#stellargroupnotconnected
         - alert: StellarValidatorNotConnected
           # While stellar-core does not answer, the health container counts no connections. While no other member votes,
@@ -308,14 +308,14 @@ spec:
             severity: warning
           annotations:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} is connected to no other member of its group."
-            description: Other members vote. This one does not, or depends on peers outside the group.
+            description: Other members are voting, while this validator is either not voting or relies on peers outside the group.
             runbook_url: docs/operations.md#stellarvalidatornotconnected
         - alert: StellarRolloutStalled
           expr: max by (namespace, configmap) (stellar_operator_rollout_stalled) == 1
           labels:
             severity: warning
           annotations:
-            summary: "A restart in {{ $labels.namespace }}/{{ $labels.configmap }} exceeded its deadline, or the Lease of its slots cannot be read."
+            summary: "A restart in {{ $labels.namespace }}/{{ $labels.configmap }} exceeded its deadline, or the Lease that records restarts cannot be read."
             description: The operator restarts no other member of the group until this is resolved.
             runbook_url: docs/operations.md#stellarrolloutstalled
         - alert: StellarRestartPending
@@ -326,10 +326,10 @@ spec:
             severity: info
           annotations:
             summary: "Validators of {{ $labels.namespace }}/{{ $labels.configmap }} that have waited two hours for a restart ({{ $labels.cause }}): {{ $value }}."
-            description: A pause, a missing approval, an update strategy or a member that does not vote delays it.
+            description: A restart can wait for a pause, an approval, a manual update strategy or a validator that is not voting. Run stellar-operator peers to see the cause.
             runbook_url: docs/operations.md#stellarrestartpending
         - alert: StellarRestartsRepeat
-          # Slots come one after the other: a large group cannot restart often within an hour.
+          # Validators restart one at a time, so a restart loop in a large group shows only over six hours.
           expr: >-
             sum by (namespace, configmap) (increase(stellar_operator_restarts_total[1h])) > 4 * max by (namespace, configmap) (stellar_operator_members)
             or sum by (namespace, configmap) (increase(stellar_operator_restarts_total[6h])) > 8 * max by (namespace, configmap) (stellar_operator_members)
@@ -344,8 +344,8 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: A list of known peers cannot be written.
-            description: The list keeps its old content, and no validator is restarted because of it.
+            summary: The operator cannot write a peer list.
+            description: Validators keep running with the old peer list. Check the operator's log for the API error.
             runbook_url: docs/operations.md#stellarlistnotwritten
         - alert: StellarListNotOurs
           expr: max by (namespace, configmap) (stellar_operator_list_not_ours) == 1
@@ -354,7 +354,7 @@ spec:
             severity: warning
           annotations:
             summary: "The ConfigMap {{ $labels.namespace }}/{{ $labels.configmap }} belongs to another owner."
-            description: The operator never writes it. Validators that read it get no peers from the operator.
+            description: The operator will not overwrite this ConfigMap, so validators that use it as their peer list get no peers from the operator. Use another name for the peer list.
             runbook_url: docs/operations.md#stellarlistnotours
         - alert: StellarDiscoveryFails
           expr: rate(stellar_operator_discovery_failures_total[10m]) > 0.02
@@ -362,8 +362,8 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: The operator fails to write an object.
-            description: The log names the object and the API server's answer.
+            summary: The operator's writes to the API server keep failing.
+            description: Check the operator's log for the object and the API error.
             runbook_url: docs/operations.md#stellardiscoveryfails
         - alert: StellarApiServerRefuses
           expr: sum by (job, namespace, outcome) (rate(stellar_operator_api_calls_total{outcome=~"no_answer|server_error|throttled"}[5m])) > 0.1
@@ -371,8 +371,8 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: "Calls of the operator to the API server fail: {{ $labels.outcome }}."
-            description: The operator removes and restarts nothing because of objects that it cannot read.
+            summary: "The operator's requests to the API server are failing: {{ $labels.outcome }}."
+            description: Check the health of the API server. A failed read never makes the operator remove a peer or restart a validator.
             runbook_url: docs/operations.md#stellarapiserverrefuses
         - alert: StellarReadsRefused
           # A watch that ends counts once. A refused watch is retried and counts each time.
@@ -382,15 +382,15 @@ spec:
             severity: warning
           annotations:
             summary: "The API server does not let the operator read {{ $labels.resource }}."
-            description: The operator does not see later changes. It removes and restarts nothing because of objects that it cannot read.
+            description: The operator cannot see changes to these objects. Check its RBAC permissions. A failed read never makes the operator remove a peer or restart a validator.
             runbook_url: docs/operations.md#stellarreadsrefused
         - alert: StellarReviewsUndecided
           expr: sum by (job, namespace, path) (increase(stellar_operator_admission_reviews_total{outcome="undecided"}[10m])) > 0
           labels:
             severity: warning
           annotations:
-            summary: "The webhook {{ $labels.path }} received a review that it could not decide."
-            description: The API server then applies the webhook's failurePolicy.
+            summary: "The webhook {{ $labels.path }} failed to evaluate an admission request."
+            description: The API server allows or refuses such a request according to the webhook's failurePolicy. Check the operator's log for the cause.
             runbook_url: docs/operations.md#stellarreviewsundecided
         - alert: StellarCertificateNotKept
           expr: increase(stellar_operator_certificate_failures_total[15m]) > 5
@@ -398,8 +398,8 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: The operator fails to check or update the webhook's certificate or its registrations.
-            description: If the API server does not trust the webhook, StellarNodes cannot be created or changed. The log has the API server's answer.
+            summary: The operator cannot check or update the webhook's certificate or the webhook configurations.
+            description: If the API server does not trust the webhook, StellarNodes cannot be created or changed. Check the operator's log for the API error.
             runbook_url: docs/operations.md#stellarcertificatenotkept
         - alert: StellarCertificateExpires
           expr: min by (job, namespace, certificate) (stellar_operator_certificate_expiry_timestamp_seconds) - time() < 3 * 24 * 3600
@@ -407,5 +407,5 @@ spec:
             severity: critical
           annotations:
             summary: "The webhook's certificate ({{ $labels.certificate }}) expires in less than three days."
-            description: It should have been renewed at two thirds of its lifetime.
+            description: The certificate was due for renewal after two thirds of its lifetime. Check the log of the operator, or of cert-manager if that issues the certificate.
             runbook_url: docs/operations.md#stellarcertificateexpires

@@ -74,8 +74,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: o, namespace: a }
             exp_annotations:
-              summary: "No stellar-operator leads."
-              description: "Lists of peers are not updated and no slot is granted. Validators keep running with the peers that they loaded."
+              summary: "No stellar-operator replica is the leader."
+              description: "Validators keep running, but peer lists and rollouts are frozen. Check the operator's pods and their logs."
               runbook_url: docs/operations.md#stellaroperatorwithoutleader
   - name: one of two installs is gone
     interval: 1m
@@ -89,8 +89,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: o, namespace: a }
             exp_annotations:
-              summary: "No stellar-operator leads."
-              description: "Lists of peers are not updated and no slot is granted. Validators keep running with the peers that they loaded."
+              summary: "No stellar-operator replica is the leader."
+              description: "Validators keep running, but peer lists and rollouts are frozen. Check the operator's pods and their logs."
               runbook_url: docs/operations.md#stellaroperatorwithoutleader
   - name: both replicas of the only install are gone
     interval: 1m
@@ -103,8 +103,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: o, namespace: a }
             exp_annotations:
-              summary: "No stellar-operator leads."
-              description: "Lists of peers are not updated and no slot is granted. Validators keep running with the peers that they loaded."
+              summary: "No stellar-operator replica is the leader."
+              description: "Validators keep running, but peer lists and rollouts are frozen. Check the operator's pods and their logs."
               runbook_url: docs/operations.md#stellaroperatorwithoutleader
   - name: no operator exports metrics
     interval: 1m
@@ -115,8 +115,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: "No stellar-operator leads."
-              description: "Lists of peers are not updated and no slot is granted. Validators keep running with the peers that they loaded."
+              summary: "No stellar-operator replica is the leader."
+              description: "Validators keep running, but peer lists and rollouts are frozen. Check the operator's pods and their logs."
               runbook_url: docs/operations.md#stellaroperatorwithoutleader
   - name: two operators lead
     interval: 1m
@@ -129,8 +129,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: o, namespace: a }
             exp_annotations:
-              summary: "More than one stellar-operator reports that it leads."
-              description: "Slots stay exclusive because each is taken with a precondition. One of the operators may be cut off from the API server."
+              summary: "More than one stellar-operator replica claims to be the leader."
+              description: "Check whether a replica has lost its connection to the API server. Two leaders cannot grant the same restart slot."
               runbook_url: docs/operations.md#stellaroperatortwoleaders
   - name: two pods run with one seed
     interval: 1m
@@ -144,7 +144,7 @@ tests:
           - exp_labels: { severity: critical, namespace: s, configmap: p }
             exp_annotations:
               summary: "Validators of s/p that share a seed with another running pod: 2."
-              description: "Two nodes with one seed harm consensus. The condition SeedInUse of each names the pods. Suspend one of the two at once."
+              description: "Two nodes with one seed harm consensus. Suspend one of the nodes immediately. The SeedInUse condition names the pods."
               runbook_url: docs/operations.md#stellarseedinuse
   - name: two of four do not vote
     interval: 1m
@@ -168,7 +168,7 @@ tests:
           - exp_labels: { severity: critical, namespace: s, configmap: p }
             exp_annotations:
               summary: "Fewer than two thirds of the members of s/p vote."
-              description: "A network whose quorum sets consist of this group has stopped closing ledgers or is about to stop."
+              description: "If the network depends on this group, it has halted or is about to halt. Run stellar-operator peers to see which validators are not voting."
               runbook_url: docs/operations.md#stellargrouplosesquorum
   - name: a network closes no ledgers
     interval: 1m
@@ -207,7 +207,7 @@ tests:
           - exp_labels: { severity: critical, namespace: s, configmap: p }
             exp_annotations:
               summary: "Fewer than two thirds of the members of s/p vote."
-              description: "A network whose quorum sets consist of this group has stopped closing ledgers or is about to stop."
+              description: "If the network depends on this group, it has halted or is about to halt. Run stellar-operator peers to see which validators are not voting."
               runbook_url: docs/operations.md#stellargrouplosesquorum
   - name: the quorum sets tolerate no further failure
     interval: 1m
@@ -248,8 +248,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: s, network: n }
             exp_annotations:
-              summary: "Validators in s that stop if one more of their quorum set fails: 1."
-              description: "At least one validator of the set is silent already."
+              summary: "Validators in s that will halt if one more validator in their quorum set fails: 1."
+              description: "Votes from at least one validator in the quorum set are already missing."
               runbook_url: docs/operations.md#stellarquorumatrisk
   - name: two quorums have no common validator
     interval: 1m
@@ -264,7 +264,7 @@ tests:
           - exp_labels: { severity: critical, namespace: s, network: n }
             exp_annotations:
               summary: "Validators in s report that not all quorums of n intersect."
-              description: "The network can split into two that disagree."
+              description: "Two groups of validators could close different ledgers, which would fork the network. Check the quorum sets."
               runbook_url: docs/operations.md#stellarquorumsdonotintersect
   - name: a validator that is alone stops voting at 5m, another loses its pod, and a new one has never voted
     interval: 30s
@@ -281,12 +281,12 @@ tests:
           - exp_labels: { severity: warning, namespace: a }
             exp_annotations:
               summary: "Validators in a that have stopped voting: 1."
-              description: Unless this is a planned restart, stop no other validator of the organisation.
+              description: Unless this is a planned restart, do not stop any other validator of the organisation.
               runbook_url: docs/operations.md#stellarvalidatorstoppedvoting
           - exp_labels: { severity: warning, namespace: b }
             exp_annotations:
               summary: "Validators in b that have stopped voting: 1."
-              description: Unless this is a planned restart, stop no other validator of the organisation.
+              description: Unless this is a planned restart, do not stop any other validator of the organisation.
               runbook_url: docs/operations.md#stellarvalidatorstoppedvoting
   - name: the uploads of one validator hang, and another publishes each checkpoint in time
     interval: 1m
@@ -301,7 +301,7 @@ tests:
           - exp_labels: { severity: warning, namespace: a, pod: v1-0 }
             exp_annotations:
               summary: "Checkpoints that a/v1-0 has not published yet: 3."
-              description: Only its volume has them. If the volume is lost now, they are missing in the archive.
+              description: Losing the validator's volume now would leave a gap in its history archive. Check for slow or hanging uploads.
               runbook_url: docs/operations.md#stellararchivefallsbehind
   - name: one of four does not vote
     interval: 1m
@@ -315,7 +315,7 @@ tests:
           - exp_labels: { severity: warning, namespace: s, configmap: p }
             exp_annotations:
               summary: "Members of s/p that do not vote: 1."
-              description: "Restarts wait if the quorum sets cannot spare another member."
+              description: "The operator delays restarts if the quorum sets cannot spare another validator. Run stellar-operator peers to see the cause."
               runbook_url: docs/operations.md#stellarvalidatordoesnotvote
   - name: one of four never joins
     interval: 1m
@@ -329,7 +329,7 @@ tests:
           - exp_labels: { severity: warning, namespace: s, configmap: p }
             exp_annotations:
               summary: "Validators of s/p that have not joined: 1."
-              description: "Each of them was never Ready, cannot be built, or belongs to another network. The members do not connect to it."
+              description: "These validators are not on the peer list, so the others do not connect to them. Check for a pod that has never started, an invalid spec or a different network."
               runbook_url: docs/operations.md#stellarvalidatornotjoined
   - name: a group falls apart
     interval: 1m
@@ -342,7 +342,7 @@ tests:
           - exp_labels: { severity: warning, namespace: s, configmap: p }
             exp_annotations:
               summary: "Not all members of s/p can reach each other."
-              description: "This follows from the addresses that they loaded. The operator restarts as few members as reconnect the group, if restarts are allowed."
+              description: "Some validators started with peer addresses that are now outdated. If restarts are allowed, the operator restarts just enough validators to reconnect the group."
               runbook_url: docs/operations.md#stellargroupnotconnected
   - name: a validator is cut off from its group
     interval: 1m
@@ -372,7 +372,7 @@ tests:
           - exp_labels: { severity: warning, namespace: s, pod: cut-off-0 }
             exp_annotations:
               summary: "s/cut-off-0 is connected to no other member of its group."
-              description: "Other members vote. This one does not, or depends on peers outside the group."
+              description: "Other members are voting, while this validator is either not voting or relies on peers outside the group."
               runbook_url: docs/operations.md#stellarvalidatornotconnected
   - name: a pod cannot run, also while the leader changes
     interval: 1m
@@ -389,7 +389,7 @@ tests:
           - exp_labels: { severity: warning, namespace: s, configmap: p, reason: ImagePullBackOff }
             exp_annotations:
               summary: "2 pods of s/p cannot run (ImagePullBackOff)."
-              description: "The condition PodBlocked of the validator has the words of the scheduler or the kubelet."
+              description: "See the validator's PodBlocked condition for the error from the scheduler or the kubelet."
               runbook_url: docs/operations.md#stellarpodblocked
   - name: two validators hold different ledgers
     interval: 1m
@@ -402,7 +402,7 @@ tests:
           - exp_labels: { severity: critical, namespace: s }
             exp_annotations:
               summary: "Validators in s hold different ledgers."
-              description: "The condition Ledger of each names the other side. Keep all volumes."
+              description: "The network has forked. Do not delete any volume. Each validator's Ledger condition names a validator with a different history."
               runbook_url: docs/operations.md#stellarledgerforked
   - name: one StatefulSet of a user is not connected, and another starts
     interval: 1m
@@ -416,7 +416,7 @@ tests:
           - exp_labels: { severity: warning, namespace: s, reason: NotAdmitted }
             exp_annotations:
               summary: "StatefulSets in s with stellar.org/join that need intervention (NotAdmitted): 1."
-              description: "The command stellar-operator peers names each, with its fix."
+              description: "Run stellar-operator peers to see the affected StatefulSets and how to fix them."
               runbook_url: docs/operations.md#stellarstatefulsetnotconnected
   - name: nodes are degraded, also while the leader changes
     interval: 1m
@@ -431,7 +431,7 @@ tests:
           - exp_labels: { severity: warning, namespace: s, node_type: SorobanRpc, condition: Degraded, reason: Refused }
             exp_annotations:
               summary: "StellarNodes in s of type SorobanRpc that are Degraded (Refused): 2."
-              description: "The condition's message says what is wrong."
+              description: "Run kubectl describe stellarnode to see the condition's message."
               runbook_url: docs/operations.md#stellarnodedegraded
       - alertname: StellarApiNotReady
         eval_time: 30m
@@ -451,7 +451,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: s, configmap: p }
             exp_annotations:
-              summary: "A restart in s/p exceeded its deadline, or the Lease of its slots cannot be read."
+              summary: "A restart in s/p exceeded its deadline, or the Lease that records restarts cannot be read."
               description: "The operator restarts no other member of the group until this is resolved."
               runbook_url: docs/operations.md#stellarrolloutstalled
   - name: a restart waits, also while the leader changes
@@ -466,7 +466,7 @@ tests:
           - exp_labels: { severity: info, namespace: s, configmap: p, cause: SpecChanged }
             exp_annotations:
               summary: "Validators of s/p that have waited two hours for a restart (SpecChanged): 2."
-              description: "A pause, a missing approval, an update strategy or a member that does not vote delays it."
+              description: "A restart can wait for a pause, an approval, a manual update strategy or a validator that is not voting. Run stellar-operator peers to see the cause."
               runbook_url: docs/operations.md#stellarrestartpending
   - name: restarts repeat without end
     interval: 1m
@@ -517,8 +517,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: o, namespace: a, pod: "1" }
             exp_annotations:
-              summary: "The operator fails to check or update the webhook's certificate or its registrations."
-              description: "If the API server does not trust the webhook, StellarNodes cannot be created or changed. The log has the API server's answer."
+              summary: "The operator cannot check or update the webhook's certificate or the webhook configurations."
+              description: "If the API server does not trust the webhook, StellarNodes cannot be created or changed. Check the operator's log for the API error."
               runbook_url: docs/operations.md#stellarcertificatenotkept
   - name: a list cannot be written
     interval: 1m
@@ -530,8 +530,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: o, result: failed }
             exp_annotations:
-              summary: "A list of known peers cannot be written."
-              description: "The list keeps its old content, and no validator is restarted because of it."
+              summary: "The operator cannot write a peer list."
+              description: "Validators keep running with the old peer list. Check the operator's log for the API error."
               runbook_url: docs/operations.md#stellarlistnotwritten
   - name: a list belongs to another owner
     interval: 1m
@@ -544,7 +544,7 @@ tests:
           - exp_labels: { severity: warning, namespace: s, configmap: p }
             exp_annotations:
               summary: "The ConfigMap s/p belongs to another owner."
-              description: "The operator never writes it. Validators that read it get no peers from the operator."
+              description: "The operator will not overwrite this ConfigMap, so validators that use it as their peer list get no peers from the operator. Use another name for the peer list."
               runbook_url: docs/operations.md#stellarlistnotours
   - name: an object cannot be written
     interval: 1m
@@ -557,8 +557,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: o }
             exp_annotations:
-              summary: "The operator fails to write an object."
-              description: "The log names the object and the API server's answer."
+              summary: "The operator's writes to the API server keep failing."
+              description: "Check the operator's log for the object and the API error."
               runbook_url: docs/operations.md#stellardiscoveryfails
   - name: the API server does not answer
     interval: 1m
@@ -570,8 +570,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: o, namespace: a, outcome: no_answer }
             exp_annotations:
-              summary: "Calls of the operator to the API server fail: no_answer."
-              description: "The operator removes and restarts nothing because of objects that it cannot read."
+              summary: "The operator's requests to the API server are failing: no_answer."
+              description: "Check the health of the API server. A failed read never makes the operator remove a peer or restart a validator."
               runbook_url: docs/operations.md#stellarapiserverrefuses
   - name: the right to watch was removed
     interval: 1m
@@ -586,7 +586,7 @@ tests:
           - exp_labels: { severity: warning, job: o, namespace: a, resource: pods }
             exp_annotations:
               summary: "The API server does not let the operator read pods."
-              description: "The operator does not see later changes. It removes and restarts nothing because of objects that it cannot read."
+              description: "The operator cannot see changes to these objects. Check its RBAC permissions. A failed read never makes the operator remove a peer or restart a validator."
               runbook_url: docs/operations.md#stellarreadsrefused
   - name: a review cannot be decided
     interval: 1m
@@ -598,8 +598,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: o, namespace: a, path: mutate }
             exp_annotations:
-              summary: "The webhook mutate received a review that it could not decide."
-              description: "The API server then applies the webhook's failurePolicy."
+              summary: "The webhook mutate failed to evaluate an admission request."
+              description: "The API server allows or refuses such a request according to the webhook's failurePolicy. Check the operator's log for the cause."
               runbook_url: docs/operations.md#stellarreviewsundecided
   - name: a certificate was not renewed
     interval: 1m
@@ -612,7 +612,7 @@ tests:
           - exp_labels: { severity: critical, job: o, namespace: a, certificate: leaf }
             exp_annotations:
               summary: "The webhook's certificate (leaf) expires in less than three days."
-              description: "It should have been renewed at two thirds of its lifetime."
+              description: "The certificate was due for renewal after two thirds of its lifetime. Check the log of the operator, or of cert-manager if that issues the certificate."
               runbook_url: docs/operations.md#stellarcertificateexpires
   - name: one validator fails to publish, and another only needs a second attempt
     interval: 1m
@@ -631,7 +631,7 @@ tests:
           - exp_labels: { severity: warning, namespace: a, pod: v1-0 }
             exp_annotations:
               summary: "a/v1-0 fails to publish to its history archives."
-              description: "A validator that was away for long can only return with a published checkpoint."
+              description: "Other validators need published checkpoints to catch up after a long outage. Check stellar-core's log for the error."
               runbook_url: docs/operations.md#stellararchivenotpublished
   - name: a namespace that the leader waits for, and volumes that fill
     interval: 1m
@@ -653,8 +653,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, namespace: team-a }
             exp_annotations:
-              summary: The leader cannot watch namespace team-a.
-              description: It writes no list there, and restarts no validator of the networks there. Its log has the API server's answer.
+              summary: The operator cannot watch namespace team-a.
+              description: The operator does not update that namespace's peer lists or restart the validators of its networks. Check the leader's log for the API error.
               runbook_url: docs/operations.md#stellarnamespacenotwatched
       - eval_time: 20m
         alertname: StellarVolumeFills
@@ -714,12 +714,12 @@ tests:
           - exp_labels: { severity: warning, namespace: d, reason: BackupStale }
             exp_annotations:
               summary: "Validators in d whose backup is behind or damaged (BackupStale): 4."
-              description: A restore would lose the ledgers after status.backup.ledger. The condition BackupCurrent says why.
+              description: A restore would lose the ledgers after status.backup.ledger. See the BackupCurrent condition for the cause.
               runbook_url: docs/operations.md#stellarbackupstale
           - exp_labels: { severity: warning, namespace: e, reason: BackupDamaged }
             exp_annotations:
               summary: "Validators in e whose backup is behind or damaged (BackupDamaged): 2."
-              description: "A restore would lose the ledgers after status.backup.ledger. The condition BackupCurrent says why. Missing or damaged: bucket/a.gz"
+              description: "A restore would lose the ledgers after status.backup.ledger. See the BackupCurrent condition for the cause. Missing or damaged: bucket/a.gz"
               runbook_url: docs/operations.md#stellarbackupstale
       - { eval_time: 4m, alertname: StellarStorageUnhealthy, exp_alerts: [] }
       - { eval_time: 4m, alertname: StellarReleaseTooOld, exp_alerts: [] }
@@ -729,12 +729,12 @@ tests:
           - exp_labels: { severity: warning, namespace: a, reason: BytesLow }
             exp_annotations:
               summary: "Validators in a whose volume needs attention (BytesLow): 2."
-              description: The condition StorageHealthy of each has the way out.
+              description: See each validator's StorageHealthy condition for the problem and its fix.
               runbook_url: docs/operations.md#stellarstorageunhealthy
           - exp_labels: { severity: warning, namespace: b, reason: DataCorrupt }
             exp_annotations:
               summary: "Validators in b whose volume needs attention (DataCorrupt): 1."
-              description: The condition StorageHealthy of each has the way out.
+              description: See each validator's StorageHealthy condition for the problem and its fix.
               runbook_url: docs/operations.md#stellarstorageunhealthy
       - eval_time: 6m
         alertname: StellarReleaseTooOld
@@ -742,5 +742,5 @@ tests:
           - exp_labels: { severity: critical, namespace: c, node_type: Horizon, reason: ReleaseTooOld }
             exp_annotations:
               summary: "StellarNodes in c of type Horizon that are too old for their network (ReleaseTooOld): 1."
-              description: They follow no further ledger. The condition ProtocolSupported of each names both protocols.
+              description: These nodes cannot follow the ledger. Raise spec.version to a release that supports the network's protocol, which the ProtocolSupported condition names.
               runbook_url: docs/operations.md#stellarreleasetooold

@@ -1,4 +1,4 @@
-# Prometheus finds the replicas by this, with the Prometheus operator. Without it, scrape port 8080 of the pods at
+# Tells the Prometheus operator to scrape each replica. With a plain Prometheus, scrape port 8080 of the pods at
 # /metrics.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
