@@ -16,8 +16,8 @@ use crate::util::json::Json;
 use crate::webhook::wire::response::Response;
 use crate::webhook::wire::review::{BadReview, Operation, Request, Review};
 
-const NO_NODE_WARNING: &str = "no StellarNode belongs to this StatefulSet, so it will not be added to a peer list: to \
-    connect it without a StellarNode, add the label stellar.org/join=stellar-peers";
+const NO_NODE_WARNING: &str = "this StatefulSet belongs to no StellarNode, so the operator will not add it to a peer \
+    list: to connect it without a StellarNode, add the label stellar.org/join=stellar-peers";
 
 /// The objects in a create or update request.
 struct Objects<'a> {

@@ -392,8 +392,8 @@ pub(super) fn no_readable_archive_problem(config: &Table) -> Option<&'static str
 }
 
 /// The message for a config without a readable archive.
-pub const NONE_READABLE: &str = "no history archive can be read, and stellar-core does not start without one: set \
-    historyArchiveUrls with enableHistoryArchive: true, or history.publish: Volume";
+pub const NONE_READABLE: &str = "no history archive can be read, and stellar-core does not start without one: list \
+    archives in historyArchiveUrls and set enableHistoryArchive to true, or set history.publish to Volume";
 
 /// Returns an error message if stellar-core cannot format an archive command (`formatString` in `HistoryArchive.cpp`).
 ///

@@ -130,8 +130,8 @@ pub(crate) fn check_name(node: &Json<'_>, context: &dyn Context, verdict: &mut V
         verdict.error(FieldError::invalid(
             "metadata.name",
             format!(
-                "{name:?} is the list of known peers of validators in this namespace, and also names their \
-                 PodDisruptionBudget: use another name"
+                "{name:?} is the name of a peer list in this namespace, so this node's PodDisruptionBudget would \
+                 collide with that of the validators: use another name"
             ),
         ));
     }
@@ -159,8 +159,8 @@ fn config_map_name_in_use(name: &str) -> FieldError {
     FieldError::invalid(
         "metadata.name",
         format!(
-            "the config of {name:?} would be in ConfigMap {config_map:?}, which is the list of known peers of \
-             validators in this namespace: use another name"
+            "the config of {name:?} would be in ConfigMap {config_map:?}, which is already the peer list of validators \
+             in this namespace: use another name"
         ),
     )
 }

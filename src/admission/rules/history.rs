@@ -66,9 +66,7 @@ pub(super) fn check_urls(config: &Json<'_>, verdict: &mut Verdict) {
         (true, false) => {
             "history archives are enabled but none is named: list their URLs, or set enableHistoryArchive: false"
         }
-        (false, true) => {
-            "the URLs are unused without enableHistoryArchive: set enableHistoryArchive: true, or remove them"
-        }
+        (false, true) => "the URLs are unused without enableHistoryArchive: set that field to true, or remove the URLs",
         (true, true) | (false, false) => return,
     };
     verdict.warn(format!("spec.validatorConfig.historyArchiveUrls: {warning}"));
@@ -80,14 +78,15 @@ fn check_commands(history: &HistoryConfig, mounts: &[&str], verdict: &mut Verdic
         (None, Publish::Commands) => {
             verdict.error(FieldError::required(
                 field,
-                "absent: publish: Commands needs get and put commands, for example get: aws s3 cp s3://bucket/{0} {1}",
+                "history.publish is Commands, but no commands are set: set get to a command such as `aws s3 cp \
+                 s3://bucket/{0} {1}`, and put to a command such as `aws s3 cp {0} s3://bucket/{1}`",
             ));
             return;
         }
         (Some(_), Publish::Volume | Publish::None) => {
             verdict.error(FieldError::forbidden(
                 field,
-                "commands are used only with publish: Commands: set that mode, or remove the commands",
+                "commands are used only if history.publish is Commands: set that mode, or remove the commands",
             ));
             return;
         }
@@ -176,7 +175,7 @@ fn check_credentials(history: &HistoryConfig, verdict: &mut Verdict) {
     if history.publish != Publish::Commands {
         verdict.error(FieldError::forbidden(
             field,
-            "these credentials are used only with publish: Commands: set that mode, or remove this field",
+            "these credentials are used only if history.publish is Commands: set that mode, or remove this field",
         ));
     } else if !is_subdomain(name) {
         verdict.error(FieldError::invalid(field, not_a_name(name, "Secret")));
@@ -192,7 +191,8 @@ fn check_pruning(config: &Json<'_>, history: &HistoryConfig, verdict: &mut Verdi
     }
 
     if history.publish != Publish::Volume {
-        let message = "the operator prunes only the archive of publish: Volume: set that mode, or remove this field";
+        let message = "the operator prunes the archive only if history.publish is Volume: set that mode, or remove \
+            this field";
         verdict.error(FieldError::forbidden(field, message));
     } else if !keep_ledgers
         .as_i64()
@@ -223,8 +223,8 @@ fn check_backup(backup: &Json<'_>, history: &HistoryConfig, network: &Network, v
             archives: remove this field";
         verdict.error(FieldError::forbidden(field, message));
     } else if history.publish != Publish::Volume {
-        let message = "a backup copies the archive on the volume, which needs publish: Volume: set that mode, or \
-            remove this field";
+        let message = "a backup copies the archive on the volume, which exists only if history.publish is Volume: set \
+            that mode, or remove this field";
         verdict.error(FieldError::forbidden(field, message));
     }
 
@@ -286,7 +286,7 @@ fn warn_of_unsuitable_storage(spec: &Json<'_>, verdict: &mut Verdict) {
     if storage::uses_empty_dir(spec) {
         verdict.warn(
             "spec.storage.mode: with EmptyDir, the archive that this validator publishes is lost with each pod: use \
-             PersistentVolume, or set validatorConfig.history.publish: None and read another validator's archive",
+             PersistentVolume, or set validatorConfig.history.publish to None and read another validator's archive",
         );
         return;
     }

@@ -26,7 +26,10 @@ pub struct OtherOwner {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// The existing object, given by kind and name, is not managed by the operator.
-    #[error("{0} already exists and is not managed by stellar-operator: rename or delete it")]
+    #[error(
+        "{0} already exists and is not managed by stellar-operator, but this StellarNode needs an object of that \
+        name: use another name for the StellarNode, or delete the existing object if you no longer need it"
+    )]
     NotOurs(String),
     /// The existing object has the operator's label, but another owner controls it.
     #[error("{object} belongs to {owner}")]

@@ -89,7 +89,7 @@ fn check_toleration(toleration: &Json<'_>, field: &str, verdict: &mut Verdict) {
     }
 
     if operator == "Exists" && !value.is_empty() {
-        let message = "operator Exists takes no value: omit it, or use operator: Equal";
+        let message = "operator Exists takes no value: omit the value, or set operator to Equal";
         verdict.error(FieldError::invalid(format!("{field}.value"), message));
     } else if !is_label_value(value) {
         let message = format!(
@@ -103,7 +103,7 @@ fn check_toleration(toleration: &Json<'_>, field: &str, verdict: &mut Verdict) {
         let message = format!("unsupported value {effect:?}: use {}, or omit it", EFFECTS.join(", "));
         verdict.error(FieldError::invalid(format!("{field}.effect"), message));
     } else if !toleration["tolerationSeconds"].is_null() && effect != "NoExecute" {
-        let message = "tolerationSeconds needs effect NoExecute: set effect: NoExecute, or omit tolerationSeconds";
+        let message = "tolerationSeconds needs effect NoExecute: set effect to NoExecute, or omit tolerationSeconds";
         verdict.error(FieldError::invalid(format!("{field}.effect"), message));
     }
 }

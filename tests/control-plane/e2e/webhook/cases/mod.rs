@@ -208,7 +208,7 @@ impl Case {
         let others = answer
             .warnings
             .iter()
-            .filter(|warning| !warning.starts_with("no StellarNode belongs"));
+            .filter(|warning| !warning.starts_with("this StatefulSet belongs to no StellarNode"));
         let (found, expected) = (others.count(), self.warnings.len());
         if found != expected {
             complaints.push(format!("{found} warnings, not {expected}"));

@@ -203,7 +203,7 @@ fn lists() -> Vec<Case> {
         .invalid(LIST, "config of another StellarNode"),
         Case::create("a node whose config would be a list", configured("listed", json!({})))
             .after(Step::create(list("lists", json!({ "name": "listed-config" }))))
-            .invalid("metadata.name", "is the list of known peers"),
+            .invalid("metadata.name", "is already the peer list"),
         Case::create("another key of the list", list("key-wrong", json!({ "key": "peers" })))
             .invalid_by_schema("spec.validatorConfig.knownPeersRef.key", "must be KNOWN_PEERS"),
     ]
