@@ -273,7 +273,10 @@ async fn wait_for_sync(caches: &Caches, readiness: &Readiness) {
         .is_err()
     {
         let incomplete = caches.incomplete().join(", ");
-        let message = format!("not listed yet: {incomplete}; see the operator's log for the API server's errors");
+        let message = format!(
+            "the operator has not listed these objects yet: {incomplete}; see the operator's log for \
+            the API server's errors"
+        );
         readiness.unmet(CACHES, message);
     }
 }

@@ -165,6 +165,6 @@ async fn a_hold_has_its_exit_code_and_names_its_step() {
     assert_eq!(child.wait().await.unwrap().code(), Some(78));
     assert!(
         pod.read("dev/termination-log")
-            .starts_with("checking the database: the volume has core.db without")
+            .starts_with("checking the database: the volume has core.db but lacks")
     );
 }

@@ -192,8 +192,9 @@ pub(super) fn check_partition(object: &Json<'_>, verdict: &mut Verdict) {
     let requested = Value::deserialize(&object["spec"]["updateStrategy"]).unwrap_or_default();
     if partition(&user_strategy(&requested, read_hold(object).as_ref())) > 0 {
         let message = format!(
-            "with the annotation {}, an evicted pod below the partition would still get the new template: set the \
-             partition to 0, which updates all pods one at a time, or remove that annotation",
+            "a partition in updateStrategy cannot be combined with the annotation {}, because the operator switches \
+             the strategy to OnDelete, which ignores partitions: set the partition to 0, which updates all pods one at \
+             a time, or remove that annotation",
             labels::PROTECT
         );
         verdict.error(FieldError::forbidden(

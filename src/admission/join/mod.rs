@@ -327,9 +327,9 @@ fn check_ledger_survives(object: &Json<'_>, old: &Json<'_>, container: &str) -> 
     }
 
     let message = format!(
-        "this change replaces the pod, and container {container:?} has no PVC that is known to hold its ledger: name \
-         that volume in the annotation {}, or accept the loss with {}: \"true\", on the StatefulSet or its pod \
-         template",
+        "this change replaces the pod, and container {container:?} has no PVC that is known to hold its ledger. If the \
+         ledger is on a PVC, name that volume in the StatefulSet's annotation {}. To accept losing the ledger, set the \
+         annotation {} to \"true\". Both annotations also work on the pod template",
         labels::LEDGER_VOLUME,
         labels::ACCEPT_DATA_LOSS
     );
@@ -400,8 +400,8 @@ fn check_replicas(object: &Json<'_>) -> Result<(), FieldError> {
 
     if let Some(start) = object["spec"]["ordinals"]["start"].as_i64().filter(|start| *start != 0) {
         let message = format!(
-            "only pod 0 may be the first pod, but the ordinals start at {start}: remove the label {}, or move the \
-             volume to pod 0 and set the start to 0",
+            "the operator needs the pods to be numbered from 0, but the ordinals start at {start}: remove the label \
+             {}, or move the volume to pod 0 and set the start to 0",
             labels::JOIN
         );
         return Err(FieldError::invalid("spec.ordinals.start", message));

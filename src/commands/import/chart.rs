@@ -214,16 +214,16 @@ impl Workload<'_> {
         let reserved_name = labels::config_map_name(&node.name);
         if self.shares_config_map(&reserved_name) {
             let message = format!(
-                "other pods read the ConfigMap {reserved_name}, whose name the operator needs: switch those pods to a \
-                 copy with another name first"
+                "other pods read the ConfigMap {reserved_name}, which the operator will replace with its own: switch \
+                 those pods to a copy with another name first"
             );
             return Err(node.error("metadata.name", &message));
         }
         if mounts_config_map(self.pod, &reserved_name) {
             old_objects.replaced.push(format!("configmap/{reserved_name}"));
             node.add_note(format!(
-                "the operator needs the name of the ConfigMap {reserved_name}, so that ConfigMap is deleted with the \
-                 old pod: keep a copy, and make sure that no other pod reads it"
+                "the operator will create its own ConfigMap {reserved_name}, so a migration step deletes your \
+                 ConfigMap of that name: keep a copy, and make sure that no other pod reads it"
             ));
         }
 

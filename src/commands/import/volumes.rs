@@ -260,8 +260,8 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
     if !is_ledger_on_pvcs {
         node.notes.push(match target {
             Some(_) => format!(
-                "the new pod gets the PVC {new_pvc_name} as it is. The pod will not start if that PVC holds an \
-                 incomplete ledger (docs/existing-data.md)"
+                "the new pod mounts the existing PVC {new_pvc_name} with its current contents. The pod will not start \
+                 if that PVC holds an incomplete ledger (docs/existing-data.md)"
             ),
             None => "the new pod starts on an empty volume, and has to catch up from the archives of other validators"
                 .to_owned(),

@@ -269,8 +269,8 @@ fn describe_gap(pod: WaitingPod<'_>) -> Option<String> {
         ),
     };
     Some(format!(
-        "{problem}. Alternatively, to recover from the backup alone, take a snapshot of the current volume of {id} and \
-         then wipe that volume (docs/recovery.md, \"Wipe a volume\")"
+        "{problem}. To recover from the backup alone, take a snapshot of the current volume of {id} and then wipe that \
+         volume (docs/recovery.md, \"Wipe a volume\")"
     ))
 }
 

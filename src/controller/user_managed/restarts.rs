@@ -185,7 +185,7 @@ fn wait_if_below_partition(validator: &Validator, node: &UserManagedNode, hash: 
 
     let message = format!(
         "partition {} in the StatefulSet's updateStrategy keeps this pod at its current version. Lower the partition, \
-         or approve this pod",
+         or approve this pod's restart",
         node.stateful_set.partition
     );
     Some(wait_for_annotation(&message, validator, labels::APPROVE_RESTART, hash))

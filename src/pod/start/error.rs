@@ -25,7 +25,10 @@ pub(super) enum StartError {
     Failed { command: String, reason: String },
 
     // The volume has an SQLite ledger that is incomplete or in the wrong place. `found` lists where its files are.
-    #[error("the volume has {found} without {}, and nothing was deleted. {layout}, or use an empty volume", .layout.main)]
+    #[error(
+        "the volume has {found} but lacks the database {}. Nothing was deleted. {layout}, or use an empty volume",
+        .layout.main
+    )]
     NoDatabase { found: String, layout: Layout },
     #[error(
         "the volume has {found} from a database that was moved without its write-ahead log, which may hold the \
@@ -99,7 +102,7 @@ pub(super) enum ConfirmationReason {
     #[error("the stellar-core image has no psql to check that the PostgreSQL database is empty")]
     NoPsql,
     #[error(
-        "the volume is empty, but the PostgreSQL database has {0} tables with no record of this StellarNode. The \
+        "the volume is empty, but the PostgreSQL database has {0} tables and is not marked as this StellarNode's. The \
          tables may belong to another node: use the volume that goes with that database, or an empty database"
     )]
     ForeignTables(u32),

@@ -194,12 +194,12 @@ fn consequence_for_generated_set(others_form_quorum: bool, removal: Removal) -> 
 
     match removal {
         Removal::Suspension => {
-            "the network halts each time a remaining validator restarts; this validator keeps running until the \
-             others vote with a quorum set that excludes it"
+            "that is too few for a quorum, so the network halts each time a remaining validator restarts; this \
+             validator keeps running until the others vote with a quorum set that excludes it"
         }
         Removal::Deletion => {
-            "the network halts until one of the removed validators is back; create this StellarNode again, and \
-             suspend it before you delete it"
+            "the network halts until enough suspended or deleted validators are back; create this StellarNode again, \
+             and suspend it before you delete it"
         }
     }
 }
@@ -209,8 +209,9 @@ fn consequence_for_written_set(others_form_quorum: bool) -> &'static str {
         "all of them are needed, so the network halts whenever one restarts; to continue without this validator, first \
          replace it in the other validators' quorum sets, or remove it from those sets if five or more members remain"
     } else {
-        "the network halts until one of the removed validators is back; to continue without this validator, first \
-         replace it in the other validators' quorum sets, or remove it from those sets if five or more members remain"
+        "the network halts until enough suspended or deleted validators are back; to continue without this validator, \
+         first replace it in the other validators' quorum sets, or remove it from those sets if five or more members \
+         remain"
     }
 }
 

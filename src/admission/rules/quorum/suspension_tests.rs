@@ -65,7 +65,7 @@ fn a_suspension_that_halts_the_network_is_warned_of() {
     all[0] = with(all[0].clone(), "/spec/suspended", &json!(true));
     let warnings = warned(all);
     let expected =
-        "spec.suspended: the quorum set of v2 needs 3 of its 4 members, and 2 remain: the network halts until one";
+        "spec.suspended: the quorum set of v2 needs 3 of its 4 members, and 2 remain: the network halts until enough";
     assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
 }
 

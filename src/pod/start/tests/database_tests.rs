@@ -235,18 +235,21 @@ fn one_bucket_is_of_an_interrupted_start_only_if_postgresql_says_that_it_has_no_
 fn a_ledger_in_another_place_is_kept_and_named() {
     let bucket = "buckets/bucket-1.xdr";
     for (files, expected_message) in [
-        (&[bucket, "core.db"][..], "has buckets/ core.db without stellar.db"),
-        (&[bucket, "core.db", BEGUN_MARKER], "without stellar.db"),
-        (&["buckets/publishqueue/3f.checkpoint"], "has buckets/ without"),
-        (&["core/data/bucket-1.xdr", "core/db"], "has core/ without"),
-        (&["it's $(id).sqlite3"], "has it's $(id).sqlite3 without"),
-        (&["stellar-misc.db"], "has stellar-misc.db without"),
-        (&["history/.well-known/stellar-history.json"], "has history/ without"),
+        (
+            &[bucket, "core.db"][..],
+            "has buckets/ core.db but lacks the database stellar.db",
+        ),
+        (&[bucket, "core.db", BEGUN_MARKER], "but lacks the database stellar.db"),
+        (&["buckets/publishqueue/3f.checkpoint"], "has buckets/ but lacks"),
+        (&["core/data/bucket-1.xdr", "core/db"], "has core/ but lacks"),
+        (&["it's $(id).sqlite3"], "has it's $(id).sqlite3 but lacks"),
+        (&["stellar-misc.db"], "has stellar-misc.db but lacks"),
+        (&["history/.well-known/stellar-history.json"], "has history/ but lacks"),
         (
             &[bucket, "stellar.db", "stellar-misc.db", "node.db", "node.db-wal"],
             "has node.db-wal from",
         ),
-        (&["pg/PG_VERSION"], "has pg/ without"),
+        (&["pg/PG_VERSION"], "has pg/ but lacks"),
         (&[bucket, "stellar.db", "node-misc.db"], "stellar-misc.db is missing"),
         (&[bucket, "stellar.db", READY_MARKER], "stellar-misc.db is missing"),
         (
@@ -293,7 +296,7 @@ fn an_sqlite_file_that_a_secret_names_is_kept() {
 fn a_failed_start_does_not_make_the_tables_of_others_ours() {
     let confirmed = postgres(12, &[]);
     assert!(!confirmed.starts_with(&[(POD_UID, "first"), (CONFIRMED_FOR, "first"), NEW_DB_FAILS_EARLY]));
-    confirmed.assert_blocked("12 tables with no record");
+    confirmed.assert_blocked("12 tables and is not marked");
 
     let filled_since_the_count = postgres(0, &[]);
     filled_since_the_count.set_ledger_state(USER_DATA);

@@ -51,7 +51,7 @@ fn a_pod_does_what_the_manual_says() {
     let rows = [
         ("no ledger", sqlite(&[]), Creates),
         ("`stellar.db`, `stellar-misc.db` and", sqlite(&[main, misc, BUCKET]), Uses),
-        ("buckets, a database or an archive", sqlite(&["core.db", BUCKET]), Waits("without stellar.db")),
+        ("buckets, a database or an archive", sqlite(&["core.db", BUCKET]), Waits("lacks the database stellar.db")),
         ("`stellar.db`, but", sqlite(&[main, misc, "old/bucket-1.xdr"]), Waits("buckets in old/")),
         ("`stellar.db`, but", sqlite(&[main, misc, BUCKET, "core.db-wal"]), Waits("was moved")),
         ("`stellar.db` without", sqlite(&[main, BUCKET]), Waits("stellar-misc.db is missing")),

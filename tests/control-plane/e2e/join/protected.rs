@@ -139,7 +139,7 @@ async fn an_adopted_pod_without_a_claim_waits_for_a_person() {
     let partition = json!({ "spec": { "updateStrategy": { "rollingUpdate": { "partition": 1 } } } });
     let pinned = guests.kubectl(&format!("patch statefulset core-1 --patch {partition}"), "");
     assert!(
-        !pinned.success && pinned.stderr.contains("below the partition"),
+        !pinned.success && pinned.stderr.contains("ignores partitions"),
         "{pinned:?}"
     );
     assert_eq!(guests.pods(), pods);
