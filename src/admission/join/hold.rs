@@ -92,7 +92,8 @@ pub(super) fn update(
         return Ok(None);
     };
 
-    // The annotation that names the ledger's volume may be removed with the join label, while the old pods still run.
+    // The user may remove the annotation that names the ledger's volume together with the join label. The operator
+    // still needs that name to replace the old pods safely, so the hold keeps a copy.
     let ledger_volume = if desired.is_none() {
         old.and_then(last_ledger_volume)
     } else {
@@ -181,8 +182,8 @@ fn all_pods_are_current(object: &Json<'_>, old: &Json<'_>) -> bool {
 
 /// Refuses a partition on a protected StatefulSet. With `OnDelete`, any deleted pod returns with the newest template.
 ///
-/// The message must not quote the partition. Validation turns an error into a warning if the stored object has an
-/// identical error, and that is what lets a user change an existing partition.
+/// The message must not quote the partition's value. Validation turns an error into a warning if the stored object has
+/// an identical error. Lowering an existing partition from 2 to 1 is allowed only because both give the same message.
 pub(super) fn check_partition(object: &Json<'_>, verdict: &mut Verdict) {
     if !is_protection_requested(object) {
         return;
@@ -191,8 +192,9 @@ pub(super) fn check_partition(object: &Json<'_>, verdict: &mut Verdict) {
     let requested = Value::deserialize(&object["spec"]["updateStrategy"]).unwrap_or_default();
     if partition(&user_strategy(&requested, read_hold(object).as_ref())) > 0 {
         let message = format!(
-            "with the annotation {}, an evicted pod below the partition would still get the new template: set the \
-             partition to 0, which updates all pods one at a time, or remove that annotation",
+            "a partition in updateStrategy cannot be combined with the annotation {}, because the operator switches \
+             the strategy to OnDelete, which ignores partitions: set the partition to 0, which updates all pods one at \
+             a time, or remove that annotation",
             labels::PROTECT
         );
         verdict.error(FieldError::forbidden(

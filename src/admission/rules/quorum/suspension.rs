@@ -148,9 +148,11 @@ fn impact_on(
         return None;
     }
 
-    // With a generated set, a suspended validator keeps running until the others have restarted with a smaller set. If
-    // the others form a quorum by themselves, its extra vote covers for whichever validator is restarting. The
-    // suspension is then harmless, provided that the smaller set can spare a validator too.
+    // Suspending a validator of a generated set can be harmless even so, because the operator keeps it running until
+    // the others have restarted with a smaller set. For example, a set needs 4 of 5 validators:
+    //
+    // - During the change, all five still run, so four vote while one restarts.
+    // - After the change, the set needs 3 of 4, and can spare a validator again.
     let remaining = set.remaining_entries(&down_after);
     let others_form_quorum = failures_to_halt > 0;
     if others_form_quorum
@@ -182,6 +184,8 @@ fn impact_on(
     })
 }
 
+/// If the others still form a quorum, they keep voting but have no validator to spare. If they do not, a deletion halts
+/// them at once, whereas a suspended validator keeps voting with them until the set has shrunk.
 fn consequence_for_generated_set(others_form_quorum: bool, removal: Removal) -> &'static str {
     if others_form_quorum {
         return "all of them are needed, so the network halts whenever one restarts; the operator will remove this \
@@ -190,12 +194,12 @@ fn consequence_for_generated_set(others_form_quorum: bool, removal: Removal) -> 
 
     match removal {
         Removal::Suspension => {
-            "the network halts each time a remaining validator restarts; this validator keeps running until the \
-             others vote with a quorum set that excludes it"
+            "that is too few for a quorum, so the network halts each time a remaining validator restarts; this \
+             validator keeps running until the others vote with a quorum set that excludes it"
         }
         Removal::Deletion => {
-            "the network halts until one of the removed validators is back; create this StellarNode again, and \
-             suspend it before you delete it"
+            "the network halts until enough suspended or deleted validators are back; create this StellarNode again, \
+             and suspend it before you delete it"
         }
     }
 }
@@ -205,8 +209,9 @@ fn consequence_for_written_set(others_form_quorum: bool) -> &'static str {
         "all of them are needed, so the network halts whenever one restarts; to continue without this validator, first \
          replace it in the other validators' quorum sets, or remove it from those sets if five or more members remain"
     } else {
-        "the network halts until one of the removed validators is back; to continue without this validator, first \
-         replace it in the other validators' quorum sets, or remove it from those sets if five or more members remain"
+        "the network halts until enough suspended or deleted validators are back; to continue without this validator, \
+         first replace it in the other validators' quorum sets, or remove it from those sets if five or more members \
+         remain"
     }
 }
 
