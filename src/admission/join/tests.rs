@@ -106,7 +106,11 @@ fn what_cannot_work_is_refused_at_its_field() {
     let exporter = format!("{POD}/containers/1");
     for (path, value, expected) in [
         ("/spec/replicas", json!(2), "spec.replicas: 2 pods"),
-        ("/spec/ordinals/start", json!(3), "spec.ordinals.start: only pod 0"),
+        (
+            "/spec/ordinals/start",
+            json!(3),
+            "spec.ordinals.start: the operator needs the pods to be numbered from 0",
+        ),
         (
             LABELS,
             json!({ labels::JOIN: "My_List" }),

@@ -323,7 +323,7 @@ mod tests {
             ),
             ("Volume", json!(1_i64 << 32), false, Some("out of range")),
             ("Volume", json!("1d"), false, Some("out of range")),
-            ("None", json!(1000), false, Some("only the archive of publish: Volume")),
+            ("None", json!(1000), false, Some("only if history.publish is Volume")),
             ("Volume", json!(1000), true, Some("replays all history")),
         ] {
             let mut node = with(validator("a"), "/spec/storage", &json!({ "size": "1Gi" }));

@@ -109,7 +109,7 @@ fn a_generated_set_outlives_a_suspension_that_it_cannot_spare_and_not_a_deletion
     let all = generated(3);
     let deleted = deletion_warning(&Json::from(&all[2]), &Known(all.clone())).unwrap();
     assert!(
-        deleted.ends_with("is back; create this StellarNode again, and suspend it before you delete it"),
+        deleted.ends_with("are back; create this StellarNode again, and suspend it before you delete it"),
         "{deleted}"
     );
     let suspended = warned(all).concat();
