@@ -10,6 +10,8 @@
 //! Several functions have released names that only say what they write, such as [`record`], [`list`] and [`slots`].
 //! A validator's `workload` is its StatefulSet.
 
+pub(crate) mod quorum_set_restart;
+
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
@@ -560,7 +562,7 @@ pub async fn delete_pod(
     Ok(())
 }
 
-pub(super) fn slot_holder<'a>(snapshot: &'a Snapshot, slot: &Slot) -> Result<&'a Validator, ApplyError> {
+fn slot_holder<'a>(snapshot: &'a Snapshot, slot: &Slot) -> Result<&'a Validator, ApplyError> {
     match snapshot.validators.iter().find(|validator| validator.uid == slot.uid) {
         Some(holder) => Ok(holder),
         None => Err(ApplyError::Outdated),

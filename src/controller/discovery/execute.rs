@@ -17,11 +17,12 @@ use kube::Client;
 use kube::runtime::events::EventType;
 use tokio::time::Instant;
 
+use super::apply::quorum_set_restart;
 use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, lists_with_outdated_settings, make_plan};
 use super::order::{self, Write, run_concurrently};
 use super::probing::ProbeResults;
 use super::write_failures::{self, FailureKind, Subject, lines};
-use super::{apply, diagnostics, identity_reports, maintenance, quorum_reports, quorum_set_restart};
+use super::{apply, diagnostics, identity_reports, maintenance, quorum_reports};
 use crate::controller::ControllerConfig;
 use crate::controller::apply::{ApplyError, StatusPatcher, recorder};
 use crate::controller::model::options::Spacing;

@@ -34,7 +34,6 @@ pub mod order;
 mod probing;
 mod problems;
 mod quorum_reports;
-pub(crate) mod quorum_set_restart;
 mod rollouts;
 pub(crate) mod shared_seeds;
 mod sidecars;

@@ -224,11 +224,6 @@ impl<'a> Generator<'a> {
 
     /// Returns `true` if the set may shrink to `size` validators while this validator's spec change keeps waiting.
     fn may_shrink_first(&self, validator: &Validator, size: usize, percent: u8) -> bool {
-        #[cfg(test)]
-        if crate::controller::rollout::gate::disabled_checks::is_disabled("shrink first") {
-            return false;
-        }
-
         // Templates from older releases lack the hash that tells a new set from any other change.
         let update = self.roster.get(&validator.id).pending_update.as_ref();
         let can_separate_changes = update.is_none_or(|update| update.from.is_some());

@@ -20,9 +20,9 @@ use super::plan_checks;
 use super::world::{Millis, NEIGHBOUR, World, time, whole_second};
 use crate::admission::join::tests::with;
 use crate::controller::discovery::apply;
+use crate::controller::discovery::apply::quorum_set_restart::Patches;
 use crate::controller::discovery::decide::{ListWrite, Plan, make_plan};
 use crate::controller::discovery::order::{self, Write};
-use crate::controller::discovery::quorum_set_restart::Patches;
 use crate::controller::model::conditions::{ConditionType, PeersReady};
 use crate::controller::model::hang::HangStage;
 use crate::controller::model::holder_ledger::{HolderLedger, HolderLedgers};
@@ -269,6 +269,15 @@ impl World {
                     && node.lacks_sidecar
                 {
                     node.ledger_retention = LedgerRetention::Kept;
+                }
+            }
+        }
+
+        // Without this hash, a generated quorum set cannot shrink ahead of a spec change.
+        if is_disabled("shrink first") {
+            for validator in &observed.snapshot.validators {
+                if let Some(update) = &mut observed.roster.get_mut(&validator.id).pending_update {
+                    Arc::make_mut(update).from = None;
                 }
             }
         }

@@ -288,7 +288,10 @@ fn next_command(world: &World) -> Option<Command> {
         .operator
         .notices()
         .into_iter()
-        .filter(|notice| world.operator.is_waiting_for_slot(&notice.node))
+        .filter(|notice| {
+            let is_hung = world.operator.plan.recovery.hangs.contains_key(&notice.node);
+            is_hung || world.operator.is_waiting_for_slot(&notice.node)
+        })
         .find_map(|notice| notice.command())
 }
 

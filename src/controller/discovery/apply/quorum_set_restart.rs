@@ -8,9 +8,9 @@ use kube::api::Patch;
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::apply::{restart_patch, slot_holder};
-use super::decide::Plan;
+use super::{restart_patch, slot_holder};
 use crate::controller::apply::ApplyError;
+use crate::controller::discovery::decide::Plan;
 use crate::controller::model::snapshot::{Slot, Snapshot};
 use crate::controller::peering::tally::recorded_set;
 use crate::controller::resources::{self, BuildError, generated_set};
@@ -59,7 +59,7 @@ impl Patches {
     }
 }
 
-pub(super) async fn restart(client: &Client, snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Result<(), ApplyError> {
+pub(crate) async fn restart(client: &Client, snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Result<(), ApplyError> {
     let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), &slot.node.namespace);
     let stateful_sets: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
     let config_name = labels::config_map_name(&slot.node.name);
