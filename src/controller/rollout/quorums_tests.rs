@@ -71,7 +71,7 @@ fn wait_with(all: Vec<Validator>, options: &Options) -> Option<String> {
 
 /// A wait without the command at its end. The simulator types those.
 pub(super) fn without_override(wait: &str) -> String {
-    wait.split("; to restart anyway: ").next().unwrap().to_owned()
+    wait.split("; to restart anyway, ").next().unwrap().to_owned()
 }
 
 fn wait(all: Vec<Validator>) -> Option<String> {

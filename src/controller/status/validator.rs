@@ -117,7 +117,7 @@ impl Running<'_> {
         }
 
         let message = "the pod template is from an older operator version and has no history archive, which \
-                       stellar-core needs in order to start: set validatorConfig.history.publish: Volume to restart \
+                       stellar-core needs in order to start: set validatorConfig.history.publish to Volume to restart \
                        the validator with an archive";
         Some(Finding::new(Degraded::NoArchive, true, message).warning())
     }

@@ -477,7 +477,11 @@ impl Stop<'_, '_> {
     fn remedy_hint(&self, remedy: &Remedy) -> Option<String> {
         let (purpose, annotation, hash) = match remedy {
             Remedy::WaitBriefly | Remedy::Wait | Remedy::InMessage => return None,
-            Remedy::Override => ("to restart anyway", labels::RESTART_ANYWAY, self.override_hash()?),
+            Remedy::Override => (
+                "to restart anyway, which may halt the network",
+                labels::RESTART_ANYWAY,
+                self.override_hash()?,
+            ),
             Remedy::Approval(hash) => (
                 "to continue the rollout without that validator",
                 labels::APPROVE_RESTART,
