@@ -120,7 +120,7 @@ pub fn published(config: &ValidatorConfig, network: &Network) -> Vec<String> {
 
 /// Returns the name and commands of each archive that the user has set up for publishing, in `history` or `coreConfig`.
 ///
-/// This is `external_archives` for a spec, so it omits the operator's archive on the volume.
+/// The operator's own archive on the volume is not included.
 pub(crate) fn writable_archives(
     history: Option<&HistoryConfig>,
     core_config: Option<&str>,
@@ -205,6 +205,7 @@ pub(super) fn from_settings(config: &ValidatorConfig, network: &Network) -> Tabl
             archives.insert(format!("h{}", number + 1), url_archive(url));
         }
     }
+    // Fall back to SDF's archives, which exist only for the public networks.
     if archives.is_empty() && !has_read_only_archive(&user_archive_settings(config)) {
         for (number, url) in history_archives(network).iter().enumerate() {
             archives.insert(format!("sdf{}", number + 1), url_archive(url));

@@ -198,7 +198,8 @@ fn compose(
         config.insert(peers_key.to_owned(), Value::Array(peers));
     }
 
-    // stellar-core refuses two names for one key. If the text already names this key, the key itself replaces `$self`.
+    // Using `$self` gives the validator's key the name `self`, and stellar-core refuses two names for one key. If the
+    // config already has a name for the key, as in `"G… alice"`, spell the key out instead.
     if let Some(own_key) = own_key
         && has_name_for_key(&config, own_key)
     {

@@ -147,6 +147,7 @@ impl App {
         let connection = parts.extensions.remove::<Permit>();
         let reservation = self.budget.reserve(connection, size);
         let body = read_body(body, &self.limits, &reservation).await?;
+        // The body has arrived, so the budget must not close the connection while the review runs.
         reservation.mark_complete();
 
         let reviewer = Arc::clone(&self.reviewer);

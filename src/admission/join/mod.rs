@@ -210,15 +210,17 @@ impl Change<'_> {
             return Ok(());
         };
 
-        // Suppose that a StatefulSet with three replicas joins without distinct seeds. The new template would stop the
-        // two extra pods, and the operator's ValidatingAdmissionPolicy would refuse their replacements. The validating
-        // webhook would only warn, because the replica count is already stored, so refuse the request here.
+        // Several replicas become invalid when a StatefulSet joins without distinct seeds, or stops declaring them. The
+        // new template would stop the extra pods, and the operator's ValidatingAdmissionPolicy would refuse their
+        // replacements. `check` is not enough, because its error is only a warning if the replica count is unchanged.
         let previously_allowed_several_pods = self.previous.is_none_or(|previous| previous.distinct_seeds);
         if self.desired.is_some() && previously_allowed_several_pods {
             check_replicas(self.object)?;
         }
 
         let has_pods = old["spec"]["replicas"] != 0 && self.object["spec"]["replicas"] != 0;
+        // The operator replaces held pods. Kubernetes replaces the others, unless `OnDelete` or a partition prevents
+        // it.
         let will_replace_pods = has_pods && (self.is_held || replaces_pods(self.object));
         if !will_replace_pods {
             return Ok(());
@@ -227,10 +229,12 @@ impl Change<'_> {
             return Ok(());
         };
 
+        // Protect the ledger only if the webhook's additions cause the replacement.
         let is_joining = self.previous.is_none() && self.desired.is_some();
+        let additions_changed = is_joining || settings_changed;
         // The pods of a held StatefulSet may be older than its template, so only the operator can check their volumes.
         let operator_checks_ledger = self.was_held && self.desired.is_some();
-        if (is_joining || settings_changed) && !operator_checks_ledger {
+        if additions_changed && !operator_checks_ledger {
             check_ledger_survives(self.object, old, &record.container)?;
         }
 

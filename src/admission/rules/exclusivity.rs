@@ -28,8 +28,8 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
 
     check_peer_list_name(namespace, name, peer_list, context, verdict);
 
-    // The Service of a Horizon or RPC node is named after that node, so the only node that can collide with this
-    // validator's Service is a node with that Service's name.
+    // A Horizon or RPC node gives its own name to its Service, so no such node may be named like this validator's
+    // Service.
     let service = labels::headless_service_name(name);
     let consumer_name = &service;
     if context

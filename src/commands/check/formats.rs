@@ -31,6 +31,7 @@ pub(super) fn describe_mismatch(format: &str, value: &Value) -> Option<&'static 
             Some("a timestamp with seconds and a time zone: use a value such as 2027-01-20T17:00:00Z")
         }
         "int32" if !fits_in_bits(value, 32) => Some("a 32-bit number: use a smaller value"),
+        // `fits_in_bits` compares floats, which would round `i64::MAX` up and out of range.
         "int64" if !value.is_i64() && !fits_in_bits(value, 64) => Some("a 64-bit number: use a smaller value"),
         _ => None,
     }

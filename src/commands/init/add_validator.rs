@@ -174,6 +174,7 @@ impl Addition {
             return format!("Start the validator:\n  kubectl apply -k {directory}\n");
         }
 
+        // Applying all Secrets is safe only if every seed file matches the public key that its validator declares.
         if has_problems || !self.audit.all_seeds_verified {
             let command = self
                 .generator

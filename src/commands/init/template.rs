@@ -2,7 +2,7 @@
 //!
 //! - A placeholder such as `{namespace}` is replaced with its value. Other text in braces is left alone.
 //! - A line that ends with `#if NAME` is omitted if that condition is false.
-//! - A line that contains `{validator}` is repeated for each validator.
+//! - A line that contains `{validator}` is repeated for each validator, and ignores `#if`.
 
 use serde_json::Value;
 
@@ -15,7 +15,7 @@ pub(super) struct Values<'a> {
     /// The conditions, and whether each holds.
     pub(super) conditions: &'a [(&'a str, bool)],
     pub(super) validators: &'a [String],
-    /// The placeholders, each with its text.
+    /// The placeholders, including their braces, each with its text.
     pub(super) placeholders: &'a [(&'a str, &'a str)],
 }
 
@@ -24,10 +24,11 @@ impl Values<'_> {
         let mut text = String::new();
         for line in self.images.fill(template).lines() {
             let (line, condition) = line.split_once(" #if ").unwrap_or((line, ""));
+            let is_omitted = self.conditions.contains(&(condition, false));
             if line.contains("{validator}") {
                 let names = self.validators.iter();
                 text.extend(names.map(|name| line.replace("{validator}", name) + "\n"));
-            } else if !self.conditions.contains(&(condition, false)) {
+            } else if !is_omitted {
                 text.extend([line, "\n"]);
             }
         }

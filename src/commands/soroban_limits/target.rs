@@ -104,6 +104,7 @@ impl Target {
         };
 
         for &(width, source) in fields {
+            // Skip the fields that always keep the network's value, whatever the file says.
             let Some((field, testnet)) = testnet_value(source) else {
                 continue;
             };

@@ -76,7 +76,9 @@ impl Poller for DiagnosticsPoller {
     }
 }
 
-/// Normalises a result for comparison. Free space changes constantly, so it is reduced to a whole percentage.
+/// Returns the parts of a result whose change calls for a new plan.
+///
+/// Free space and the length of a hang change constantly, so they are reduced to a whole percentage and a stage.
 fn relevant_fields<'a>((pod_uid, diagnostics): (&'a String, &Option<Diagnostics>)) -> impl PartialEq + use<'a> {
     let Diagnostics {
         bytes,

@@ -1,4 +1,4 @@
-//! Adds the next step to the report of a corrupt volume.
+//! Advises the user whether to wipe or keep a corrupt volume.
 //!
 //! The quickest repair is to wipe the volume and let the validator catch up. But even a damaged volume may hold the only
 //! copy of a private network's newest ledgers, so a wipe is advised only while the ledger is safe elsewhere.
@@ -22,13 +22,14 @@ const KEEP_VOLUME: &str = "Keep the volume, which may hold the only copy of some
                            history archive has voted without this validator for a minute. If none does, restore a \
                            snapshot or the backup: see StellarStorageUnhealthy in docs/operations.md";
 
+/// Appends the advice to the message of each `DataCorrupt` problem in the plan.
 pub(super) fn advise(observed: &Observed, plan: &mut Plan) {
     for validator in &observed.snapshot.validators {
-        if corruption(plan, validator).is_none() {
+        if find_corruption_report(plan, validator).is_none() {
             continue;
         }
 
-        let advice = match safe_from(observed, plan, validator) {
+        let advice = match earliest_safe_wipe(observed, plan, validator) {
             Some(time) if time <= observed.snapshot.now => describe_wipe(observed, validator),
             Some(time) => {
                 plan.wake_no_later_than(time);
@@ -36,25 +37,27 @@ pub(super) fn advise(observed: &Observed, plan: &mut Plan) {
             }
             None => KEEP_VOLUME.to_owned(),
         };
-        if let Some(problem) = corruption(plan, validator) {
+        if let Some(problem) = find_corruption_report(plan, validator) {
             *problem = Problem::new(problem.reason, &format!("{}. {advice}", problem.message));
         }
     }
 }
 
-fn corruption<'a>(plan: &'a mut Plan, validator: &Validator) -> Option<&'a mut Problem> {
+fn find_corruption_report<'a>(plan: &'a mut Plan, validator: &Validator) -> Option<&'a mut Problem> {
     let mut problems = plan.problems.get_mut(&validator.id)?.iter_mut();
     problems.find(|problem| problem.reason == ProblemReason::DataCorrupt)
 }
 
-/// Returns the time from which the ledger counts as safe without the `broken` validator's volume, if it ever does.
-fn safe_from(observed: &Observed, plan: &Plan, broken: &Validator) -> Option<Timestamp> {
+/// Returns the time from which the `broken` validator's volume may be wiped, or `None` if it must be kept for now.
+fn earliest_safe_wipe(observed: &Observed, plan: &Plan, broken: &Validator) -> Option<Timestamp> {
+    // A public network's ledger can always be fetched from other archives.
     if !broken.network.is_private() {
         return Some(Timestamp::MIN);
     }
 
     let validators = observed.snapshot.validators.iter();
     let mut group = validators.filter(|other| other.list == broken.list && other.network == broken.network);
+    // A validator has a `Ledger` condition during a halt, a fork or a recovery. Only `NewSeed` is purely informative.
     let is_ledger_in_doubt = group
         .clone()
         .filter_map(|validator| plan.recovery.conditions.get(&validator.id))

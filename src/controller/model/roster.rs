@@ -67,7 +67,7 @@ pub(crate) struct Details {
     pub(crate) software_hash: Option<Arc<str>>,
     /// The `homeDomain` in a StellarNode's spec.
     pub(crate) home_domain: Option<Arc<str>>,
-    /// The last restart for a hang, as recorded on the StatefulSet.
+    /// The last restart of an unresponsive stellar-core, as recorded on the StatefulSet.
     pub(crate) hang_restart: Option<Arc<HangRestart>>,
     pub(crate) polled: PollResults,
 }
@@ -89,7 +89,7 @@ impl Details {
             .is_some_and(|update| update.changes_generated_set && update.changes_software())
     }
 
-    /// Returns `true` if a restart for `cause` is that first restart.
+    /// Returns `true` if a restart for `cause` loads the new generated set, and leaves the spec change for later.
     pub(crate) fn loads_only_quorum_set(&self, cause: Cause) -> bool {
         cause == Cause::PeersChanged && self.loads_quorum_set_first()
     }

@@ -49,8 +49,8 @@ impl CaptiveQuorumSet {
         let removed = old_keys.difference(&new_keys).count();
         let added = new_keys.difference(&old_keys).count();
 
-        // The consumer keeps up with the network: a quorum of the new set still reaches the old threshold after
-        // discounting the added validators, which the consumer does not know.
+        // The consumer must get enough votes, although it ignores the added validators. Going from 3 of 4 to 4 of 5
+        // is fine, because any 4 of the 5 include 3 of the old validators.
         let is_live = newer.threshold() >= self.threshold() + added;
         // The consumer cannot follow a minority: a quorum of the old set is still a majority of the new set after
         // discounting the removed validators.

@@ -46,6 +46,8 @@ impl DriftedField<'_> {
 }
 
 /// Returns the write that sets or clears the drift annotation, or `None` if the annotation is up to date.
+///
+/// `built` is the StatefulSet that the operator would write for the current spec.
 pub(super) fn record(existing: &StatefulSet, built: &Value, operator_image: &str) -> Option<Write> {
     let drift = find_drift(existing, &built["spec"]["template"], operator_image);
     let annotation = drift.map(|drift| drift.record(&existing.metadata));

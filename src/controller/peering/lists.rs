@@ -47,6 +47,7 @@ pub(crate) fn desired_list<'a>(
     published: Option<&'a PublishedList>,
 ) -> Cow<'a, PeerList> {
     let previous = published.and_then(|published| published.list.as_ref());
+    // An edited version must not be carried over, although the list's entries can still be reused.
     let previous_with_valid_version = if published.is_some_and(has_edited_version) {
         None
     } else {
@@ -236,12 +237,13 @@ pub(crate) fn required_action(list: &PeerList, network: &Network, published: Opt
         Some(previous) if previous == list => true,
         // The group has changed its network, which is an ordinary update.
         Some(_) if !is_same_network => false,
+        // The label names the right network, so the passphrase in the list was edited.
+        Some(previous) if previous.other_network(network.passphrase()).is_some() => true,
         // The members have changed, and the ConfigMap may have been edited as well.
         Some(previous) => {
-            let names_wrong_network = previous.other_network(network.passphrase()).is_some();
-            // A list from an older release names no network, so `intact` is false even if nobody has edited it. Compare
-            // the data as well, to avoid reporting such a list as edited.
-            names_wrong_network || (!intact && data_of(previous, network) != published.data)
+            // `intact` is always false for a list from an older release, which names no network. So check whether the
+            // data differs from what the operator would write for that list.
+            !intact && data_of(previous, network) != published.data
         }
     };
     ListAction::Write { data, repair }

@@ -71,9 +71,9 @@ fn must_stop(participant: &Participant<'_>, plan: Option<&Plan<'_, '_>>) -> bool
         return false;
     }
 
-    // `startup_ledger` is set only for a pod that has reported its volume and has not voted since.
-    let is_executing_plan =
-        participant.startup_ledger().is_some() && plan.is_some_and(|plan| has_planned_role(participant, plan));
+    // Leave a pod alone if step 5 started it, unless the user has asked to stop it or has changed its spec.
+    let has_reported_and_not_voted = participant.startup_ledger().is_some();
+    let is_executing_plan = has_reported_and_not_voted && plan.is_some_and(|plan| has_planned_role(participant, plan));
     participant.is_stop_requested() || participant.is_outdated() || !is_executing_plan
 }
 
@@ -95,6 +95,7 @@ fn find_stop_blocker(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>]) ->
         return None;
     }
 
+    // A pod that is not Ready may still be closing ledgers. Only polling its sidecar can rule that out.
     let possible_voter = to_stop
         .iter()
         .find(|participant| participant.may_close_ledgers() || participant.awaits_first_poll());

@@ -115,11 +115,11 @@ impl HungValidator<'_> {
             .or_else(|| self.wait_if_ephemeral())
             .or_else(|| self.wait_for_recovery())
             .or_else(|| self.wait_for_rollout())
-            .or_else(|| self.wait_if_never_restarted())
+            .or_else(|| self.wait_if_restarts_disabled())
             .or_else(|| wait_if_paused(&self.observed.snapshot, self.validator))
             .or_else(|| self.wait_for_backoff())
             .or_else(|| self.wait_for_approval())
-            .or_else(|| self.wait_for_confirmation())
+            .or_else(|| self.wait_if_only_suspected())
     }
 
     fn wait_if_forked(&self) -> Option<Wait> {
@@ -135,7 +135,7 @@ impl HungValidator<'_> {
 
     fn wait_if_ephemeral(&self) -> Option<Wait> {
         self.details.volume.is_ephemeral.then(|| {
-            self.wait_for_deletion(
+            self.leave_to_user(
                 "a restart would delete this validator's ledger (storage.mode: EmptyDir), so first check that other \
                  validators have that ledger",
             )
@@ -144,8 +144,9 @@ impl HungValidator<'_> {
 
     fn wait_for_recovery(&self) -> Option<Wait> {
         let recovering = self.find_in_group(|other| {
-            let member = Participant::new(other, &self.observed.roster);
-            self.recovery.without_slot.contains(&other.id) || member.is_follower()
+            let is_handled_by_recovery = self.recovery.without_slot.contains(&other.id);
+            let participant = Participant::new(other, &self.observed.roster);
+            is_handled_by_recovery || participant.is_follower()
         })?;
 
         let message = self.with_delete_command(&format!(
@@ -154,26 +155,29 @@ impl HungValidator<'_> {
         Some(Wait::For(message.into()))
     }
 
-    /// A new pod would vote for a while, and so let a version that hangs reach the next validator (rule R18).
+    /// Withholds the restart during a rollout, because the new version may have caused the hang (rule R18).
+    ///
+    /// A new pod would vote until it hangs again. The rollout would take that for success, and update the next
+    /// validator.
     fn wait_for_rollout(&self) -> Option<Wait> {
         self.is_rollout_pending.then(|| {
-            self.wait_for_deletion(
+            self.leave_to_user(
                 "a change is being rolled out in the group, and a restart could make a bad change look healthy and \
                  let it spread. If this validator already has the change, revert or fix it",
             )
         })
     }
 
-    fn wait_if_never_restarted(&self) -> Option<Wait> {
+    fn wait_if_restarts_disabled(&self) -> Option<Wait> {
         if self.options.restart == RestartMode::Never {
-            return Some(self.wait_for_deletion("the operator runs with --restart never"));
+            return Some(self.leave_to_user("the operator runs with --restart never"));
         }
         if self.group.member(self.validator).is_none() {
-            return Some(self.wait_for_deletion("the operator restarts only the members of a peer list"));
+            return Some(self.leave_to_user("the operator restarts only the members of a peer list"));
         }
 
         let manual_strategy = wait_if_manual_strategy(self.validator)?;
-        Some(self.wait_for_deletion(manual_strategy.reason()))
+        Some(self.leave_to_user(manual_strategy.reason()))
     }
 
     fn wait_for_backoff(&self) -> Option<Wait> {
@@ -188,6 +192,7 @@ impl HungValidator<'_> {
     }
 
     fn wait_for_approval(&self) -> Option<Wait> {
+        // This pending hash depends on the pod's UID, so an approval does not carry over to the next pod.
         let hash = link_hash(self.validator);
         if self.options.restart != RestartMode::Manual || self.validator.approved.as_ref() == Some(&hash) {
             return None;
@@ -202,7 +207,7 @@ impl HungValidator<'_> {
         Some(Wait::ForPerson(message.into()))
     }
 
-    fn wait_for_confirmation(&self) -> Option<Wait> {
+    fn wait_if_only_suspected(&self) -> Option<Wait> {
         let message = "the operator restarts the validator after five minutes without a response";
         (self.stage == HangStage::Suspected).then(|| Wait::For(message.into()))
     }
@@ -212,7 +217,8 @@ impl HungValidator<'_> {
         validators.find(|other| predicate(other)).map(|other| &other.id)
     }
 
-    fn wait_for_deletion(&self, reason: &str) -> Wait {
+    /// Returns a wait that gives `reason`, and the command with which the user can restart the validator anyway.
+    fn leave_to_user(&self, reason: &str) -> Wait {
         Wait::ForPerson(self.with_delete_command(reason).into())
     }
 
@@ -238,18 +244,21 @@ impl HungValidator<'_> {
         }
     }
 
+    /// Adds the restart for the hang to the validator's `pending` restarts.
     fn add_need(&self, wait: Option<Wait>, pending: &mut Vec<Need>) {
-        // A restart for peers would hide a bad version just as well. A new template may be the fix, and goes first.
+        // During a rollout, drop the restarts that keep the template. They too would make a bad version look healthy.
         if self.is_rollout_pending {
             pending.retain(|need| need.cause == Cause::SpecChanged);
         }
+
+        // A spec change keeps its priority, because the new template may fix the hang.
         let position = pending
             .iter()
             .take_while(|need| need.cause == Cause::SpecChanged)
             .count();
 
         let need = Need {
-            // This cause covers all restarts that reconnect a validator to its network.
+            // A hang has no cause of its own, and counts as a restart that reconnects the validator.
             cause: Cause::NotLinked,
             hash: link_hash(self.validator),
             wait,

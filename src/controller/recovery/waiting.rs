@@ -41,8 +41,7 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let has_ready_pod = group.has_ready_pod();
     let must_compare = must_compare_on_request(group);
 
-    // Collect the pods that could get a permit. A pod must have the current spec. The permit also names the pod's PVC,
-    // so the operator must have read that PVC, unless the pod has already waited for `PEER_TIMEOUT`.
+    // Collect the pods that could get a permit.
     let mut candidates = Vec::new();
     let mut any_timed_out = false;
     for participant in group.waiting() {
@@ -55,6 +54,7 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             // The new pod will have the current spec, and will wait for a permit too.
             group.stop_for_inspection(participant, recovery);
         } else if participant.volume.is_some() || participant.is_ephemeral() || timed_out {
+            // A permit names the pod's PVC, if it has one. Wait for the operator to read that PVC, up to the timeout.
             candidates.push(participant);
         }
     }
@@ -94,6 +94,7 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     if must_compare {
         comparison::plan(group, recovery);
     } else if has_ready_pod && any_timed_out {
+        // A validator whose quorum set names none of the voters is told to fix that set, instead of the message below.
         conditions::report_unrelated_sets(group, &voters, recovery);
         let message = format!(
             "some pods are Ready, but too few validators in the quorum set are known to be closing ledgers. To stop \

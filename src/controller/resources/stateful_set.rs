@@ -91,6 +91,7 @@ fn pod_annotations(validator: &ValidatorInput<'_>) -> BTreeMap<String, String> {
     );
     annotations.insert(labels::SPEC_HASH_WITHOUT_QUORUM.to_owned(), without_quorum);
     annotations.insert(labels::QUORUM_SET.to_owned(), quorum_hash(validator.spec));
+    // Tells the operator that this pod's sidecar can arm network upgrades.
     annotations.insert(labels::ARMS_UPGRADES.to_owned(), "true".to_owned());
     if let Some(keys) = containers::org_member_keys(validator) {
         annotations.insert(labels::ORGANISATION.to_owned(), keys);
@@ -111,7 +112,9 @@ fn pod_annotations(validator: &ValidatorInput<'_>) -> BTreeMap<String, String> {
     annotations
 }
 
-/// Extends a hash of the spec with the sidecars' image, and with any restart request, which may load changed Secrets.
+/// Hashes everything that the pod runs, apart from its peers and its quorum set.
+///
+/// A restart request counts as a change, because the new pod may load changed Secrets.
 fn software_hash(validator: &ValidatorInput<'_>, spec_hash: &str) -> String {
     let parts = json!([spec_hash, validator.settings.operator_image, validator.restart]);
     digest::short_hex(parts.to_string().as_bytes(), 16)

@@ -22,6 +22,7 @@ const SLOT_HISTORY_PERIOD: Duration = Duration::from_secs(3600);
 /// Returns `true` if the write that starts the slot's restart is visible on the StatefulSet or the pod.
 pub(crate) fn is_triggered(slot: &Slot, validator: &Validator) -> bool {
     if slot.deletes_pod() {
+        // This restart of a user-managed pod changes no template. The trigger is the deletion of the old pod.
         let pod = validator.pod.as_ref();
         return pod.is_none_or(|pod| pod.deleting || slot.pod_uid.as_ref() != Some(&pod.uid));
     }
@@ -96,10 +97,10 @@ pub(crate) fn deadline(slot: &Slot, snapshot: &Snapshot, options: &Options) -> T
 
     if let Some(holder) = snapshot.validators.iter().find(|holder| holder.uid == slot.uid)
         && let Some((workload, pod)) = workload_and_pod(holder)
-        && let Some(caught_up_at) = holder.catches_up_until(snapshot.now, options.catch_up)
+        && let Some(catch_up_deadline) = holder.catches_up_until(snapshot.now, options.catch_up)
         && is_replaced(slot, workload, pod)
     {
-        return caught_up_at.clamp(deadline, later(deadline, options.catch_up));
+        return catch_up_deadline.clamp(deadline, later(deadline, options.catch_up));
     }
 
     deadline
@@ -132,9 +133,9 @@ pub(super) fn has_voted_for(pod: &Pod, duration: Duration, now: Timestamp) -> bo
         return false;
     };
 
-    // `voting_since` comes from the kubelet, whose clock may be hours off. `voted_for` is measured by this process,
-    // so clock skew cannot shorten the wait. Nor can it stall the slot, as a time far in the future is ignored.
+    // `voted_for` is measured by this process, so a kubelet whose clock is behind cannot shorten the wait.
     let is_ready_by_local_clock = pod.voted_for.is_none_or(|measured| measured >= duration);
+    // `since` comes from the kubelet. A time far in the future is ignored, so that it cannot stall the slot.
     is_ready_by_local_clock && (is_past(since, duration, now) || !is_credible(since, now))
 }
 

@@ -2,12 +2,11 @@
 //!
 //! The main question for such a pod is whether its pending template is a normal update, which waits until the network
 //! can spare the pod, or a *repair* of a broken pod, which must not wait. A pod is *up* while it votes or, as a
-//! watcher, follows the ledger. The node's `proven` record, which is updated only while its pod is up, has three
-//! revisions:
+//! watcher, follows the ledger.
 //!
-//! - `revision`: the revision that the pod was running when it was last up.
-//! - `template`: the StatefulSet's latest revision at that time, which differs if an update was pending.
-//! - `earlier`: the revision with which the node was up before `revision`.
+//! The node's `proven` record is updated only while its pod is up. Suppose that a node was up with revision A and then
+//! with B, and that it went down while an update to C was pending. The record then has `earlier` = A, `revision` = B
+//! and `template` = C. Reverting to A is a repair. Updating to C is not, because C predates the failure.
 //!
 //! The pods are indexed by peer list rather than by group, because not all of them are group members. A pod may be a
 //! watcher, lack the sidecar, or have changed its role. All pods of a list take their slots from the same Lease.
@@ -65,7 +64,7 @@ impl UserManagedPod<'_> {
 
         match self.availability {
             Availability::Up(_) | Availability::NotPolled => false,
-            // The operator cannot confirm whether this pod is voting, so only the strongest sign of a failure counts.
+            // The pod may be voting, so it counts as broken only if it has not been seen up since its last update.
             Availability::Uncertain => self.runs_unproven_revision(),
             Availability::Down => self.runs_unproven_revision() || self.was_rolled_back() || self.never_came_up(),
         }

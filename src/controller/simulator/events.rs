@@ -1,4 +1,4 @@
-//! Defines what the search explores: the networks that it starts from, and the events that can interrupt a rollout.
+//! Defines the starting networks and the events that the simulator's search combines to interrupt a rollout.
 //!
 //! A *release*, as in Helm, is one manifest that the user applies: a StellarNode or a user-managed StatefulSet. Its
 //! [`Values`] are its settings; `joins` says whether a StatefulSet has the join label.
@@ -279,7 +279,7 @@ impl World {
 
     /// Adds another tenant's validator with the same passphrase, and lets its restart stall on a bad version.
     pub(super) fn add_stalled_neighbour(&mut self, edit: impl Fn(&mut Values)) {
-        // No other StellarNode has the second key of a block.
+        // Each release has a range of keys, and a StellarNode uses only the first. The second key is therefore free.
         let mut values = Values::new(Kind::StellarNode, 7);
         values.seed += 1;
         NEIGHBOUR.clone_into(&mut values.id.namespace);
@@ -292,6 +292,8 @@ impl World {
         self.settle();
         assert!(self.is_stalled(), "{}", self.describe());
 
+        // The neighbour's objects stay in the cluster, but later events must not treat it as one of the user's
+        // releases.
         self.releases.pop();
         self.forget_restarts();
     }
@@ -353,7 +355,8 @@ impl World {
             host.no_machine = false;
             host.lags_since = None;
         }
-        // A reported hang stays, because the operator or a suggested command has to end it.
+        // End only the hangs that an old sidecar cannot report. The operator, or a command it suggests, must end the
+        // rest.
         for process in self.processes.values_mut().filter(|process| process.has_old_sidecar) {
             process.hung_since = None;
         }

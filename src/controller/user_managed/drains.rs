@@ -45,6 +45,8 @@ impl Budget {
 
 impl DrainPlan {
     /// Returns a write for each budget whose stored `minAvailable` differs from the plan.
+    ///
+    /// Although the step has a `max_unavailable`, `Plan::build_budget` writes these budgets with `minAvailable`.
     pub(crate) fn steps(&self, observed: &Observed) -> impl Iterator<Item = BudgetStep> {
         let outdated = self
             .budgets

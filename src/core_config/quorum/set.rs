@@ -92,7 +92,8 @@ impl Parser<'_> {
             }
         }
 
-        // stellar-core reads tables in no particular order, so other tables cannot rely on the names defined here.
+        // An item such as `"G… alice"` defines the name `$alice`. Forget these names, because stellar-core reads tables
+        // in no particular order, so other tables cannot rely on them.
         self.names.truncate(name_count);
         is_complete
     }
@@ -102,8 +103,8 @@ impl Parser<'_> {
         let entries = set.entry_count();
         let safe_threshold = set.safe_threshold(level);
         let blocking = set.min_failures_to_block();
-        // `FAILURE_SAFETY` is the number of failures that the set must tolerate. The default, -1, derives it from the
-        // size.
+        // `FAILURE_SAFETY` is the number of failures that the set must tolerate. The default, -1, means as many as
+        // the lowest safe threshold allows.
         let failure_safety = match self.document.get("FAILURE_SAFETY").and_then(Value::as_integer) {
             None | Some(-1) => entries - safe_threshold,
             Some(number) => usize::try_from(number).unwrap_or(0),

@@ -75,6 +75,7 @@ impl ContentCheck {
         }
 
         let is_verified = match hasher.set_check {
+            // `None` means damage, whereas `Some(false)` means that some records could not be compared with a header.
             Some(set_check) => set_check.finish()?,
             None => self.expected_hash.is_some(),
         };

@@ -82,10 +82,12 @@ impl Archive {
         // too.
         let mut candidate: Option<Headers> = None;
 
+        // A candidate takes the walk below `oldest`, so that a checkpoint which it needs is reported if it is missing.
         while number > 0 && (number >= oldest || candidate.is_some()) {
             on_checkpoint(number);
             let status = Box::pin(self.verify_checkpoint(number, expected_ledger, check_all, &mut verdict)).await?;
             verdict.oldest = number;
+            // `restorable` was set in the previous iteration, so this was the extra checkpoint for Stellar RPC.
             if verdict.restorable.is_some() && !check_all {
                 break;
             }
@@ -95,6 +97,8 @@ impl Archive {
                 checkpoint_length.get_or_insert(headers.length);
             }
 
+            // Damage rules out the candidate, which needs this checkpoint. Once a ledger is restorable, no other is
+            // sought.
             if !status.is_intact || verdict.restorable.is_some() {
                 candidate = None;
             } else if candidate.is_none() {
@@ -120,9 +124,9 @@ impl Archive {
 
     /// Returns the oldest checkpoint that should have a state file, so that lost states cannot hide old checkpoints.
     ///
-    /// The backup's origin file names the checkpoint that was uploaded first. The upload then works backwards, one
-    /// checkpoint at a time and headers first. The oldest headers may therefore belong to an interrupted upload, but
-    /// every later checkpoint should be complete.
+    /// The upload starts at the checkpoint in the backup's *origin* file, and works backwards. If the backup has
+    /// headers for 191, 127 and 63, the upload of 63 may have been interrupted before its state file, so the result is
+    /// 127.
     async fn oldest_expected_state(&self, oldest_listed: u32) -> Result<u32, BackupError> {
         let mut oldest = oldest_listed;
         if let Some(origin) = self.origin().await?.valid() {

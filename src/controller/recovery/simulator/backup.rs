@@ -38,8 +38,8 @@ impl World {
     pub(super) fn back_up(&mut self, tip: LedgerId) {
         let newest = self.backup.newest;
         if !self.oracle.leads_to(newest, tip) {
-            // `tip` is either older than the backup or on another history. Pods never overwrite a backup, but another
-            // history abandons the backup's ledgers, which counts as the same violation.
+            // An older ledger of the same history is harmless. A ledger of another history means that the network has
+            // abandoned the backup's ledgers. That breaks rule R16, just as overwriting them would.
             let has_diverged = !self.oracle.leads_to(tip, newest);
             self.oracle.is_overwritten |= has_diverged;
         } else if !self.faults.is_store_down && tip != newest {

@@ -72,6 +72,7 @@ impl<'a> Gate<'a> {
 
     /// Determines what restarting the validator for `cause` would change.
     pub(crate) fn classify_change(&self, validator: &Validator, cause: Cause) -> Change {
+        // If a new generated set and a spec change are both pending, a `PeersChanged` restart loads the set first.
         if self.details(validator).loads_only_quorum_set(cause) {
             return Change::GeneratedQuorumSet;
         }
@@ -168,10 +169,11 @@ impl<'s, 'a> Stop<'s, 'a> {
                 .is_some_and(|pod| pod.needs_repair() && !self.may_be_halted_by_another_update(pod))
     }
 
-    /// Returns `true` if the pod has no record of being up, and a validator of its group was updated after it started.
+    /// Returns `true` if a pod that looks broken may only have lost its quorum to another validator's update.
     ///
-    /// Such a pod looks broken, but may be healthy. Recreating a StatefulSet around a running pod erases the record,
-    /// and the other validator's update may then have cost the pod its quorum.
+    /// For example, the user recreates A's StatefulSet around its running pod, which erases the record that A has
+    /// voted. A bad update of B then halts the network. A now seems never to have worked, but it must not get B's
+    /// update as a repair. The sign of this case is that B was updated after A's pod started.
     fn may_be_halted_by_another_update(&self, pod: UserManagedPod<'_>) -> bool {
         let Some(started) = self.validator.pod.as_ref().and_then(|pod| pod.started) else {
             return false;
@@ -181,12 +183,13 @@ impl<'s, 'a> Stop<'s, 'a> {
                 .any(|changed| self.list.includes(&changed.group) && changed.since > started)
     }
 
-    /// Returns `true` if the restart is a repair, but the pod may be casting a vote that the network needs.
+    /// Returns `true` if the restart is a repair, but may cost a vote: the pod is in sync, and counts as broken only
+    /// because the user has not confirmed its key.
     pub(super) fn is_repair_of_a_voter(&self) -> bool {
         self.is_repair() && self.user_managed.is_some_and(|pod| pod.votes_with_unconfirmed_key())
     }
 
-    /// Returns `true` if the validator is not voting and the restart may fix that.
+    /// Returns `true` if the validator is not voting, and a new spec, a reconnection or an eviction may fix that.
     pub(super) fn may_restore_voting(&self) -> bool {
         !self.validator.is_voting() && self.cause() != Some(Cause::PeersChanged)
     }
