@@ -174,7 +174,7 @@ impl Election {
 
     /// Competes for the Lease for ever, and runs `work` while holding it.
     async fn campaign<W: Future<Output = ()>>(&self, mut work: impl FnMut() -> W) -> std::convert::Infallible {
-        // `observed` tracks when the Lease expires, and `watch` reports each renewal to it.
+        // `observed` tracks when the Lease expires, based on the renewals that this replica has seen.
         let mut observed = ObservedLease::default();
         let mut watch = LeaseWatch::new(self.leases.clone(), self.watches.clone());
         let mut warned_at: Option<Instant> = None;
@@ -200,6 +200,7 @@ impl Election {
                         "acquired the leader Lease; this replica is now leading"
                     );
                     self.metrics.leading(true);
+                    // `detect_hangs` never returns. It reconnects the watches if they miss this leader's own renewals.
                     tokio::select! {
                         () = work() => error!("the leader's tasks stopped unexpectedly; restarting them"),
                         () = self.keep_renewing(held) => warn!("lost the leader Lease; stopping the controllers until it is acquired again"),

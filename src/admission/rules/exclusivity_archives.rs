@@ -54,6 +54,7 @@ pub(super) fn check(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Con
             return;
         };
 
+        // The other validator's `history` field is always compared. Its `coreConfig` is parsed only if it may match.
         let mut config_to_parse = None;
         if let Some(text) = other_config.core_config.as_deref()
             && parsed_configs < MAX_COMPARED
@@ -77,9 +78,11 @@ pub(super) fn check(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Con
 
 /// Returns the words of a `put` command that identify where it writes, or `None` if it writes inside the pod.
 ///
-/// stellar-core replaces `{1}` with the remote file name. If the word with `{1}` is a remote location, the result is
-/// that word and any other URLs, such as an endpoint. Otherwise, as in `upload {0} {1}`, the result is the whole
-/// command.
+/// stellar-core replaces `{1}` with the file's name in the archive. For example:
+///
+/// - `aws s3 cp {0} s3://bucket/{1}` yields `s3://bucket/{1}`, preceded by any other URL, such as an endpoint.
+/// - `upload {0} {1}` names no location, and yields the whole command.
+/// - `cp {0} /tmp/{1}` yields `None`.
 pub(crate) fn destination(put: &str) -> Option<Vec<&str>> {
     let words: Vec<&str> = put.split_ascii_whitespace().collect();
     let target = words

@@ -99,7 +99,7 @@ impl<'a> PodComparison<'a> {
 
     /// Handles a Service that selects the old pod.
     ///
-    /// A headless Service with the node's name, as in SDF's chart, is replaced unless it selects other workloads too.
+    /// The Service is kept unless the import or the operator replaces it. Either way, notes tell the user what breaks.
     fn convert_service(
         &self,
         service: &Value,
@@ -111,9 +111,10 @@ impl<'a> PodComparison<'a> {
         let is_shared = neighbours
             .iter()
             .any(|other| service_selects(service, &pod_labels(template_labels(other), None)));
+        // SDF's chart has a headless Service with the node's name. Replace it unless it selects other workloads too.
         let is_replaced_by_import = name == node.name && service["spec"]["clusterIP"] == "None" && !is_shared;
-        // The operator replaces a Service that has the name of its own headless Service; see `check_dns_name`.
-        let is_kept = !is_replaced_by_import && name != labels::headless_service_name(&node.name);
+        let is_replaced_by_operator = name == labels::headless_service_name(&node.name);
+        let is_kept = !is_replaced_by_import && !is_replaced_by_operator;
         let serves_archive = node.validator_field("history")["publish"] == "Volume";
 
         // Each problem continues the sentence "the Service NAME ...".

@@ -149,8 +149,7 @@ impl RecoverArgs {
             return self.follow(group, out).await;
         }
 
-        // Leave a working network alone. After a halt or a fork, some validators may still be closing ledgers, and
-        // stopping those needs the user's consent.
+        // Leave a working network alone: some validator is voting, and none reports a halt or a fork.
         let may_close_ledgers = rows.iter().any(Row::may_close_ledgers);
         if may_close_ledgers && !progress::needs_comparison(&rows) {
             progress::show(&rows, out)?;
@@ -165,6 +164,7 @@ impl RecoverArgs {
             return Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
 
+        // Even after a halt or a fork, some validators may be closing ledgers. Stopping those needs the user's consent.
         if may_close_ledgers && !self.confirm_stopping_voters(&rows, out)? {
             writeln!(
                 out,

@@ -306,8 +306,8 @@ pub(crate) fn restart_patch(snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Re
     };
 
     let mut annotations = json!({ labels::RESTARTS: slot.since.to_string() });
-    // A validator that is stuck on an old ledger needs a start permit to catch up. Changing the volume name, a token
-    // that the pod compares with a marker file on its volume, makes the next pod wait for one.
+    // A validator that is stuck on an old ledger needs a start permit, which tells its pod to fetch a checkpoint. A new
+    // volume name makes the next pod wait for that permit.
     if let Some(volume_name) = plan.recovery.lagging.get(&slot.node) {
         annotations[labels::VOLUME] = json!(volume_name);
     }
@@ -480,6 +480,7 @@ pub(super) async fn stop_for_inspection(
         .is_some_and(|current| current.metadata.resource_version.as_ref() == Some(&pod.resource_version));
     let stateful_sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     let stored = deadline(stateful_sets.get(&workload.name)).await?;
+    // Despite its name, `spec_hash` identifies a whole template: the spec, plus any restart request.
     if !is_pod_unchanged || validator.spec_hash != Some(template::wanted(node.base, &node.spec_hash(), Some(&stored))) {
         return Err(ApplyError::Outdated);
     }

@@ -376,6 +376,7 @@ impl Execution<'_> {
         fresh.quorum_reports = Some(quorum_reports.into());
         self.executor.probe_results.mark_reachable_pods(&mut fresh.snapshot);
 
+        // A stellar-core that was hanging may have recovered, and then needs no restart.
         diagnostics::refresh_hang(&mut fresh, &slot.node).await;
 
         // User-managed nodes must still be in the state that was recorded for them.
@@ -395,7 +396,8 @@ impl Execution<'_> {
             return self.delete_user_managed_pod(&fresh, slot).await;
         }
 
-        // If the plan relies on that report, the restart is abandoned once the report is too old.
+        // If the plan relies on the maintenance report, abandon the restart once the report is too old. A late restart
+        // could overlap with that of a validator in another cluster.
         let write = Box::pin(self.restart(slot));
         let has_remote_org_members = fresh_plan.organisations.reporters.contains(&slot.node);
         let depends_on_report = has_maintenance_report && has_remote_org_members;
@@ -412,6 +414,8 @@ impl Execution<'_> {
         let Executor {
             client, caches, config, ..
         } = self.executor;
+
+        // If both a new generated quorum set and a spec change are waiting, the set gets a restart of its own first.
         if self.observed.roster.get(&slot.node).loads_only_quorum_set(slot.cause) {
             return Box::pin(quorum_set_restart::restart(
                 client,

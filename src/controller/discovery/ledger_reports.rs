@@ -130,7 +130,8 @@ fn validator_target(
     // `details.has_sidecar` covers only StellarNodes.
     let has_sidecar = details.has_sidecar || details.user_managed.as_ref().is_some_and(|node| !node.lacks_sidecar);
     let uses_start_permits = details.volume.start.is_some();
-    let affects_recovery = (details.user_managed.is_some() && validator.network.is_private()) || uses_start_permits;
+    let is_user_managed_on_private_network = details.user_managed.is_some() && validator.network.is_private();
+    let affects_recovery = is_user_managed_on_private_network || uses_start_permits;
     let needs_report = affects_recovery || details.upgrades.desired.is_some();
     if !has_sidecar || !needs_report {
         return None;
@@ -143,12 +144,16 @@ fn validator_target(
         return None;
     }
 
+    let ip = pod.ip.clone()?;
     let group = GroupKey::for_validator(validator);
+    // A group without a StellarNode validator has no entry, and is not polled.
+    let waiting_pods = groups.get(&group)?;
+
     Some(Target {
         pod_uid: pod.uid.clone(),
         node_uid: validator.uid.clone(),
-        address: (pod.ip.clone()?, labels::HEALTH_PORT),
-        waiting_pods: Arc::clone(groups.get(&group)?),
+        address: (ip, labels::HEALTH_PORT),
+        waiting_pods: Arc::clone(waiting_pods),
         group,
         is_stopping,
         awaits_upgrade: details.upgrades.is_pending(),

@@ -87,11 +87,11 @@ fn diagnose(target: &DiagnosticsTarget, polled: &DiagnosticsByPod, network_proto
 
     let mut problems = Vec::new();
     problems.extend(storage_problem(target, &diagnostics));
-    // Only the comparison can name both protocols, but a crash is better evidence than what the peers support.
     problems.extend(
         match protocol_problem(target, diagnostics.protocols, network_protocol) {
+            // This message names the supported and the required protocol, so it is more useful than a crash message.
             Some(problem) if problem.reason == ProblemReason::ReleaseTooOld => Some(problem),
-            guess => crash_problem(target, PROTOCOL).or(guess),
+            guess_from_peers => crash_problem(target, PROTOCOL).or(guess_from_peers),
         },
     );
     if let Some(progress) = diagnostics.backup {
@@ -102,12 +102,12 @@ fn diagnose(target: &DiagnosticsTarget, polled: &DiagnosticsByPod, network_proto
     if problems.is_empty() && target.sidecar.is_some() && !polled.contains_key(&target.pod_uid) {
         for stored in &target.stored_problems {
             let would_prevent_readiness = stored.reason.not_ready_cause().is_some();
-            // These need no poll, so they would have been found above. Their advice must not outlive the crash.
-            let needs_crash = matches!(
+            // Only a termination message reveals these problems. None was found above, so the crash is over.
+            let is_from_past_crash = matches!(
                 stored.reason,
                 ProblemReason::DataCorrupt | ProblemReason::DatabaseTooNew
             );
-            let is_disproved = needs_crash || (target.is_ready && would_prevent_readiness);
+            let is_disproved = is_from_past_crash || (target.is_ready && would_prevent_readiness);
             if !is_disproved {
                 problems.push(stored.clone());
             }
@@ -206,7 +206,7 @@ fn diagnose_crash(termination_message: &str) -> Option<Problem> {
              \"{error}\"): set spec.version to that newer release. To stay on this release, restore a snapshot from \
              before the upgrade, which loses any later ledgers that only this volume holds"
         ),
-        // The next step depends on the other validators, and is added by `wipes`.
+        // This is `DataCorrupt`. The advice depends on the other validators, and is added by the `wipes` module.
         _ => format!("the database or a bucket is corrupt (stellar-core exited with \"{error}\")"),
     };
     Some(Problem::new(reason, &message))

@@ -197,7 +197,8 @@ impl UserManagedNode {
 
         let proven = self.proven_role()?;
         let identity = status.core.as_ref()?;
-        // A stellar-core that is alone on the wrong network never shows whether it validates, so assume no change.
+        // A stellar-core that is alone on the wrong network never shows whether it validates. Assume that a validator
+        // is still a validator, so that the network and the key can be compared anyway.
         let is_validator = identity.is_validator.unwrap_or(proven.key.is_some());
         let role = Role::new(identity, is_validator);
 
@@ -281,9 +282,8 @@ pub(crate) struct ProvenState {
     pub(crate) revision: Option<String>,
     /// The value that `revision` had before it last changed.
     pub(crate) earlier: Option<String>,
-    /// The revision of the StatefulSet's template when the node was last up. It differs from `revision` if an update
-    /// was pending. If the template has another revision now, it was changed after the node went down, perhaps as a
-    /// repair.
+    /// The revision of the StatefulSet's template when the node was last up, even if the pod did not run it yet. Any
+    /// newer template was written after the node went down, and so may be a repair.
     pub(crate) template: Option<String>,
     pub(crate) role: Option<Role>,
 }

@@ -83,10 +83,12 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
 
 /// Adjusts the status of a node whose objects cannot be built because it has no validators to follow.
 ///
-/// On entry, `report` says that the spec is invalid. If the user has to change the spec, `cause` is appended to those
-/// messages. If the validators are only still starting or are all suspended, ordinary conditions replace them.
+/// On entry, `report` says that the spec is invalid. `cause` is appended to those messages, unless the node only has to
+/// wait for its validators. In that case, ordinary conditions replace the messages.
 pub(crate) fn report_missing_upstream(node: Node<'_>, cause: &NoUpstream, stored: &Stored, report: &mut NodeReport) {
-    let is_spec_at_fault = *cause != NoUpstream::NotYet || resources::check_node(node).is_err();
+    // `NotYet` means that the validators exist, but are still starting or are all suspended.
+    let awaits_validators = *cause == NoUpstream::NotYet;
+    let is_spec_at_fault = !awaits_validators || resources::check_node(node).is_err();
     if is_spec_at_fault {
         for finding in &mut report.conditions {
             if finding.condition() != ConditionType::Progressing {

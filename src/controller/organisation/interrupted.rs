@@ -23,7 +23,8 @@ use crate::controller::model::times::{BLOCKED_POD_TIMEOUT, is_past};
 /// How long a validator may take to resume voting by itself. This matches the `StellarValidatorDoesNotVote` alert.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
-/// Returns `true` if `--rollout-spacing` applies to the validator's template changes.
+/// Returns `true` if `--rollout-spacing`, the pause between updates of an organisation's members, applies to the
+/// validator. Callers use the rest of this module only in that case.
 pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<'_>], spacing: Spacing) -> bool {
     if spacing == Spacing::NONE {
         return false;
@@ -44,6 +45,7 @@ pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<
 
 /// Returns the hash of the validator's spec, if that spec has yet to be applied and is not a repair.
 pub(super) fn waiting_spec<'a>(validator: &'a Validator, membership: &'a OrgMembership) -> Option<&'a str> {
+    // `spec_hash_part` strips the suffix that a restart request adds to the hash, so only specs are compared here.
     let recorded = membership.stored_status.waiting_spec.as_deref();
     let Some(desired) = validator.spec_hash.as_deref().map(spec_hash_part) else {
         // The spec is invalid, so it cannot be a repair. Keep the stored hash.
@@ -63,6 +65,8 @@ pub(super) fn waiting_spec<'a>(validator: &'a Validator, membership: &'a OrgMemb
 /// Blocks the restart of a validator that is not voting, if its pending change was made before it stopped.
 pub(super) fn check(validator: &Validator, membership: &OrgMembership, now: Timestamp) -> Option<Blocker> {
     let is_pending = validator.workload.as_ref()?.spec_hash != validator.spec_hash;
+    // The write time also covers a pending restart request. `waiting_spec` still recognises an old spec change after
+    // an unrelated edit has advanced that time.
     let predates_stop = last_write_predates_stop(validator) || waiting_spec(validator, membership).is_some();
     if !is_pending || !predates_stop {
         return None;
@@ -101,7 +105,7 @@ fn stopped_at(validator: &Validator) -> Option<Timestamp> {
     not_voting_since.into_iter().chain(pod_lost_at).min()
 }
 
-/// Returns `true` if the StellarNode has not been written since the validator stopped voting.
+/// Returns `true` if neither the StellarNode nor its generated quorum set changed after the validator stopped voting.
 fn last_write_predates_stop(validator: &Validator) -> bool {
     let Some(written_at) = validator.asked() else {
         return false;

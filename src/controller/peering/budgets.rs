@@ -71,7 +71,7 @@ pub(crate) fn plan_with(
             strict_lists.insert(id.clone());
         }
 
-        // Each source has a limit only for its own kind of budget, so a change of kind always causes a write.
+        // This is `None` if the stored budget is ordinary but should be strict, or the reverse, which forces a write.
         let stored_limit = if is_strict {
             stored_strict_limits.get(id).copied()
         } else {

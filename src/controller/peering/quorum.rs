@@ -5,8 +5,8 @@
 //!
 //! A quorum is guaranteed to intersect only those of the previous set, so each set must close a ledger to hand the
 //! history on to the next. A step is therefore taken only when all validators run with the current set and a quorum of
-//! it is voting. The set also stays unchanged while the membership is uncertain: a public key is missing or duplicated,
-//! or a StellarNode cannot be parsed.
+//! it is voting. The set also stays unchanged while the membership is uncertain: two validators share a public key, a
+//! member of the set runs outside the group, or a StellarNode cannot be parsed.
 //!
 //! Below, `nodes` are the validators that are StellarNodes, and `staying` are those that are neither suspended nor being
 //! deleted. A validator's `made_quorum` is set if its spec requests a generated set.
@@ -170,6 +170,8 @@ impl<'a> Generator<'a> {
         if staying.is_empty() {
             return Ok(None);
         }
+
+        // Too few members of the set remain, and the pods of those that are leaving no longer make up a quorum either.
         let has_lost_quorum =
             !is_quorum(nodes, current, is_staying) && !is_quorum(nodes, current, Validator::is_voting);
         if has_lost_quorum {
@@ -201,9 +203,11 @@ impl<'a> Generator<'a> {
             ));
         }
 
-        // A set grows after any pending spec change, but shrinks before it: the change may need a validator to spare.
+        // `runs_with` is false if the pod, or the template for its next pod, may have a set other than `current`.
         for validator in nodes.iter().filter(|validator| !runs_with(validator, current)) {
             let id = &validator.id;
+            // The validator may have `current` after all, and merely await a spec change such as a new version. Only a
+            // shrinking set may overtake that change, whose rollout may need the smaller set to spare a validator.
             if !shrinks || !awaits_only_spec_change(validator, current) {
                 return Err(Blocker::Temporary(format!(
                     "{id} still runs with an earlier quorum set, or may start with one"
@@ -228,7 +232,7 @@ impl<'a> Generator<'a> {
         let update = self.roster.get(&validator.id).pending_update.as_ref();
         let can_separate_changes = update.is_none_or(|update| update.from.is_some());
 
-        // With a set that needs every validator, the change would go ahead and could halt the network.
+        // If the smaller set needed every validator, the spec change would stop waiting and could halt the network.
         can_separate_changes && QuorumSet::can_spare_one(size, percent)
     }
 

@@ -75,11 +75,10 @@ fn is_lagging(member: &Participant<'_>, network_ledger: u32) -> bool {
     let tracks_old_ledger = live
         .heard
         .is_some_and(|heard| heard.saturating_add(MAX_LEDGER_SKEW) < network_ledger);
-    tracks_old_ledger
-        && is_too_far_behind(live.ledger, network_ledger)
-        && member.is_active()
-        && !member.may_close_ledgers()
-        && !member.is_ephemeral()
+    let is_stuck = tracks_old_ledger && is_too_far_behind(live.ledger, network_ledger);
+
+    // The restart must neither take a vote from the network nor delete a ledger that is stored only in the pod.
+    is_stuck && member.is_active() && !member.may_close_ledgers() && !member.is_ephemeral()
 }
 
 /// Returns the pending restart of a validator that [`find`] has recorded as lagging.

@@ -85,8 +85,8 @@ pub(super) fn helper_resources(overrides: Option<&ResourceRequirements>) -> Valu
 /// Only the sum matters, so the space is added to the smallest limit.
 pub(super) fn reserve_storage_for_binary(pod_spec: &mut Value) {
     let mut limits = Vec::new();
-    // Collect the limits of the regular containers and native sidecars. No other list in a pod spec has a matching
-    // item.
+    // Collect the limits of the regular containers and native sidecars. Looping over all fields of the pod spec allows
+    // mutable borrows of both `containers` and `initContainers`.
     for (field, containers) in pod_spec.as_object_mut().into_iter().flatten() {
         for container in containers.as_array_mut().into_iter().flatten() {
             let is_long_running = field == "containers" || container["restartPolicy"] == "Always";

@@ -1,8 +1,8 @@
 //! Delays the restart of a voting validator while the quorum sets in other validators' specs cannot spare it.
 //!
-//! A quorum set in the validator's own group blocks the restart for as long as waiting helps. The quorum sets of other
-//! groups are untrusted, because any tenant can name any key. They block a restart for at most `--rollout-deadline`
-//! after the change that made it necessary.
+//! A quorum set in the validator's own group blocks the restart for as long as the return of an absent validator would
+//! avoid or shorten the halt. The quorum sets of other groups are untrusted, because any tenant can name any key. They
+//! block a restart for at most `--rollout-deadline` after the change that made the restart necessary.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -111,6 +111,7 @@ impl<'a> Guard<'a> {
             .iter()
             .any(|validator| has_older_set(self.snapshot, self.options, validator));
         let warning = if is_changing_sets {
+            // `self.quorums` has no result during such a change. `from_specs` assumes that the change is complete.
             let groups = std::slice::from_ref(group);
             let new_sets = Quorums::from_specs(self.snapshot, self.options, groups, &group.network, &other_slots)?;
             new_sets

@@ -77,7 +77,7 @@ struct AnalysedSet<'a> {
 struct Outlook<'a> {
     down: BTreeSet<&'a str>,
     is_met: bool,
-    /// The keys that the set cannot spare.
+    /// The keys that the set cannot spare. If the set is not met, these are all of its keys that are not `down`.
     critical: BTreeSet<&'a str>,
 }
 
@@ -127,7 +127,17 @@ impl<'a> KeyIndex<'a> {
         }
     }
 
-    /// Returns the `keys` whose presence is `down_from` or worse, taking `external` as the presence of external keys.
+    /// Returns the `keys` that are not voting now. `external` is the presence to assume for external keys.
+    fn down_now(&self, keys: &[&'a str], external: Presence) -> BTreeSet<&'a str> {
+        self.down_keys(keys, Presence::Returning, external)
+    }
+
+    /// Returns the `keys` that will still be down once the temporarily absent validators are back.
+    fn down_after_return(&self, keys: &[&'a str], external: Presence) -> BTreeSet<&'a str> {
+        self.down_keys(keys, Presence::Gone, external)
+    }
+
+    /// Returns the `keys` whose presence is `down_from` or worse.
     fn down_keys(&self, keys: &[&'a str], down_from: Presence, external: Presence) -> BTreeSet<&'a str> {
         keys.iter()
             .copied()
@@ -137,7 +147,7 @@ impl<'a> KeyIndex<'a> {
 
     /// Returns the presence to assume for the external keys of `set`.
     fn external_presence(&self, set: &QuorumSet, keys: &[&'a str]) -> Presence {
-        let down_without_external_votes = self.down_keys(keys, Presence::Returning, Presence::Gone);
+        let down_without_external_votes = self.down_now(keys, Presence::Gone);
         let needs_external_votes = set.is_blocked_by(&down_without_external_votes);
         if needs_external_votes {
             Presence::Voting
@@ -272,8 +282,8 @@ impl<'a> Quorums<'a> {
                 set,
                 owners,
                 assumes_external_down,
-                now: Outlook::new(set, index.down_keys(&keys, Presence::Returning, external)),
-                after_return: Outlook::new(set, index.down_keys(&keys, Presence::Gone, external)),
+                now: Outlook::new(set, index.down_now(&keys, external)),
+                after_return: Outlook::new(set, index.down_after_return(&keys, external)),
                 awaited: awaited.map(|local| local.describe_absence(snapshot, options)),
             });
         }
@@ -437,12 +447,14 @@ fn presence(
     if !validator.is_wanted() {
         return Presence::Gone;
     }
+    // A pod is about to go if its StatefulSet has changed, so that Kubernetes may replace the pod at any moment.
     if validator.is_voting() && !validator.is_about_to_go() && other_slots.iter().all(|slot| slot.uid != validator.uid)
     {
         return Presence::Voting;
     }
 
     let is_awaited = match group.member(validator) {
+        // A member that has voted before is awaited indefinitely, and any other member for `--join-wait`.
         Some(member) => !member.is_given_up(options.join_wait, snapshot.now),
         None => {
             // A resumed validator gets as long to join as a new validator.

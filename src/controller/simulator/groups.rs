@@ -75,6 +75,7 @@ impl World {
     /// Creates another StellarNode, applying `edit` to its default values.
     pub(super) fn join(&mut self, edit: impl Fn(&mut Values)) {
         let index = self.releases.len();
+        // By default, the validator trusts a single validator outside the cluster.
         let threshold_percent = 100;
         self.releases.push(Values {
             quorum: Quorum::Written(Keys::outside(1), threshold_percent),

@@ -180,12 +180,12 @@ impl World {
             stored.orphan = self.template_of_orphan(id).cloned().map(Orphan::Template);
         }
 
-        // Before a node starts, the controller checks that no other object uses its exclusive resources, such as its
-        // seed. `kinds` lists the resources to check. The `Contest` holds the possible users: the other StellarNodes
-        // that name the same resources (`rivals`), and all existing StatefulSets and pods (`present`).
+        // `kinds` lists what the node is about to acquire: its seed, its database, or both. The controller first checks
+        // that these are not in use, so it needs to see all possible users.
         let kinds = exclusivity::taken_into_use(!node.spec.suspended, stored.stateful_set.as_ref());
         if !kinds.is_empty() {
             let nodes = base_nodes(&self.api.nodes.cached());
+            // Rivals are the other StellarNodes that name the same seed or database.
             let rivals = exclusivity::all_rivals(node, &nodes).into_iter();
             let stateful_sets = rivals
                 .filter_map(|rival| {

@@ -156,6 +156,7 @@ fn slot_state<'a>(
     SlotState {
         is_held: slot.is_some(),
         is_for_peers: slot.is_some_and(|slot| slot.cause != Cause::SpecChanged),
+        // The validator recently returned a slot unused, and the write that starts this restart is not visible yet.
         is_retrying_write: slot
             .is_some_and(|slot| progress::failed_recently(validator, now) && !progress::is_triggered(slot, validator)),
         wait_reason: wait_reason.map(String::as_str),
@@ -291,12 +292,12 @@ impl Reporter<'_> {
 
     /// Returns `true` if the validator's peer port is not open and its membership has not been recorded anywhere.
     ///
-    /// Such a validator can already be on the peer list under its DNS name, but must not be reported as `Joined`. When
-    /// a StatefulSet has no membership record, the operator rebuilds the record from the `Joined` condition (`mirror`),
-    /// and would wrongly conclude that this validator has voted.
+    /// Such a validator can already be on the peer list under its DNS name, but must not be reported as `Joined`. The
+    /// next cycle would rebuild the missing record from that condition, and conclude that the validator has voted.
     fn awaits_member_record(&self) -> bool {
         let workload = self.validator.workload.as_ref();
         let is_missing_from_stateful_set = workload.is_some_and(|workload| workload.ours && workload.member.is_none());
+        // `mirror` is the membership according to the stored `Joined` condition.
         let is_missing_from_status = self.validator.mirror.is_none();
         let accepts_peers = self.validator.pod.as_ref().is_some_and(|pod| pod.ready);
 

@@ -30,6 +30,7 @@ impl Baseline {
     ) -> Self {
         let mut highest_protocol = 0;
         let mut highest_vote = 0;
+        // Only a voter that has closed ledgers can be believed if it reports protocol 0.
         let mut has_voter_report = false;
 
         for validator in validators.clone() {
@@ -92,6 +93,7 @@ fn started_from_genesis<'a>(validators: impl Iterator<Item = &'a Validator>, ros
                 has_genesis_start = true;
             }
             None if !is_running => {}
+            // The pod either has another kind of permit, or needed no permit. Its volume may hold earlier ledgers.
             _ => return false,
         }
     }

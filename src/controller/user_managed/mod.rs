@@ -192,14 +192,15 @@ fn plan_stateful_set_write(
         return UserManagedWrite::for_stateful_set(validator, Change::Records, patch);
     }
 
-    // If the user has turned protection off, restore their update strategy, which `labels::HELD` has stored. This waits
-    // for the last slot to end, because an unprotected StatefulSet no longer delays other restarts.
+    // If the user has turned protection off, restore their update strategy. Wait until every pod has been replaced and
+    // the last slot has ended, because an unprotected StatefulSet no longer delays other restarts.
     if let Some(Protection::Ending(strategy)) = &node.stateful_set.protection
         && node.stateful_set.is_up_to_date
         && nodes
             .iter()
             .all(|(validator, _)| restart_status::find_slot(snapshot, validator).is_none())
     {
+        // `HELD` has stored the user's strategy so far. The value `RELEASED` marks the protection as ended.
         let patch = json!({
             "metadata": { "annotations": { labels::HELD: RELEASED } },
             "spec": { "updateStrategy": strategy },
@@ -293,6 +294,7 @@ fn plan_pod_labels(validator: &Validator, node: &UserManagedNode, drains: &Drain
         let is_needed = if label == labels::PEERS {
             is_in_budget
         } else {
+            // The label is `labels::JOINED`.
             node.is_protected()
         };
         if is_needed {

@@ -39,16 +39,17 @@ impl Archive {
                 // The state of ledger 0 only marks the archive as initialised.
                 return Ok(newest.filter(|number| *number > 0));
             }
+            // The root state is written last, so even a damaged file is evidence of a finished upload.
             FileStatus::Damaged => true,
             FileStatus::Missing => newest_state.is_some(),
         };
 
         // The root state is unusable, so headers without a state file are ambiguous: their upload was interrupted, or
-        // the state file was lost. Assume a loss, which is the safe choice, unless this looks like the archive's very
-        // first upload: no checkpoint was ever complete, and no earlier headers lead up to these.
+        // the state file was lost.
         let Some(newest_headers) = self.search(HEADERS_DIR, u32::MAX, End::Newest).await? else {
             return Ok(newest_state);
         };
+        // If the archive got past its first upload, assume a loss, which is the safe choice.
         if had_complete_checkpoint || Box::pin(self.links_to_previous_headers(newest_headers)).await? {
             return Ok(newest_state.max(Some(newest_headers)));
         }

@@ -279,6 +279,7 @@ impl Backup {
 fn checkpoints_to_replay(target: &Headers, volume_ledger: Option<Ledger>) -> StepBy<Range<u32>> {
     let first = match volume_ledger {
         Some(ledger) => checkpoint_containing(ledger.number.saturating_add(1), target.length),
+        // This is `target` itself, so nothing is replayed, unless `target` is below ledger 64 and starts from genesis.
         None => target.first_needed_checkpoint(),
     };
     (first..target.last.number).step_by(target.length as usize)
@@ -293,6 +294,7 @@ async fn check_hash_chain(
     let mut chain = between.chain(stream::iter([Ok(target.clone())]));
     let mut last = volume_ledger;
     while let Some(headers) = chain.try_next().await? {
+        // Each header records its predecessor's hash, so `contains_ledger` also covers the ledger before a checkpoint.
         if last.is_some_and(|last| headers.contains_ledger(last) == Some(false)) {
             return Err(BackupError::Damaged(headers_path(headers.last.number)));
         }

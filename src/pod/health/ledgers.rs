@@ -1,8 +1,8 @@
 //! Serves the ledger report: the ledgers that stellar-core has recently closed, and the state of its upgrade vote.
 //!
 //! The operator compares these reports between nodes to detect forks and halts. The nodes are rarely at the same
-//! ledger, so the sidecar remembers recent hashes, and a request can ask for specific earlier ledgers. Reports are
-//! built from the sidecar's regular polls, and cause no additional request to stellar-core.
+//! ledger, so the sidecar remembers recent hashes, and a request can ask for specific earlier ledgers. A background
+//! task collects the data, so serving a report sends no request to stellar-core.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -66,7 +66,7 @@ impl World {
             desired.volume = volume_name(&serial.to_string());
         }
 
-        // Update the template only if stellar-core is not running. Otherwise, the update needs a restart slot.
+        // Updating the template of a running stellar-core needs a restart slot. Without a quorum set, none can run.
         let has_no_quorum_set = node.template.as_ref().is_none_or(|stored| stored.set.is_none());
         if is_starting || is_stopped || has_no_quorum_set {
             node.template = Some(desired.clone());
@@ -186,6 +186,7 @@ impl World {
             (None, Some(permit)) => {
                 started.ledger = permit.ledger;
                 // A permit that names the network's ledger (`reached`) makes a lagging pod fetch a checkpoint.
+                // With the `has_gaps` fault, the pod can catch up only while the network is closing ledgers.
                 let fetches_checkpoint = permit.reached.is_some() && !self.faults.has_gaps;
                 if fetches_checkpoint {
                     instance.is_lagging = false;
@@ -193,6 +194,7 @@ impl World {
 
                 match &permit.role {
                     Role::Start => {}
+                    // Resuming discards the vote that stellar-core saved before the halt.
                     Role::Resume => data.vote = None,
                     Role::Restore(_) if self.faults.is_store_down => return,
                     Role::Restore(ledger) => {

@@ -15,6 +15,7 @@ use crate::controller::rollout::wait::Wait;
 
 /// Refuses a template change until the group's previously changed validators have shown that they can vote.
 pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
+    // A repair replaces a broken user-managed pod whose template has been reverted or corrected.
     if !gets_a_changed_template(stop) || stop.is_repair() {
         return None;
     }
@@ -22,7 +23,8 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let entries: Vec<_> = record::changed_validators(stop.gate)
         .filter(|changed| stop.list.includes(&changed.group))
         .collect();
-    // A validator that is still restarting is not judged here. The limit on concurrent restarts (rule R3) covers it.
+    // Skip the validators that still hold the slot in which they were changed. They are expected to be down, and the
+    // limit on concurrent restarts (rule R3) covers them.
     let mut others: Vec<_> = entries
         .iter()
         .filter(|changed| changed.node != stop.validator.id && !record::was_changed_in(changed, stop.slots))
@@ -34,11 +36,12 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
             return None;
         }
         if record::outcome(stop.gate, entry) != Outcome::Voting {
+            // The validator's restart has not ended, so its template may be corrected within the same slot.
             if still_holds_slot(stop, entry) {
                 return None;
             }
-            // The new template may fix this validator, so earlier failures do not block it. Later failures do: they
-            // may have halted the network, and be the only reason why this validator is not voting.
+            // Suppose that A and then B were changed, and neither votes. A does not block B, whose new template may be
+            // the fix. B does block A, which may be healthy and have lost its quorum only because B broke.
             others.retain(|other| other.since > entry.since);
         }
     }
@@ -57,7 +60,8 @@ fn still_holds_slot(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
 /// Returns `true` if the next pod would run a change that rule R18 covers.
 fn gets_a_changed_template(stop: &Stop<'_, '_>) -> bool {
     match stop.change() {
-        // This is an eviction. The evicted pod returns with the newest template of its StatefulSet.
+        // This is an eviction, after which the pod returns with its StatefulSet's newest template. That matters only
+        // for a user-managed node, because a StellarNode's change reaches the StatefulSet only within a slot.
         None => stop.user_managed.is_some() && stop.validator.is_outdated(),
         Some(Change::Peers | Change::GeneratedQuorumSet) => false,
         // Exempt unless the validator is voting: a halted group may need the new set everywhere before it can vote.
