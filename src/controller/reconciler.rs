@@ -142,11 +142,10 @@ async fn reconcile_node(
             }
         }
 
-        // `start_guard` locks the seed and the database of a validator that is about to start. It is held during the
-        // writes, so that no other validator starts with them meanwhile. `claim` records this node as their user.
-        if decision.starts
-            && let Some(guard) = &start_guard
-        {
+        // `start_guard` locks the validator's seed and database until the writes are done, so that no other validator
+        // starts with them meanwhile. `claim` records this node as their user.
+        let acquires_seed_or_database = decision.starts;
+        if acquires_seed_or_database && let Some(guard) = &start_guard {
             guard.claim(node);
         }
         let outcome = context.writer.apply(&id, &decision.writes).await?;

@@ -153,6 +153,7 @@ fn downgrade_warning(old: &str, new: &str, from: &Series, to: &Series) -> Option
         ));
     }
 
+    // A downgrade passes through the same releases as the opposite upgrade, in reverse order.
     let mut steps = to.steps_to(from);
     if steps.is_empty() {
         return None;

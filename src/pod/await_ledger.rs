@@ -217,7 +217,10 @@ impl AwaitLedger {
         })
     }
 
-    /// Replaces the default for `MAX_SLOTS_TO_REMEMBER` with the volume's value. [`remembered_ledgers`] explains why.
+    /// Replaces the default for `MAX_SLOTS_TO_REMEMBER` with the value that is recorded on the volume.
+    ///
+    /// Lowering the setting for an existing database would hide saved votes. The config therefore has the old, higher
+    /// default, and only a volume that is still empty gets a record of the new default.
     fn apply_remembered_ledgers(&self, pod: &mut PodState) -> Result<(), AwaitError> {
         let has_default_value = pod.config.remembered_ledgers() == Some(remembered_ledgers::FOR_OLD_VOLUMES);
         if self.has_user_supplied_slots || !has_default_value {

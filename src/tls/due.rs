@@ -13,6 +13,7 @@ use super::plan::Policy;
 /// first seen in the webhook configurations. The next CA may sign once `policy.settle` has passed since then.
 pub fn until_due(material: &Material, policy: &Policy, trusted_since: Option<Timestamp>, now: Timestamp) -> Duration {
     let certificates = material.authorities().chain([&material.leaf.certificate]);
+    // A certificate changes state when it becomes valid, when two thirds of its life have passed, and when it expires.
     let until_certificate_changes = certificates.flat_map(|certificate| certificate.until_changes(now));
     let until_next_ca_may_sign = match (&material.next, trusted_since) {
         (Some(_), Some(since)) => Some(policy.settle - now.duration_since(since)),

@@ -169,6 +169,7 @@ impl Follower {
         }
 
         loop {
+            // Until the API server trusts this replica's certificate, also do the keeper's work.
             let mut result = Ok(());
             if !trusted {
                 result = self.keeper.round(&mut state).await.map(drop);
@@ -312,7 +313,7 @@ impl Keeper {
 
     /// Waits until a watched object or a file changes, for at most `max_wait`.
     async fn wait_for_change(&self, triggers: &mut Triggers, max_wait: Duration) {
-        // If a watch is not established, the loop falls back to polling, which `Backoff` already paces.
+        // Without an established watch, return at once. `Backoff` still keeps the rounds at least its interval apart.
         let poll_interval = Duration::ZERO;
         tokio::select! {
             () = triggers.changes.wait(poll_interval, max_wait.min(LONGEST_REST)) => {}

@@ -189,9 +189,8 @@ impl Workload<'_> {
 
             let mounts = array_items(&self.core_container()["volumeMounts"]).iter();
             for mount in mounts.filter(|mount| mount["name"] == volume["name"] && Some(*mount) != config_mount) {
-                if mount["mountPath"] == "/var/lib/stellar"
-                    || config_maps(volume).any(|config_map| config_map["name"] == reserved_name)
-                {
+                let is_old_data_dir = mount["mountPath"] == "/var/lib/stellar";
+                if is_old_data_dir || config_maps(volume).any(|config_map| config_map["name"] == reserved_name) {
                     node.record_dropped(
                         format!("the mount at {}", mount["mountPath"]),
                         "the operator generates the new pod, and does not copy these settings",
@@ -256,6 +255,7 @@ impl Workload<'_> {
         Ok(old_objects)
     }
 
+    /// Returns `true` if another pod or workload in the same input file and namespace mounts the ConfigMap.
     fn shares_config_map(&self, name: &str) -> bool {
         self.neighbours()
             .iter()

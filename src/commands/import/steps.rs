@@ -217,7 +217,7 @@ fn substitutions(node: &ImportedNode, old_objects: &OldObjects) -> Vec<Substitut
     values
 }
 
-/// Returns the commands that protect every volume of the old pod from deletion.
+/// Returns the commands that protect the old pod's volumes from deletion, and create the new PVC for a reused volume.
 fn retain_commands(node: &ImportedNode, values: &[Substitution]) -> String {
     let mut commands = Vec::new();
     for pvc in &node.volumes.pvcs {

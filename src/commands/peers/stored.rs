@@ -59,7 +59,8 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
     let is_corrupt = |problem: &Problem| problem.reason == ProblemReason::DataCorrupt;
     let is_corruption_confirmed = stored_problems.iter().any(is_corrupt);
 
-    // The Pod object shows whether a validator votes, but only stellar-core's responses show why it does not.
+    // If both sources say that the validator is not voting, use the stored condition, which has stellar-core's reason.
+    // For corrupt data, keep the local condition, because the stored advice to wipe the volume may no longer be safe.
     if let Some(stored) = stored_findings(node, &[ConditionType::Voting]).pop()
         && !stored.status
         && !is_corruption_confirmed
@@ -72,11 +73,13 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
         *voting = stored;
     }
 
-    // Use the stored problems, but prefer two local results, because the operator may be down. An operator cannot report
-    // the loss of its own machine, and its advice to wipe a corrupt volume may no longer be safe.
+    // The stored problems replace the local problems, with two exceptions in case the operator is down.
     let problems = plan.problems.entry(id.clone()).or_default();
     problems.retain(|problem| {
-        problem.reason == ProblemReason::MachineUnreachable || (is_corrupt(problem) && is_corruption_confirmed)
+        // An operator cannot report the loss of its own machine.
+        let is_lost_machine = problem.reason == ProblemReason::MachineUnreachable;
+        // Corruption is shown only if the operator has also found it, but with the up-to-date local advice.
+        is_lost_machine || (is_corrupt(problem) && is_corruption_confirmed)
     });
     problems.extend(stored_problems.into_iter().filter(|problem| !is_corrupt(problem)));
 

@@ -247,6 +247,7 @@ fn best_explanation(nodes: &[&CompleteNode], pods: &[Pod]) -> Option<Blocker> {
         .map(|node| (node, diagnose_node(node, pods)))
         .min_by_key(|(node, blocker)| {
             let rank = most_relevant_condition(node).as_ref().map(diagnosis::rank);
+            // `false` sorts first: faults precede normal waits, and a node with a relevant condition precedes the rest.
             (node.base.spec.suspended, !blocker.is_fault, rank.is_none(), rank)
         })
         .map(|(_, blocker)| blocker)

@@ -49,7 +49,7 @@ pub(super) fn report(
             explain_voting(voting, cause.as_ref(), response, startup_step);
         }
 
-        // The choice among several failures must not depend on the order of the cache (rule R6).
+        // Keep the failure of each group's active validator with the lowest ID, whatever the cache's order (rule R6).
         if let Some(Cause::Failure(message)) = cause
             && validator.is_wanted()
             && failures.get(&group_key(validator)).is_none_or(|(first, _)| id < *first)
@@ -112,7 +112,8 @@ fn core_response(observed: &Observed, validator: &Validator, reports_startup_ste
         return CoreResponse::Received;
     }
 
-    let should_respond = pod.ready && !pod.deleting;
+    let is_peer_port_open = pod.ready;
+    let should_respond = is_peer_port_open && !pod.deleting;
     let was_ledger_polled = details.polled.progress.is_some();
     let is_sidecar_reachable = matches!(observed.diagnostics.get(&pod.uid), Some(Some(_)));
     if should_respond && was_ledger_polled && is_sidecar_reachable {
@@ -135,7 +136,9 @@ fn voting_condition<'a>(plan: &'a mut Plan, id: &NodeId) -> Option<&'a mut Findi
     conditions.find(|finding| finding.condition() == ConditionType::Voting)
 }
 
+/// Rewrites the `Voting` condition of a validator that is not voting, to show the cause and the current startup step.
 fn explain_voting(voting: &mut Finding, cause: Option<&Cause>, response: CoreResponse, startup_step: Option<&String>) {
+    // `CatchingUp` was inferred from the pod's readiness alone. Withdraw that claim if the sidecar does not confirm it.
     let is_unconfirmed = matches!(response, CoreResponse::Missing | CoreResponse::Unknown);
     if voting.reason == Voting::CatchingUp.into() && is_unconfirmed {
         *voting = Finding::new(Voting::PodNotReady, false, ONLY_PORT_IS_OPEN);

@@ -204,6 +204,7 @@ async fn run_cycles(executor: &Executor, background: &Background) {
 
         let has_panicked = outcome.is_none();
         let has_failed = has_panicked || logged.failures.has_failure();
+        // A write conflict is routine, so it shows in the metrics only after recurring in several consecutive cycles.
         let is_complete = !has_failed && !logged.failures.has_lasting_conflict();
         executor.config.metrics.discovered(started_at.elapsed(), is_complete);
         failed_cycles = if has_failed { failed_cycles.saturating_add(1) } else { 0 };

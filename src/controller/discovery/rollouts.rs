@@ -163,7 +163,7 @@ impl RolloutPlanner<'_, '_> {
         drains
     }
 
-    /// Adds the reason to each `PeersReady` condition if a missing validator keeps drains from evicting a group's pods.
+    /// If a veto blocks a group's evictions, explains that in each of the group's `PeersReady=True` conditions.
     pub(super) fn report_blocked_drains(&self, plan: &mut Plan) {
         for group in self.groups {
             let Some(hold) = plan

@@ -79,7 +79,8 @@ impl Objects {
                 let Sources { workload, pod, .. } = &converted.sources;
                 add_event_details(&mut validator, workload.as_deref(), pod.as_deref(), &events);
 
-                // A seed that is new to this validator may still be in use elsewhere, and must never run twice.
+                // A seed is *awaited* if the spec names it, but neither the pod nor its template uses it yet. Another
+                // pod may still be signing with that seed.
                 if let Some(seed) = converted.awaited_seed.clone()
                     && let Some(holder) = self.seed_holder(seed, &converted.sources, &seed_users)
                 {

@@ -91,11 +91,12 @@ impl<'a> OrganisationGuard<'a> {
     pub(crate) fn check_members(&self, validator: &Validator, cause: Cause, slots: &[&Slot]) -> Option<Blocker> {
         let org = self.organisation(validator)?;
 
-        // Restarting a validator that is not voting costs no vote, but could still spread a bad version.
         if !org.is_validator_voting() {
+            // This restart costs no vote, so it may go ahead unless `--rollout-spacing` applies.
             if !interrupted::is_rollout_spaced(validator, &org.members, self.spacing_for(cause)) {
                 return None;
             }
+            // Block a change that was already pending when the validator stopped. It may have broken another member.
             return interrupted::check(validator, org.membership, self.snapshot.now);
         }
 
@@ -240,6 +241,7 @@ impl Organisation<'_> {
         Some(Blocker::new(severity, message))
     }
 
+    /// Blocks the restart while Kubernetes is about to replace a member's pod, or a member holds a slot.
     fn check_restarting_members(&self, slots: &[&Slot]) -> Option<Blocker> {
         let restarting = self.members.iter().find(|member| {
             member
@@ -330,6 +332,7 @@ impl Organisation<'_> {
             let local_members = self.members.iter().filter(|member| !member.is_remote());
             status.hosted = local_members.map(|member| member.key.to_owned()).collect();
         }
+        // Store the hash of a pending spec, so that it is not mistaken for a repair if the validator stops voting.
         if interrupted::is_rollout_spaced(self.validator, &self.members, spacing) {
             status.waiting_spec = interrupted::waiting_spec(self.validator, self.membership).map(str::to_owned);
         }

@@ -33,10 +33,33 @@ struct Side<'a> {
 
 /// Returns an entry for each validator whose history differs from that of another validator in the group.
 pub(super) fn detect<'a>(group: &'a RecoveryGroup<'a>) -> BTreeMap<&'a NodeId, Fork<'a>> {
+    let sides = all_sides(group);
+
+    let mut forks = BTreeMap::new();
+    for &Side { participant, ledger } in &sides {
+        let opponents = sides
+            .iter()
+            .filter(|side| side.ledger.conflicts_with(ledger))
+            // A stored side can be outdated. Validators that agree on this or a later ledger now have the same history.
+            .filter(|side| !share_ledger_since(participant, side.participant, ledger.number))
+            .map(|side| side.participant);
+
+        // Prefer an active validator, because a fork affects the network only if both sides are meant to run.
+        if let Some(other) = opponents.min_by_key(|other| !other.is_active()) {
+            forks.insert(participant.id(), Fork { ledger, other });
+        }
+    }
+
+    forks
+}
+
+/// Returns the known sides, and a side for each validator that missed a newly disputed ledger.
+///
+/// A sidecar misses ledgers that close between two of its polls. If A and C have just reported different hashes for
+/// ledger 54, and B missed that ledger but has the same ledger 55 as A, then B is on A's side.
+fn all_sides<'a>(group: &'a RecoveryGroup<'a>) -> Vec<Side<'a>> {
     let known = known_sides(group);
 
-    // A sidecar misses ledgers that close between two of its polls, possibly including the disputed ledger. Such a
-    // validator is assigned to the side of any validator with which it shares a later ledger.
     let mut sides = Vec::new();
     for participant in &group.participants {
         let known_ledger = known
@@ -48,22 +71,7 @@ pub(super) fn detect<'a>(group: &'a RecoveryGroup<'a>) -> BTreeMap<&'a NodeId, F
         }
     }
 
-    let mut forks = BTreeMap::new();
-    for &Side { participant, ledger } in &sides {
-        // Prefer an active validator, because a fork affects the network only if both sides are meant to run.
-        let other = sides
-            .iter()
-            .filter(|side| {
-                side.ledger.conflicts_with(ledger) && !share_ledger_since(participant, side.participant, ledger.number)
-            })
-            .map(|side| side.participant)
-            .min_by_key(|other| !other.is_active());
-        if let Some(other) = other {
-            forks.insert(participant.id(), Fork { ledger, other });
-        }
-    }
-
-    forks
+    sides
 }
 
 /// Returns the sides that follow from the stored statuses and from conflicts between the running pods' reports.
@@ -81,11 +89,11 @@ fn known_sides<'a>(group: &'a RecoveryGroup<'a>) -> Vec<Side<'a>> {
 
     let mut sides = Vec::new();
     for (index, participant) in group.participants.iter().enumerate() {
-        let live_ledger = live_forks.get(&index).and_then(|(_, number)| {
+        let live_ledger = live_forks.get(&index).and_then(|(_opponent, first_disputed_number)| {
             participant
                 .live_report()?
                 .ledgers()
-                .find(|ledger| ledger.number == *number)
+                .find(|ledger| ledger.number == *first_disputed_number)
         });
 
         // Two sides can only be compared at the same ledger number, so stored ledgers take priority. Suppose that A has
@@ -117,13 +125,16 @@ fn stored_fork_ledger(participant: &Participant<'_>) -> Option<Ledger> {
         return Some(fork_ledger);
     };
 
-    // A file on the volume names the PVC that the data was written on (`claim`). If the data is now on another PVC, the
-    // user has restored it, and the stored fork describes data that is gone. Once the validator has voted with the new
-    // PVC, however, the stored fork may be a new fork, and counts again.
-    let is_restored =
-        participant.volume_report().is_some_and(|report| report.claim.is_some()) && !participant.has_original_pvc();
-    let is_freshly_restored = is_restored && participant.volume.is_some_and(|volume| !volume.has_voted());
-    if is_freshly_restored || volume_ledger.number < fork_ledger.number {
+    if volume_ledger.number < fork_ledger.number {
+        return None;
+    }
+
+    // A file on the volume records the UID of its PVC. If the current PVC has another UID, the data was restored.
+    let reports_pvc_uid = participant.volume_report().is_some_and(|report| report.claim.is_some());
+    let is_restored = reports_pvc_uid && !participant.has_original_pvc();
+
+    // Until the validator votes with the restored data, the stored fork describes the data that was replaced.
+    if is_restored && participant.volume.is_some_and(|volume| !volume.has_voted()) {
         return None;
     }
 

@@ -290,14 +290,14 @@ impl<'a> Participant<'a> {
             return self.is_running() && self.startup_ledger().is_none();
         }
 
-        // A volume that was rolled back in place keeps its PVC, so the checks below may miss the rollback. The user
-        // announces it by requesting a comparison while the validator is suspended. During a requested comparison, a
-        // volume is therefore trusted only if the operator itself stopped the validator, for an inspection.
+        // To announce a rollback within the same PVC, the user suspends the validator, requests a comparison and
+        // resumes the validator. The new pod then has an open request, but was not created by an inspection.
         let may_be_rolled_back = self.start.is_some_and(|start| !start.is_for_inspection());
         if self.is_comparison_requested() && may_be_rolled_back && Clause::RequestShowsRollback.applies() {
             return false;
         }
 
+        // Data that was restored to another PVC may lack the latest votes, and a PVC that never voted has none.
         if !self.has_original_pvc() || !self.volume.is_some_and(Volume::has_voted) {
             return false;
         }
@@ -305,13 +305,13 @@ impl<'a> Participant<'a> {
             return false;
         };
 
-        // The volume must reach the last ledger that the validator reported before it stopped. Once the new pod runs,
-        // polling returns later ledgers, so only the value in the status still dates from before the stop.
+        // Once the new pod runs, polling returns later ledgers, so only the status still dates from before the stop.
         let ledger_before_stop = if self.is_running() {
             self.stored_live_ledger()
         } else {
             self.last_live_ledger()
         };
+        // The volume must be past that ledger, or at that ledger with the same hash.
         ledger_before_stop.is_none_or(|ledger| ledger.number < volume_ledger.number || ledger == volume_ledger)
     }
 
@@ -354,6 +354,7 @@ impl<'a> Participant<'a> {
         }
     }
 
+    /// Returns `true` if the user has agreed to stop this pod while it votes, so that voting leaves the request open.
     fn request_forces_stop(&self) -> bool {
         self.request_names_current_pod() && self.annotated_request().is_some_and(|request| request.stops_voters)
     }

@@ -265,8 +265,7 @@ impl<'a> Observers<'a> {
     /// Returns `true` if the observer is the validator to be stopped, and no other node is likely to share its objection.
     ///
     /// A stopped validator needs no quorum. Its objection counts only as a hint that nodes which cannot be polled have
-    /// the same set. The hint is void if the other observers do not trust the validator, or if there are none and the
-    /// network is public.
+    /// the same set.
     fn objects_only_for_itself(&self, observer: &Observer<'_>, proposal: &Proposal<'_>) -> bool {
         let Some(key) = proposal
             .key
@@ -274,10 +273,13 @@ impl<'a> Observers<'a> {
         else {
             return false;
         };
+
+        // With no other observer to ask, assume that the other nodes share the set only on a private network.
         if self.all.len() == 1 {
             return !observer.node.network.is_private();
         }
 
+        // If no other observer trusts the validator, the nodes that cannot be polled probably do not either.
         let mut others = self.all.iter().filter(|other| other.node.uid != observer.node.uid);
         others.all(|other| !other.set.keys().contains(&key))
     }
@@ -338,6 +340,7 @@ impl<'a> Observers<'a> {
 
     /// Returns `true` if the report lists `key` as missing, unless that key's pod has become Ready since the report.
     fn is_still_missing(&self, report: &TrackedQuorumReport, key: &str) -> bool {
+        // `stale_since` is when the observer stopped responding. A current report is always believed.
         let has_returned = match (report.stale_since, self.ready_since.get(key)) {
             (Some(stale_since), Some(ready_since)) => *ready_since >= stale_since,
             _ => false,
@@ -349,8 +352,10 @@ impl<'a> Observers<'a> {
 impl Observer<'_> {
     /// Returns `true` if the observer can spare `key`, or if waiting for the absent validators would not help.
     ///
-    /// After waiting, only the `excused` keys would still be absent.
+    /// After waiting, only the `excused` keys would still be absent. For example, take a set that needs three of A, B,
+    /// C and D, with D absent. Stopping A has to wait for D. But if D is excused, waiting gains nothing, so A may stop.
     fn allows_stop(&self, key: Option<&str>, absent: &BTreeSet<&str>, excused: &BTreeSet<&str>) -> bool {
+        // A key is *needed* if the set has no quorum without that key and the absent keys.
         let needed_now = self.set.critical_validators(absent);
         let needed_after_waiting = self.set.critical_validators(excused);
         let waiting_ends_a_halt = self.set.is_blocked_by(absent) && !self.set.is_blocked_by(excused);

@@ -115,8 +115,8 @@ pub(crate) fn plan_with_gate(
     let record_changed = planner.update_record(&slots);
     let joined = joined_lists(network, groups);
 
-    // A pod that is being replaced without a slot blocks other namespaces until the Lease is `--rollout-deadline` old.
-    // If there is no Lease, create it to start that timer.
+    // If Kubernetes is about to replace a voter's pod and there is no Lease, the pod's slot may have been lost with the
+    // Lease. That pod blocks all namespaces until a new Lease is `--rollout-deadline` old, so create the Lease now.
     let must_create_lease = lease.resource_version.is_none()
         && !planner.plan.waiting.is_empty()
         && snapshot
@@ -204,14 +204,16 @@ impl<'a> Planner<'a, '_> {
             self.watch_deadline(slot);
             return Some(slot.clone());
         };
-        // `Step::GiveBack` records the slot's start time as `given_back`. The slot ends once that write is visible.
+        // Giving a slot back marks the StatefulSet with the slot's start time. The slot ends once that mark is visible.
         if workload.given_back == Some(slot.since) {
             return None;
         }
 
+        // A restart is *triggered* once the template change or pod deletion that starts it is visible.
+        let triggered = is_triggered(slot, validator);
+
         // If the holder began to vote after it got the slot, the others now depend on it. The slot must record that
         // before the pod stops.
-        let triggered = is_triggered(slot, validator);
         if let Some(slot) = mark_as_voting(slot, validator, triggered) {
             self.watch_deadline(&slot);
             return Some(slot);
@@ -241,6 +243,7 @@ impl<'a> Planner<'a, '_> {
         if end > self.snapshot.now && self.try_use_slot(slot, validator, all_slots) {
             self.wake_at(end);
         } else if is_managed_by_operator {
+            // Marking the StatefulSet first makes a late attempt to use the slot fail with a conflict.
             self.plan.steps.push(Step::GiveBack(slot.clone()));
         } else {
             return None;
@@ -263,16 +266,19 @@ impl<'a> Planner<'a, '_> {
             return None;
         }
 
-        // If the new pod does not vote, a revert, a correction or a reconnection reuses the slot.
         let pod = validator.pod.as_ref();
         let voting_since = pod.and_then(|pod| pod.voting_since);
+
+        // If the new pod does not vote, or its votes reach nobody, a reverted or corrected template reuses the slot.
         if (voting_since.is_none() || self.are_votes_missing(validator))
             && let Some(need) = self.ready_need(validator, Cause::SpecChanged)
             && self.may_renew_for_template(slot, validator, need)
         {
             return Some(self.renewed(slot, validator, need));
         }
-        // The peer port need not be open, because a hung stellar-core eventually stops accepting connections.
+
+        // A new pod that neither votes nor is linked to its peers reuses the slot to reconnect. Its peer port need not
+        // be open, because a hung stellar-core eventually stops accepting connections.
         if voting_since.is_none()
             && pod.is_some_and(|pod| is_replaced(slot, workload, pod))
             && let Some(need) = self.ready_need(validator, Cause::NotLinked)
@@ -303,10 +309,9 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// Returns `true` if the slot may be renewed to apply a changed template.
-    ///
-    /// A renewal is meant for a broken pod, but no pod votes straight after a restart. A voter that restarted only for
-    /// its peers therefore first gets time to reconnect. A template that the gate was holding back stays blocked.
     fn may_renew_for_template(&mut self, slot: &Slot, holder: &Validator, need: &Need) -> bool {
+        // A renewal is meant for a broken pod, but no pod votes straight after a restart. A voter that restarted only
+        // for its peers therefore first gets the `--propagation` period to reconnect.
         if slot.voting && slot.cause != Cause::SpecChanged {
             self.wake_at(later(slot.since, self.options.propagation));
             if !is_past(slot.since, self.options.propagation, self.snapshot.now) {
@@ -314,9 +319,11 @@ impl<'a> Planner<'a, '_> {
             }
         }
 
+        // A change that has failed on another validator must not spread through a renewal (rule R18).
         if self.gate.is_blocked_by_failed_change(holder, need, self.network) {
             return false;
         }
+        // A change that the gate was already blocking when the holder stopped is not a fix for the new pod.
         if let Some(hold) = self.gate.check_held_change(holder, need, self.network) {
             self.record_hold(holder, hold);
             return false;
@@ -355,7 +362,8 @@ impl<'a> Planner<'a, '_> {
     /// Returns `true` if the group is halted, and another validator needs the slot for a template that may end the
     /// halt.
     ///
-    /// That template is either a new quorum set or the correction of a failed change.
+    /// That template is either a new quorum set or the correction of a failed change. For example, if a bad version has
+    /// broken A, and the holder B cannot vote without A, then B must release the slot so that A can be reverted.
     fn yields_to_template_change(&mut self, slot: &Slot, holder: &Validator) -> bool {
         let Some(group) = self.gate.group(&slot.group) else {
             return false;
@@ -409,6 +417,7 @@ impl<'a> Planner<'a, '_> {
         let Some(need) = self.ready_need(validator, slot.cause) else {
             return false;
         };
+        // The slot was granted for one particular spec, so a later edit needs a new slot.
         if slot.cause == Cause::SpecChanged && slot.spec_hash != validator.spec_hash {
             return false;
         }

@@ -29,7 +29,7 @@ use crate::peers::NodeId;
 static GENERATION: AtomicU64 = AtomicU64::new(1);
 
 thread_local! {
-/// Owns the cache (`known`) in which the operator keeps what it has derived from each object.
+    /// Owns the cache (`known`) in which the operator keeps what it has derived from each object.
     static SHARED: Objects = Objects::default();
 }
 

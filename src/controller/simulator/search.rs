@@ -5,6 +5,8 @@
 //!
 //! After each sequence, the cluster runs until it settles. If the rollout is then stuck, the search verifies that the
 //! user can get it moving again with the commands that the statuses suggest (rule R14).
+//!
+//! As in Helm, a *release* is a manifest that the user has applied (a StellarNode or a StatefulSet), with its *values*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -18,6 +20,8 @@ use crate::controller::rollout::gate::Remedy;
 use crate::controller::rollout::gate::disabled_checks::DISABLED_CHECKS;
 
 const SHORT_PAUSE_SECONDS: i64 = 15;
+/// The version that every network runs before the rollout.
+const INITIAL_VERSION: Version = Version::Good(0);
 
 /// The time that passes before an event.
 #[derive(Clone, Copy, Debug)]
@@ -154,7 +158,7 @@ impl Search<'_> {
     fn allowed_restarts(&self) -> usize {
         let (layout, version) = self.rollout;
         let adds_label = matches!(layout, Layout::Unlabelled | Layout::WithoutClaim);
-        let for_rollout = usize::from(version != Version::Good(0) || adds_label);
+        let for_rollout = usize::from(version != INITIAL_VERSION || adds_label);
         let for_events: usize = self.path.iter().map(|event| event.allowed_restarts()).sum();
         for_rollout + for_events
     }
@@ -163,12 +167,12 @@ impl Search<'_> {
     fn must_finish_unaided(&self) -> bool {
         let (layout, version) = self.rollout;
 
-        // If pods get the join label together with another change, the user has to confirm their keys. `Good(0)` is the
-        // version that every network starts with.
+        // If pods get the join label together with another change, the user has to confirm their keys.
         let changes_version =
-            version != Version::Good(0) || self.path.iter().any(|event| matches!(event, Event::Upgrade(_)));
+            version != INITIAL_VERSION || self.path.iter().any(|event| matches!(event, Event::Upgrade(_)));
         let needs_key_approval = layout == Layout::Unlabelled && changes_version;
 
+        // Five validators with a generated quorum set can lose one for good, provided that nothing else happens.
         let can_shrink =
             layout == Layout::Five && matches!(self.path[..], [Event::DeleteLastAndUpgrade | Event::StopLast]);
         let stays_healthy = can_shrink || self.path.iter().all(|event| event.is_harmless());
@@ -198,7 +202,8 @@ impl Search<'_> {
             finish(world);
         });
 
-        // A generated set must also do without a validator that never returns.
+        // With a generated quorum set, the rollout must also finish if one validator stays suspended or deleted. Unlike
+        // `repair`, `clear_faults` does not bring that validator back.
         let (layout, _) = self.rollout;
         let removed = world.releases.iter().filter(|values| !values.is_active()).count();
         if matches!(layout, Layout::Generated | Layout::Five) && removed == 1 {

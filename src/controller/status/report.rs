@@ -107,7 +107,9 @@ impl Report {
         self.base.tells_progress
     }
 
-    /// Returns the progress condition whose cause best explains the state of the node.
+    /// Chooses the progress condition from those for a recovery, a rollout and each fault. The most severe cause wins.
+    ///
+    /// `as_kstatus` turns a condition into `Stalled` if the user has to act, and otherwise into `Reconciling`.
     fn overall_progress<'a>(
         &'a self,
         conditions: &[Condition<'a>],

@@ -168,6 +168,7 @@ impl ProtocolSupport {
         }
     }
 
+    /// Returns `true` if a node is unproven and `protocol` may be an upgrade. A new network's first vote never waits.
     fn waits_for_unproven_nodes(&self, protocol: u32) -> bool {
         !self.unproven.is_empty() && !self.baseline.covers(protocol)
     }
@@ -199,6 +200,7 @@ impl ProtocolSupport {
 fn supported_protocol(node: &NodeVersion, reported: Option<u32>) -> Result<u32, String> {
     match (core_config::supported_protocol(&node.version), reported) {
         (Some(tagged), Some(reported)) => Ok(tagged.min(reported)),
+        // An outdated pod may run another release than the tag names, so neither source is enough by itself.
         _ if node.has_outdated_pod => Err(OUTDATED.to_owned()),
         (Some(protocol), None) | (None, Some(protocol)) => Ok(protocol),
         (None, None) => {

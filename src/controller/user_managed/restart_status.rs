@@ -88,6 +88,7 @@ impl Restart<'_> {
     fn describe(&self, snapshot: &Snapshot, options: &Options) -> Option<ConnectedCondition> {
         let validator = self.pod.validator;
 
+        // Do not ask the user to approve the changed role of a pod that is about to be replaced anyway.
         if !self.may_fix_pod()
             && let Some(condition) = describe_role_change(self.pod)
         {

@@ -148,8 +148,8 @@ impl Connector {
             self.dial(now, peer, &open).await;
         }
 
-        // A round dials only a few members. The list still counts as delivered once stellar-core has accepted any
-        // `connect` command, because later rounds will then dial the remaining members.
+        // A round dials only a few members. If stellar-core has ever accepted a `connect` command, even for an earlier
+        // list, later rounds can be trusted to dial the rest, so this list counts as delivered.
         if plan.has_enough_connections || self.state.dialled > 0 {
             self.state.delivered = Some(peer_list.version);
         }

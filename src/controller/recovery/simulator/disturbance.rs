@@ -35,7 +35,7 @@ pub(super) enum Who {
     These(u64),
 }
 
-/// An event to inject. The `Display` implementation describes every variant.
+/// An event to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Disturbance {
     LosePods(Who),
@@ -43,7 +43,9 @@ pub(super) enum Disturbance {
     PowerCutInALedger(Who),
     /// The pods stop running, but their status in the API server does not change, so they stay Ready.
     LoseMachines(Who),
+    /// The kubelet forgets the volume reports of the pods that are waiting for a start permit.
     LoseReports,
+    /// Deletes the PVCs and pods.
     Wipe(Who),
     Suspend(Who),
     Resume(Who),
@@ -52,6 +54,7 @@ pub(super) enum Disturbance {
     Replace(Who),
     Create(Who),
     NewSeeds(Who),
+    /// Changes the spec of all validators, which starts a rollout.
     Restart,
     TakeSnapshots(Who),
     /// Recreates the StellarNodes with new PVCs from the snapshots (docs/snapshots.md, "Restore").
@@ -67,21 +70,29 @@ pub(super) enum Disturbance {
     /// Adds validators whose quorum set names the whole grown network. The existing validators keep their old sets.
     Grow,
     GrowAndEditSets,
+    /// Adds a hostile validator in a joined namespace, which trusts only itself.
     AddTenant,
+    /// Restores the snapshots into a second namespace.
     RestoreACopy,
-    /// Runs `recover`, and lets it stop validators that may vote.
+    /// Runs `recover`, and lets it stop even validators that might still be voting.
     Recover,
+    /// Answers "no" at the prompt of `recover`.
     Decline,
+    /// Kills a running `recover`.
     Interrupt,
     Partition(Who),
     StopOperator,
+    /// The operator goes down just after it next issues a start permit or stops a pod for a comparison.
     KillOperatorInAPlan,
     SkewClock,
     /// The sidecars' port has been blocked for so long that the leader remembers no response.
     BlockReportPort,
     PauseRestarts,
+    /// The peers' saved consensus messages have gaps, so a validator can catch up only while ledgers are closing.
     LoseSavedMessages,
+    /// The external archives and the backup become unreadable.
     StopStore,
+    /// The external archives reveal only the number of their last ledger, and not its hash.
     LoseHeaders,
     /// Gives the validators an empty volume, and the archive of an earlier network with the same passphrase.
     ReuseArchives(Who),
@@ -149,6 +160,7 @@ fn bit_mask(indices: &[usize]) -> u64 {
     indices.iter().fold(0, |mask, index| mask | 1 << index)
 }
 
+/// Returns `true` if the operator has seen a ledger on this node, or its PVC has a ledger or is annotated with a vote.
 fn has_trace_of_ledger(instance: &Instance) -> bool {
     instance.node.as_ref().is_some_and(|node| node.has_shown_a_ledger)
         || instance
@@ -248,6 +260,7 @@ impl World {
                 self.forget_responses();
             }
             D::LoseSightOfCluster => {
+                // Only the old cluster's uploads to the backup are simulated. They continue if it was healthy.
                 self.backup.remaining_uploads = if self.all_vote() {
                     super::backup::LOST_CLUSTER_LEDGERS
                 } else {
@@ -412,6 +425,7 @@ impl World {
         }
     }
 
+    /// Creates the validators that were kept in reserve for growing the network.
     fn grow(&mut self) {
         for index in self.indices(|instance| instance.kind == Kind::Spare) {
             self.instances[index].kind = Kind::Member;

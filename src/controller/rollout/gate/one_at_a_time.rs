@@ -1,8 +1,7 @@
 //! Gate checks that limit a network to `--max-unavailable` concurrent restarts (rule R3).
 //!
 //! Each check returns `None` if the pod may stop. A slot is *active* until its deadline and *stalled* afterwards. A
-//! stalled slot blocks its own group, but counts against another group only while a validator that used to vote is
-//! down, and only if one of the groups may depend on the other.
+//! stalled slot blocks its own group. `unavailable` decides whether the slot also counts against other groups.
 //!
 //! Slots are stored in one Lease per network. A *budget* is a group's PodDisruptionBudget, and is *closed* while it
 //! allows no eviction. A *repair* replaces a broken user-managed pod whose template the user has reverted or corrected.
@@ -72,11 +71,10 @@ pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
     };
 
     // A peer list has a Lease of its own until a sidecar reports its network. A restart that began before then still
-    // has its slot in that other Lease. `deletes_pod` selects the slots of user-managed nodes, since a StellarNode is
-    // restarted through its pod template.
+    // has its slot in that other Lease.
     let other_leases = stop.gate.snapshot.slots.iter().filter(|(key, _)| *key != lease);
     let slots_elsewhere = other_leases.flat_map(|(_, lease)| &lease.slots);
-    for slot in slots_elsewhere.filter(|slot| slot.deletes_pod()) {
+    for slot in slots_elsewhere.filter(|slot| has_user_managed_holder(slot)) {
         let is_own_slot = slot.uid == stop.validator.uid;
         let yields_to_repair = stop.is_repair() && stop.is_overdue(slot);
         if is_own_slot || (slot.group == *stop.list.id && !yields_to_repair) {
@@ -93,9 +91,14 @@ pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let slot = stop
         .slots
         .iter()
-        .find(|slot| slot.group == *stop.list.id && (stop.user_managed.is_some() || slot.deletes_pod()))?;
+        .find(|slot| slot.group == *stop.list.id && (stop.user_managed.is_some() || has_user_managed_holder(slot)))?;
     let message = format!("waiting for {}, which is restarting", slot.node);
     Some(Refusal::waiting(message, Remedy::Wait))
+}
+
+/// Only a user-managed node is restarted by deleting its pod. A StellarNode is restarted through its pod template.
+fn has_user_managed_holder(slot: &Slot) -> bool {
+    slot.deletes_pod()
 }
 
 /// Counts other groups' stalled restarts, and pods that Kubernetes is about to replace, towards `--max-unavailable`.
@@ -116,8 +119,7 @@ pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Refuses a restart for changed peers while the group is halted. Reconnecting or recovering the group comes first.
 pub(super) fn another_voter(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // For a validator that is not voting, `may_restore_voting` is true unless the restart is for changed peers.
-    if stop.validator.is_voting() || stop.may_restore_voting() {
+    if stop.validator.is_voting() || stop.cause() != Some(Cause::PeersChanged) {
         return None;
     }
 
@@ -153,6 +155,8 @@ pub(super) fn closed_budget(stop: &Stop<'_, '_>) -> Option<Refusal> {
 }
 
 /// Returns the network's validators that count as down without holding an active slot, each with an explanation.
+///
+/// These are former voters that are still down in a stalled slot, and voters whose pod Kubernetes is about to replace.
 pub(super) fn unavailable(stop: &Stop<'_, '_>) -> Vec<(NodeId, &'static str)> {
     let Purpose::Restart { lease, .. } = stop.purpose else {
         return Vec::new();
@@ -162,6 +166,8 @@ pub(super) fn unavailable(stop: &Stop<'_, '_>) -> Vec<(NodeId, &'static str)> {
     let lease_created = gate.snapshot.slots.get(lease).and_then(|lease| lease.created);
     let mut unavailable = unavailable_others(gate.snapshot, gate.options, lease_created, stop.validator, stop.slots);
 
+    // Ignore a stalled restart in another group if the quorum sets show that neither group needs the other. That
+    // conclusion applies only while the holder is still in the group for which it got the slot.
     for slot in stop.slots {
         if stop.is_overdue(slot)
             && gate.holder(slot).is_some_and(|holder| holder.list == slot.group)
