@@ -42,6 +42,7 @@ pub(crate) fn find_line(text: &str, key: &str, entry: Option<usize>) -> Option<u
 pub(crate) fn unused_key_reason(key: &str, version: Keys) -> Option<String> {
     let version = match version {
         Keys::Of { .. } => version,
+        // No version was given, or the tag names no release, as with `latest`.
         Keys::Listed | Keys::PerhapsMore => Keys::Of {
             release: *keys::releases().last()?,
             tests: false,

@@ -230,7 +230,9 @@ pub(crate) fn is_too_far_behind(local: Ledger, newest: u32) -> bool {
     newest.saturating_sub(local.number) > MAX_LEDGERS_FROM_PEERS
 }
 
-/// Returns the target for the last checkpoint up to `newest`, or `None` if the validator can catch up from its peers.
+/// Returns the target for the last checkpoint up to `newest`.
+///
+/// Returns `None` if no such checkpoint is ahead of `local`, or if a non-empty volume can catch up from its peers.
 fn catchup_target(local: Ledger, newest: u32, replay_all: bool) -> Option<String> {
     // Checkpoints end at ledgers 63, 127, 191 and so on.
     let completed_checkpoints = newest.saturating_add(1) / LEDGERS_PER_CHECKPOINT;

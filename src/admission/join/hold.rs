@@ -65,8 +65,8 @@ pub(super) fn update(
         return Err(FieldError::forbidden("spec.updateStrategy", message));
     }
 
-    // Track whether the user has changed anything in the template since adding the join label. If not, the operator may
-    // assume that a replacement pod has the same key as the pod that predates the label.
+    // A pod that predates the join label has no sidecar to report its key. The operator assumes that its replacement
+    // has the same key if the StatefulSet was *only labelled*: the user's template has not changed since.
     let was_only_labelled = match &stored_hold {
         Some(hold) => hold.is_only_labelled,
         None => old.is_some_and(|old| join_label(old).is_none()),
@@ -77,7 +77,8 @@ pub(super) fn update(
     let previous_hold = read_hold(object).or(stored_hold);
     let strategy = user_strategy(&set["spec"]["updateStrategy"], previous_hold.as_ref());
 
-    // The hold records the additions in `pods`, because the running pods keep them after the template has lost them.
+    // A hold records in `pods` which additions the pods have. Once the join label is removed, `desired` is `None` but
+    // the running pods still have the additions, so the previous record is kept.
     let additions_to_record = if must_keep_hold || is_protection_requested(object) {
         desired.or(previous_hold.as_ref().map(|hold| &hold.pods))
     } else {

@@ -137,7 +137,8 @@ fn has_condition_reason(node: &Json<'_>, reason: &str) -> bool {
 }
 
 fn check_volume_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
-    // Without `storage`, a validator has a volume of the default size and other nodes have none.
+    // A validator always has a volume, even without `storage`. Other nodes have a volume to compare only if both the
+    // old and the new spec have `storage`.
     let keeps_storage = old["spec"]["storage"].is_object() && spec["storage"].is_object();
     if spec["nodeType"] == "Validator" || keeps_storage {
         check_size_change(spec, old, verdict);

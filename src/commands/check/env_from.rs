@@ -18,6 +18,7 @@ pub(super) fn warnings(stateful_set: &SourceObject<'_>, admitted: &Value, object
         };
 
         for env_from in items(&container["envFrom"]) {
+            // The peer list itself supplies the same value as the webhook's variable.
             if env_from["configMapRef"]["name"] == peer_list {
                 continue;
             }

@@ -113,7 +113,7 @@ fn check_argument(location: &str, previous: &str, argument: &str, node: &mut Imp
     let is_path =
         ["/", "./", "../", "~/"].iter().any(|start| value.starts_with(start)) || FILE_OPTIONS.contains(&option);
 
-    // The patterns for password options, such as ` --token `, include the surrounding spaces.
+    // `has_password` recognises an option such as `--token` only between spaces.
     let looks_like_password = has_password(&format!(" {previous} {argument} "));
     // A base64 secret can begin with a slash, and must not be printed as a path. A dot or `/etc/` indicates a real path.
     let is_secret = looks_like_password && !value.contains('.') && !value.starts_with("/etc/");
@@ -138,6 +138,7 @@ pub(super) fn programs(command: &str) -> Vec<&str> {
         }
 
         let is_numeric_argument = !programs.is_empty() && word.starts_with(|first: char| first.is_ascii_digit());
+        // Skip a wrapper's own arguments, such as `AWS_PROFILE=a`, `-c` or `60`, and the placeholders.
         if word.contains(['=', '{']) || word.starts_with('-') || is_numeric_argument {
             continue;
         }

@@ -33,12 +33,15 @@ static PASSWORD: LazyLock<Option<Regex>> = LazyLock::new(|| {
 });
 
 /// Returns `true` if the text contains a seed, or matches a common way of passing a password.
+///
+/// To be safe, every text counts as a password if the pattern fails to compile.
 pub(crate) fn has_password(text: &str) -> bool {
     has_seed(text) || PASSWORD.as_ref().is_none_or(|pattern| pattern.is_match(text))
 }
 
 /// Returns `true` if the command has only flags, subcommands and paths, and nothing that looks like a token.
 fn is_clearly_harmless(command: &str) -> bool {
+    // For example `-sf`, `--quiet`, `s3`, `cp`, `60`, or a path or URL with a placeholder, such as `s3://bucket/{1}`.
     static HARMLESS_ARGUMENT: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new(r"^(-[a-zA-Z]{1,5}|--[a-z-]+|s3|cp|\d{1,3}|[\w./:-]*\{[01]\}[\w./-]*)$").ok());
 

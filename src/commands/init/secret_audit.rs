@@ -86,8 +86,7 @@ impl SecretAudit {
         for name in strings(&generator["envs"]).chain(generator["env"].as_str()) {
             let file = kustomization.with_file_name(name);
             let text = self.read_file(&file)?;
-            // Blank lines and comments become entries too. Even an empty file then has an entry, from which
-            // `verify_seed` takes the file's name to report a missing seed.
+            // Keep blank lines and comments as entries, so that `verify_seed` can name even an empty file in its error.
             let lines = text.trim_start_matches('\u{feff}').split('\n');
             entries.extend(lines.map(|line| Entry::from_line(line, &file)));
         }

@@ -157,7 +157,7 @@ impl ClusterView<'_> {
     /// Returns an output row for each validator in `plans`.
     pub(crate) fn rows(&self, plans: &[(OperatorState, Plan)]) -> Vec<Row> {
         let mut rows = rows::rows(plans);
-        // The plans assume a running operator, so they show a validator that no operator has seen as starting.
+        // The plans assume a running operator. If no operator has seen a validator, correct its state from "starting".
         rows::mark_unseen(&mut rows, &self.caches.nodes());
         rows
     }

@@ -151,7 +151,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     } = plan_groups(observed, options);
     plan.upgrades = upgrades::plan(snapshot, roster, node_versions);
 
-    // Add what the pods have reported to each node's status.
+    // Add the diagnoses to each node's status. `causes` goes last, because it picks the root cause from the others.
     shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
     let startup_messages = starting::find(observed.nodes_to_diagnose(), diagnostics);
     starting::report(&startup_messages, &mut plan.reports);
@@ -209,8 +209,8 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
         ..
     } = observed;
 
-    // A departing validator is suspended, but must keep running while a generated quorum set needs its vote. It counts
-    // as running in `snapshot`, which is why the planners below receive `snapshot` in addition to `observed`.
+    // A *departing* validator is suspended, but must keep running while a generated quorum set needs its vote. The
+    // planners below therefore use `snapshot`: a copy of `observed.snapshot` in which that validator is not suspended.
     let departing = DepartingValidators::new(&observed.snapshot, roster);
     let snapshot = &*departing.still_running_in(&observed.snapshot);
     let groups = groups::form_with(snapshot, roster, options);
@@ -245,7 +245,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
     }
     restarts::adjust(input, &groups, &recovery, &mut needs);
     recovery.hangs = recovery::hangs::plan(observed, options, &groups, &recovery, &mut needs);
-    // A validator that has left the quorum set is about to stop, so restarting it would be pointless.
+    // A departing validator that has left the quorum set is about to stop, so restarting it would be pointless.
     needs.retain(|node, _| !departing.has_left_the_set(node));
 
     let rollouts = RolloutPlanner {
@@ -455,7 +455,7 @@ impl Plan {
     }
 }
 
-/// Returns the peer lists whose settings annotation should be set to `settings`.
+/// Returns the peer lists that should get `settings`, the annotation in which this operator publishes its options.
 ///
 /// Lists that this plan changes are left for the next cycle. Settings published by an operator in another namespace
 /// are kept, because two operators that watch the same list would otherwise overwrite each other forever.
@@ -489,7 +489,7 @@ fn operator_namespace(annotation: &str) -> Option<String> {
 
 /// Adds the group's generated quorum set, or the reason why there is none yet, to each validator that requests one.
 ///
-/// Returns the validators whose next set is blocked until the user acts.
+/// `outcome` is that set or that reason. Returns the validators whose next set is blocked until the user acts.
 fn report_quorum(
     group: &Group<'_>,
     outcome: Option<&Result<GeneratedSet, String>>,
@@ -647,6 +647,7 @@ fn assumed_load(
 /// Returns the earliest future time at which a grace period, a timeout or another wait ends.
 fn next_timer(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>], plan: &Plan) -> Option<Timestamp> {
     let members = groups.iter().flat_map(|group| &group.members);
+    // A member whose pod is gone (`lost`) keeps its address for a grace period.
     let address_expiries = members
         .clone()
         .filter(|member| member.address.is_some())
@@ -654,9 +655,9 @@ fn next_timer(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>], plan
     let join_deadlines = members.filter_map(|member| member.awaited_until(options.join_wait));
 
     let catch_up_deadlines = snapshot.validators.iter().flat_map(|validator| {
-        let expected_by = validator.catches_up_until(snapshot.now, options.catch_up);
+        let catch_up_ends = validator.catches_up_until(snapshot.now, options.catch_up);
         let left_behind_from = validator.left_behind_from(snapshot.now, options.catch_up);
-        expected_by.into_iter().chain(left_behind_from)
+        catch_up_ends.into_iter().chain(left_behind_from)
     });
     let slot_timers = plan.slots.values().filter_map(|slots| slots.wake);
     let drain_timers = plan.rollout.drain_holds.values().filter_map(|hold| hold.wait.end());

@@ -7,8 +7,8 @@
 //! A reconcile never changes the pod template of a running validator, because that would restart it. Discovery applies
 //! such a change once the validator has a restart slot.
 //!
-//! In the released field names, `claim` is the node's PVC, and `contest` describes the other validators that compete
-//! for this validator's seed or database.
+//! In `Stored`, `claim` is the node's PVC. `contest` is filled in only if the validator is about to start using its
+//! seed or database. It says which of the two (`kinds`), and which other validators may be using them.
 
 use std::time::Duration;
 
@@ -154,14 +154,14 @@ pub fn decide(node: &StellarNode, built: &Built, stored: &Stored, settings: &Set
         retention = retention.map(Retention::retained);
     }
 
-    // Kubernetes deletes a PVC together with its owner, and that cannot be undone. So a PVC that must be retained is
-    // released (loses its owner reference) before anything else, even if the node is being deleted.
-    let release = retention.as_ref().and_then(|retention| retention.release(pvc, &uid));
+    // Kubernetes deletes a PVC together with its owner, and that cannot be undone. So a PVC that must be retained
+    // loses its owner reference before anything else happens, even if the node is being deleted.
+    let remove_owner = retention.as_ref().and_then(|retention| retention.release(pvc, &uid));
     let is_deleting = node.metadata.deletion_timestamp.is_some();
-    if release.is_some() || is_deleting {
+    if remove_owner.is_some() || is_deleting {
         return Decision {
             again: !is_deleting,
-            writes: release.into_iter().collect(),
+            writes: remove_owner.into_iter().collect(),
             ..Decision::nothing()
         };
     }
@@ -334,9 +334,11 @@ fn add_validator_writes(
         return Ok(());
     }
 
-    if stateful_set.is_none() && declared_key(node).is_some() {
-        // A generated quorum set needs each validator's public key, which a first pod normally reports. The user has
-        // declared this key, so no pod is needed until the set appears in the status, which triggers a reconcile.
+    // Until a validator has its first generated quorum set, a pod would run only to report the public key. That pod is
+    // unnecessary if the user has declared the key. Once the quorum set is in the status, `declared_key` returns
+    // `None`, and the StatefulSet is created.
+    let can_await_quorum_set_without_pod = declared_key(node).is_some();
+    if stateful_set.is_none() && can_await_quorum_set_without_pod {
         return Ok(());
     }
 
@@ -384,7 +386,8 @@ fn update_stateful_set(
     // The volume may have been replaced while the validator was stopped. A new *volume name* (a token in the template,
     // not the PVC's name) marks it as unverified, so that the next pod reports its ledger before it starts.
     let is_resuming = objects.replicas > 0 && !runs(stateful_set);
-    if is_resuming && resources::awaits_ledger(&objects.stateful_set) {
+    let uses_start_permits = resources::awaits_ledger(&objects.stateful_set);
+    if is_resuming && uses_start_permits {
         let volume_name = ledger::next_volume_name(node, stored.claim.as_ref(), Some(stateful_set));
         if resources::stored_volume_name(stateful_set) != Some(&volume_name) {
             return Some(reapply_stateful_set(objects, stateful_set, Some(&volume_name)));
@@ -424,13 +427,13 @@ fn update_pvc(
     let node_uid = node.uid().unwrap_or_default();
 
     let update = volume::ensure(pvc, desired, &node_uid, PvcCreator::StatefulSet)?;
-    let is_ordinary_update = update.as_ref().is_some_and(|write| !write.may_fail);
-    if is_ordinary_update {
+    let is_expansion = update.as_ref().is_some_and(|write| write.may_fail);
+    if update.is_some() && !is_expansion {
         return Ok(update);
     }
 
-    // Any update that remains is an expansion, which the storage class may reject forever. It must not hold up the
-    // annotation that records that the validator has voted with this volume.
+    // The storage class may reject an expansion forever. So first write the annotation that records that the validator
+    // has voted with this volume.
     let ledger_record = pvc.and_then(|pvc| ledger::record(node, &objects.spec_hash, stateful_set, pvc));
     Ok(ledger_record.or(update))
 }
@@ -515,12 +518,12 @@ fn leave_running(node: &StellarNode, error: &BuildError, stored: &Stored) -> Dec
 ///
 /// Returns `None` if the node is already the owner, and an error if something else is.
 fn adoption(node: &StellarNode, stateful_set: &StatefulSet) -> Result<Option<Write>, Obstacle> {
-    let ownership = resources::belonging(stateful_set, node).map_err(|owner| Obstacle::Owned {
+    let missing_metadata = resources::belonging(stateful_set, node).map_err(|owner| Obstacle::Owned {
         object: format!("StatefulSet {}", stateful_set.name_any()),
         owner,
     })?;
 
-    Ok(ownership.map(|metadata| {
+    Ok(missing_metadata.map(|metadata| {
         Write::metadata(metadata, labels::MANAGER_REPLICAS, stateful_set)
             .with_log("StatefulSet adopted; its pod template is kept until the validator gets a restart slot")
     }))

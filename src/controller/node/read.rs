@@ -67,7 +67,8 @@ impl Reader {
         let spec = serde_json::to_value(&node.spec).unwrap_or_default();
         let mut stored = Stored::default();
 
-        // `Retention` has the PVC's name. The PVC is read first, because nothing else matters for a node being deleted.
+        // A node that is being deleted needs only its PVC, so read that first. `Retention::asked` takes the PVC's name
+        // and retention policy from the spec.
         if let Some(retention) = Retention::asked(&name, &spec) {
             stored.claim = self.pvc(&namespace, &retention).await?;
         }

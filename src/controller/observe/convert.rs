@@ -93,6 +93,7 @@ pub(crate) fn to_validator(
         verdict: controller_progress,
         workload,
         pod: pod.map(|pod| Pod {
+            // A follower counts too, because it also runs without the node's current quorum set.
             has_older_quorum_set: has_older_quorum_set(node, pod) || is_follower(pod),
             ..convert_pod(pod, spec_port)
         }),
@@ -102,7 +103,8 @@ pub(crate) fn to_validator(
 
 /// Returns `true` if the pod was built with a different quorum set than the node has now.
 ///
-/// For a written set, any edit of `coreConfig` counts too. Pods without the annotation count as current.
+/// A generated set is compared by its fingerprint. A written set is compared by a hash in a pod annotation, which
+/// changes with any edit of `coreConfig`. A pod without that annotation counts as current.
 fn has_older_quorum_set(node: &StellarNode, pod: &KubePod) -> bool {
     if let Some(is_current) = resources::generated_set::is_current(pod.spec.as_ref(), node) {
         return !is_current;
@@ -198,7 +200,8 @@ pub(super) fn member_record(annotations: &BTreeMap<String, String>, name: &str, 
     has_valid_address.then_some(record)
 }
 
-/// Converts a StatefulSet. The caller fills in `convertible` and `refused`, which depend on other objects.
+/// Converts a StatefulSet. The caller fills in the fields that depend on other objects: `convertible` (whether the
+/// immutable fields allow an update to the desired spec) and `refused` (why the API server refused to create the pod).
 pub(super) fn convert_workload(object: &StatefulSet, id: &NodeId) -> Workload {
     let annotations = object.annotations();
     let spec = object.spec.as_ref();
@@ -375,7 +378,8 @@ fn loaded_peers(statuses: &[ContainerStatus], core_started: Option<Timestamp>) -
     let termination = render_status.state.as_ref()?.terminated.as_ref()?;
     let rendered_at = termination.finished_at.as_ref()?.0;
 
-    // After a sandbox restart the status can mix two runs, so the report counts only if it predates stellar-core.
+    // If the pod's sandbox restarts, `render-config` runs again while the status may still show the old stellar-core.
+    // That process cannot have loaded a config that was written after it started.
     if termination.exit_code != 0 || core_started.is_some_and(|started| rendered_at > started) {
         return None;
     }

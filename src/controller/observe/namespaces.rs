@@ -158,7 +158,8 @@ pub(crate) async fn follow_namespaces(
             changed.notify_one();
         }
 
-        // Wait for a watch to report a change, or for `POLL_INTERVAL` if a namespace cannot be watched.
+        // Read again when a watch reports a change. If a read failed or a namespace cannot be watched, read again after
+        // `POLL_INTERVAL` at the latest.
         let max_wait = if is_failing { POLL_INTERVAL } else { MAX_IDLE_INTERVAL };
         tokio::time::sleep(MIN_POLL_INTERVAL).await;
         changes.wait(POLL_INTERVAL, max_wait).await;

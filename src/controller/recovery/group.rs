@@ -369,7 +369,8 @@ impl<'a> RecoveryGroup<'a> {
 
     /// Replaces a waiting local pod to get a fresh report. Each pod reports only once.
     pub(super) fn request_new_report(&self, participant: &Participant<'_>, recovery: &mut Recovery) {
-        if participant.validator.list != *self.list || !participant.is_replaceable() {
+        let is_remote = participant.validator.list != *self.list;
+        if is_remote || !participant.is_replaceable() {
             return;
         }
         let (Some(pod), Some(start)) = (participant.pod, participant.start) else {
@@ -390,7 +391,9 @@ impl<'a> RecoveryGroup<'a> {
         recovery.stops.push(StopForInspection { node, volume });
     }
 
-    /// Replaces the validator's pod with one that has the current spec, reports its volume and waits for a permit.
+    /// Replaces the validator's pod. The new pod has the current spec, reports its volume and waits for a permit.
+    ///
+    /// Does nothing if the operator cannot update the pod template, for example because the spec is invalid.
     pub(super) fn stop_for_inspection(&self, participant: &Participant<'_>, recovery: &mut Recovery) {
         let Some(pod) = participant.pod else { return };
         if !participant.is_replaceable() || !self.can_stop_promptly(participant, recovery) {
@@ -398,10 +401,10 @@ impl<'a> RecoveryGroup<'a> {
         }
 
         let volume = match participant.start {
-            // A pod from an older release (format 3) may lose its report, but its template counts as up to date. Adding
-            // a suffix to the volume name changes the template, and so replaces the pod.
+            // A pod from an older release (format 3) may lose its report, and so has to be replaced even if its spec is
+            // current. The suffix serves only to change the template.
             Some(start) if !participant.is_running() && start.is_legacy => format!("{}.4", start.volume_name),
-            // The pod has not started, so it is replaced only to apply the current spec.
+            // stellar-core has not started. With the same name, the pod is replaced only if its template is outdated.
             Some(start) if !participant.is_running() => start.volume_name.clone(),
             // A new name makes the next pod report and wait.
             _ => inspected_volume_name(&pod.uid),

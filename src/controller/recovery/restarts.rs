@@ -122,6 +122,7 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
         };
 
         if member.is_follower() {
+            // A follower keeps following if its own quorum set could split the network into two separate quorums.
             if let Some(message) = split::explain(group, member) {
                 recovery.keeps_following.insert(member.id().clone(), message);
             } else if !can_stop_following(member, set, &voters) {
@@ -131,6 +132,8 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
             continue;
         }
 
+        // For example, the user adds B and C to the set of A, which votes alone. A must keep voting with its old set
+        // while B and C join, because the new set cannot be satisfied without them.
         let votes_with_old_set =
             member.has_written_set() && member.validator.is_voting() && member.has_older_quorum_set();
         if votes_with_old_set && *has_joining_validators && !is_satisfied(set, |key| voters.is_ready(key)) {
@@ -151,10 +154,11 @@ fn can_stop_following(member: &Participant<'_>, set: &QuorumSet, voters: &Voters
         return is_satisfied(set, is_other_and_ready);
     }
 
-    // A follower in a recovery plan has a verified volume once it has caught up, so its next pod starts without a
-    // permit. If every way to satisfy its set includes another Ready validator, it cannot close a ledger without one of
-    // them. A validator that is alone in its set has nobody to wait for.
-    set.keys().len() == 1 || every_slice_has(set, is_other_and_ready)
+    let is_alone_in_set = set.keys().len() == 1;
+
+    // A follower in a recovery plan has a verified volume once it has caught up, so its next pod needs no permit. That
+    // pod is safe to start if every way to satisfy its set includes another Ready validator.
+    is_alone_in_set || every_slice_has(set, is_other_and_ready)
 }
 
 /// Returns the restart that gives a follower its own quorum set back.

@@ -90,8 +90,8 @@ pub(crate) fn unavailable_others(
         }
     }
 
-    // If the Lease is missing or new, a restart's slot may have been lost with the previous Lease. Otherwise, a
-    // replacement without a slot was not started by the operator, and blocks only its own namespace.
+    // A pod replacement without a slot is normally a tenant's doing, and so blocks only its own namespace. But if the
+    // Lease is missing or new, the slot may have been lost with the previous Lease, so every namespace waits.
     let slots_may_be_lost =
         lease_created.is_none_or(|created| !is_past(created, options.rollout_deadline, snapshot.now));
     for other in &snapshot.validators {

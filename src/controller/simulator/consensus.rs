@@ -24,8 +24,8 @@ pub(super) const MISSED_AFTER: Millis = 9_000;
 
 /// A number below 128 that stands for a key pair.
 ///
-/// Keys below 64 form eight blocks of eight. The first seven keys of a block belong to the pods of one release (a
-/// StellarNode or a user's StatefulSet), and the last to a validator outside the cluster. A replaced key is 64 higher.
+/// Each *release* (a StellarNode or a user's StatefulSet) has seven keys for its pods: 0 to 6, 8 to 14, and so on. The
+/// keys in between (7, 15, …) belong to validators outside the cluster. Replacing a seed adds 64 to the key.
 pub(super) type Key = u8;
 
 pub(super) fn public_key(key: Key) -> &'static str {

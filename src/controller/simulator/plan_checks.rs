@@ -100,8 +100,8 @@ fn restarts_stay_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups
         assert!(!paused, "{} is paused and restarts", holder.id);
 
         let group = groups.iter().find(|group| group.id == holder.list).unwrap();
-        let is_exempt = !holder.is_voting() && slot.cause != Cause::PeersChanged;
-        if is_exempt || group.network != holder.network {
+        let may_restore_voting = !holder.is_voting() && slot.cause != Cause::PeersChanged;
+        if may_restore_voting || group.network != holder.network {
             continue;
         }
 
@@ -295,8 +295,9 @@ fn assert_group_converged(world: &World, group: &Group<'_>) {
             panic!("{report:?}")
         };
 
-        // For a pod that cannot report its view, the operator assumes a view (an empty view means no assumption). If it
-        // assumes the current view, the pod must really have loaded that view. Lagging kubelets void this guarantee.
+        // If a pod cannot report its view and the operator assumes that the view is current, the pod must really have
+        // loaded that view. Two cases are exempt: a lagging kubelet may have mounted an older list, and an empty view
+        // means that the operator assumes nothing.
         let can_report_view = workload.reports;
         if !can_report_view
             && world.timing.kubelet_lag == 0

@@ -88,7 +88,8 @@ pub(super) fn evaluate(
         return (restart.condition.clone(), None);
     }
 
-    // A node that restarts by pod deletion has its restarts described by `restart`, so keep only its reachability.
+    // If the StatefulSet is protected or has distinct seeds, the operator restarts a node by deleting its pod.
+    // `restart` already describes those restarts, so only discovery's finding about reachability is needed.
     let findings = report
         .iter()
         .flat_map(|report| &report.conditions)
@@ -109,7 +110,7 @@ pub(super) fn evaluate(
         core_state.message += &format!("; {}", pending.message);
     }
 
-    // Among equally severe candidates, the first wins.
+    // Among equally severe candidates, the first wins. `max_by_key` would pick the last.
     let candidates = [
         check_shared_key(observed, validator),
         check_blocked_pod(validator, node),
@@ -184,7 +185,7 @@ fn describe_blocked_drain(
 
     let stored_min_available = observed.user_managed_budgets.get(&validator.list);
     let allows_no_eviction = stored_min_available.is_some_and(|min_available| *min_available >= budget.pods);
-    // `awaited` is a validator that has to recover first. A voting validator is not told to wait for itself.
+    // `awaited` is the validator that has to recover first. Name it, unless it is this validator and already votes.
     let until = match &budget.awaited {
         Some(awaited) if *awaited != validator.id || !validator.is_voting() => format!("{awaited} votes and is Ready"),
         _ if allows_no_eviction => "the quorum is safe without this validator".to_owned(),
@@ -309,8 +310,8 @@ fn check_peer_list(snapshot: &Snapshot, validator: &Validator) -> Option<Connect
     }
 
     let list_network = config_map.list.as_ref()?.network.as_ref()?;
-    let is_usable = published_peer_list(snapshot, validator).is_some();
-    if is_usable {
+    let may_be_same_network = published_peer_list(snapshot, validator).is_some();
+    if may_be_same_network {
         return None;
     }
 

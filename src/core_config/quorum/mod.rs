@@ -56,8 +56,8 @@ pub(crate) fn parse_quorum(document: &Table, own_key: Option<&str>) -> ParsedQuo
         return parsed;
     }
 
-    // The key is unknown, so the validator was counted in addition to all entries, and that set is invalid. The set may
-    // still be valid if one of the entries is the validator's own.
+    // With its key unknown, the validator was added to the entries, and so may have been counted twice. Try again,
+    // treating one of the entries as the validator's own.
     valid_member_quorums(document).next().unwrap_or(parsed)
 }
 
@@ -296,7 +296,8 @@ impl<'a> Parser<'a> {
 
         let entries_are_valid = self.problems.is_empty();
         let has_quorum_settings = has_explicit_set || !entries.is_empty();
-        // A watcher's config may have no quorum settings, because the operator can fill them in later.
+        // A validator always needs a set. A watcher's set is built only from valid settings, which may be absent
+        // because the operator can fill them in later.
         let set = if self.is_validator || (entries_are_valid && has_quorum_settings) {
             self.build_set(&entries)
         } else {
@@ -315,6 +316,7 @@ impl<'a> Parser<'a> {
     fn build_set(&mut self, entries: &[ValidatorEntry]) -> Option<QuorumSet> {
         let derived = self.derive_set(entries);
 
+        // `level` is the lowest safe threshold: more than two thirds (`Byzantine`), or more than half.
         let (set, level) = match self.document.get("QUORUM_SET") {
             Some(table) => {
                 let set = self.parse_explicit_set("QUORUM_SET", table, 0);

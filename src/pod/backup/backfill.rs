@@ -61,7 +61,7 @@ struct Walk {
     oldest: u32,
     /// The oldest ledger to download, or `None` if the volume is not being refilled.
     refill_from: Option<u32>,
-    /// The [block of ledgers](block_containing) whose checkpoints are listed in `in_backup` and `on_volume`.
+    /// The [block of 65,536 ledgers](block_containing) whose checkpoints are listed in `in_backup` and `on_volume`.
     listed_block: Option<u32>,
     in_backup: BTreeSet<u32>,
     on_volume: BTreeSet<u32>,
@@ -235,8 +235,8 @@ impl Walk {
 
     /// Uploads as much of the current checkpoint as possible. Fails only if the whole store is down.
     async fn upload(&self, backup: &Backup, is_on_volume: bool) -> Result<UploadOutcome, BackupError> {
-        // A volume without the checkpoint's state file may still have its headers. Uploading just those headers keeps
-        // the hash chain unbroken, so that older checkpoints can follow. That helps only if the chain reaches this far.
+        // Even if the checkpoint is incomplete on the volume, its headers may be there. They are worth uploading only
+        // if they extend the hash chain from the previous step, so that older checkpoints can still be linked.
         if !is_on_volume && self.expected_ledger.is_none() {
             return Ok(UploadOutcome::NOTHING_UPLOADED);
         }
@@ -270,7 +270,8 @@ impl Walk {
     async fn upload_headers(&self, backup: &Backup) -> Result<HeadersUpload, BackupError> {
         let Backup { volume, remote } = backup;
         let number = self.current;
-        // Only the headers of the next newer checkpoint can provide the link.
+        // The link is the hash of this checkpoint's last ledger in the next newer checkpoint. That hash must come from
+        // the previous step (`expected_ledger`) or from the backup.
         if self.expected_ledger.is_none() && !self.may_have_successor_in_backup() {
             return Ok(HeadersUpload::Unlinked);
         }
@@ -300,7 +301,7 @@ impl Walk {
         result
     }
 
-    /// Returns `false` if the listing shows that the backup lacks the next newer checkpoint.
+    /// Returns `true` if the backup has the next newer checkpoint, or if the current listing does not cover it.
     fn may_have_successor_in_backup(&self) -> bool {
         let successor = self.current.saturating_add(self.checkpoint_length);
         self.in_backup.contains(&successor) || self.listed_block != Some(block_containing(successor))

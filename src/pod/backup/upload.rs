@@ -10,6 +10,9 @@
 //!
 //! A checkpoint that is damaged on the volume becomes a *hole*: only its headers, transactions and results are
 //! uploaded, which keeps the hash chain intact. Another validator can complete it later.
+//!
+//! A checkpoint's number is that of its last ledger. *Buckets* are stellar-core's files of ledger state, not S3
+//! buckets.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -57,7 +60,8 @@ pub(in crate::pod) async fn run(
     }
 }
 
-/// Runs `work` and reports its error, if any. Returns how long to wait before the next attempt.
+/// Runs `work` and reports its error, if any. Returns the delay before the next attempt, which grows with the bytes
+/// that a failed attempt has read, because stores charge for traffic.
 async fn attempt(
     backup: &Backup,
     progress: &watch::Sender<Progress>,
@@ -186,12 +190,12 @@ impl TipUploader<'_> {
         self.progress
             .send_modify(|progress| progress.is_stale = tip.is_far_behind(volume_end));
 
-        // Repair the current tip first, because new checkpoints share its bucket files. If the repair fails, upload the
-        // new checkpoints anyway. A restore starts from the newest checkpoint, so the result for a new tip replaces the
-        // result for the old tip.
+        // Repair the current tip first, because new checkpoints share its bucket files. A failed repair must not hold
+        // up those checkpoints, so its error is returned only afterwards.
         let mut repair_result = Box::pin(self.make_safe(&tip, volume_end)).await;
         if tip.last.number < volume_end {
             let append_result = Box::pin(self.append_all(&mut tip, volume_end)).await;
+            // A restore starts from the newest checkpoint, so once there is a new tip, only its repair matters.
             if tip.last.number > backup_end {
                 repair_result = Box::pin(self.make_safe(&tip, volume_end)).await;
             }
@@ -232,6 +236,7 @@ impl TipUploader<'_> {
                 Ok(false) => return Ok(()),
                 Ok(true) => {
                     debug!(ledger = number, "checkpoint uploaded to the backup");
+                    // On a very young network, a restore also needs all earlier checkpoints, which `make_safe` checks.
                     let is_restorable_alone = headers.first_needed_checkpoint() == number;
                     if is_restorable_alone {
                         self.report_safe(&headers, volume_end);
@@ -241,7 +246,8 @@ impl TipUploader<'_> {
                     damaged_file = None;
                 }
                 Err(BackupError::Damaged(path)) => {
-                    // Before starting a run of holes, give the other validators time to upload their copy.
+                    // Before the first hole, give the other validators time to upload their copy. If a copy arrives,
+                    // the next round continues from there.
                     if holes.is_empty() && remote.wait_for_checkpoint(number, HOLE_DELAY).await? {
                         return Ok(());
                     }

@@ -41,9 +41,10 @@ impl HangTimer {
         // Without `info`, the process has exited or is booting.
         let info = poll.info().unwrap_or_default();
         let started_on = info["startedOn"].as_str();
+        let is_other_process = started_on != self.voter_started_on.as_deref();
         if matches!(poll.verdict, Verdict::Voting { .. }) {
             self.voter_started_on = started_on.map(str::to_owned);
-        } else if started_on != self.voter_started_on.as_deref() || info["state"] == "Catching up" {
+        } else if is_other_process || info["state"] == "Catching up" {
             self.voter_started_on = None;
         }
 

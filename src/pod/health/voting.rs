@@ -231,6 +231,8 @@ impl Process {
 
         let previous = self.last_ledger;
         if info.ledger != previous.number {
+            // A newer ledger provisionally counts as closed in sync. The checks below undo that, and `is_voting`, if
+            // stellar-core is out of sync.
             let has_advanced = info.ledger > previous.number;
             self.last_ledger = Ledger::new(now, info, has_advanced);
             if previous.in_sync && self.last_ledger.followed_in_real_time(previous) {

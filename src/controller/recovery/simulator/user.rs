@@ -1,7 +1,7 @@
 //! Simulates a user who does what the status says, and the `stellar-operator recover` command that they run.
 //!
-//! Rule R14 promises that the status of a halted network always names a way out. The search checks this by calling
-//! [`World::remedy`] whenever an unhealthy world stops changing, and applying the result.
+//! Rule R14 promises that the status of a halted network always names a way out. To check this, the simulator's search
+//! applies the result of [`World::remedy`] whenever an unhealthy world stops changing.
 //!
 //! Where a remedy appears only in a message, the user recognises it by its command, or by a constant that is shared with
 //! the operator. Rewording a message therefore does not change what the search covers.
@@ -364,12 +364,12 @@ impl World {
         // The network is voting, but a validator's written set may be keeping it out.
         if has_voters {
             let absent = self.member_keys(|instance| instance.active_node().is_none());
-            if self.sets_of_excluded_validators().any(|set| set.intersects(absent)) {
+            let trusts_absent_validator = self.sets_of_excluded_validators().any(|set| set.intersects(absent));
+            if trusts_absent_validator {
                 return Some(Remedy::BringBack);
             }
-            if any_in_phase(nodes, RecoveryPhase::Comparing)
-                && self.sets_of_excluded_validators().any(|set| !set.intersects(voters))
-            {
+            let trusts_no_voter = self.sets_of_excluded_validators().any(|set| !set.intersects(voters));
+            if any_in_phase(nodes, RecoveryPhase::Comparing) && trusts_no_voter {
                 return Some(Remedy::EditSets);
             }
         }
@@ -400,6 +400,7 @@ impl World {
                     (instance.archive.is_some() || instance.has_backup) && self.is_stalled(instance)
                 }) {
                     if remedy == Remedy::MoveArchives {
+                        // An archive or backup at a new path is empty.
                         self.instances[index].archive = self.instances[index].archive.map(|_| GENESIS);
                         self.backup.newest = GENESIS;
                         self.restart(index);
@@ -461,7 +462,8 @@ impl World {
             if is_active && instance.namespace == namespace {
                 instance.node.as_mut().unwrap().approved = Some(plan.hash.clone());
             }
-            // The plan has warned that absent validators were not compared, which excuses a fork if they return unwiped.
+            // The plan has warned that absent validators were not compared. Mark their volumes, so that the oracle
+            // does not blame the operator if those volumes later cause a fork.
             if !is_active
                 && !plan.lossless
                 && let Some(pvc) = &mut instance.pvc

@@ -9,7 +9,8 @@
 //! A [`Stop`] is either a restart by the operator or an eviction by a drain. For an eviction, a refusal *closes* the
 //! peer list's PodDisruptionBudget (its *budget*), which then allows no eviction. A user-managed pod is *up* while it
 //! votes or, as a watcher, follows the ledger. A *repair* replaces a broken user-managed pod whose template has been
-//! corrected.
+//! corrected. If the previous pod had no sidecar, a pod's key is *unconfirmed* until the user confirms that the key is
+//! unchanged. The operator does not count on that pod's vote, but the network may need it.
 
 use std::collections::BTreeSet;
 
@@ -34,8 +35,10 @@ use crate::util::text::plain;
 
 /// Refuses a restart that the quorum sets in the specs cannot spare.
 ///
-/// If those sets are not all known, the restart waits while `--max-unavailable` validators are down or not voting.
+/// If those sets are not all known, the restart waits for a member that is not voting, but only while at least
+/// `--max-unavailable` validators are unavailable in total.
 pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
+    // A validator that is not voting has no vote to lose, and is exempt unless it restarts only for changed peers.
     if stop.may_restore_voting() {
         return None;
     }
@@ -48,6 +51,7 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
         Verdict::Allow | Verdict::Unknown => {}
     }
 
+    // The quorum sets gave no reliable answer, so count the unavailable validators instead.
     let active_slots = stop.active_slots();
     let not_voting = members_not_voting(gate.snapshot, gate.options, group, stop.validator, &active_slots);
     let first = not_voting.first()?;
@@ -89,7 +93,8 @@ pub(super) fn user_managed_pods(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Describes a node that must come back before the restart, if there is one.
 fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
-    // A repair normally does not wait, but this pod may be casting a vote that the network needs.
+    // A repair normally does not wait, unless the pod votes with an unconfirmed key. Other pods with unconfirmed keys
+    // are skipped, because such pods would otherwise wait for each other.
     if stop.is_repair_of_a_voter() {
         let absent = stop
             .other_user_managed_pods()
@@ -118,8 +123,8 @@ fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
 fn describe_eviction_blocker(list: &ListContext<'_, '_>) -> Option<String> {
     let user_managed = list.user_managed.filter(|pods| pods.covered().next().is_some())?;
     for pod in user_managed.covered() {
-        let looks_healthy = pod.node.budget_label.is_some() && pod.node.ready_since.is_some();
-        if looks_healthy && !pod.availability.is_up() {
+        let budget_counts_as_healthy = pod.node.budget_label.is_some() && pod.node.ready_since.is_some();
+        if budget_counts_as_healthy && !pod.availability.is_up() {
             return Some(pod.describe_absence());
         }
     }
@@ -132,12 +137,12 @@ fn describe_eviction_blocker(list: &ListContext<'_, '_>) -> Option<String> {
 }
 
 fn is_counted_by_budget(list: &ListContext<'_, '_>, validator: &Validator) -> bool {
-    let is_covered = list
+    let is_protected_validator = list
         .gate
         .user_managed
         .get(validator)
         .is_some_and(|pod| pod.is_covered());
-    validator.list == *list.id && (budget::covers(validator) || is_covered)
+    validator.list == *list.id && (budget::covers(validator) || is_protected_validator)
 }
 
 /// Refuses a stop that would cost a quorum observer its quorum.
@@ -150,7 +155,7 @@ pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if !is_enforced {
         return None;
     }
-    // An observer objects only while some validator is absent.
+    // Observers object only while some validator is absent. An observer that has not been polled may yet report that.
     if stop.is_eviction() && observers.know_of_no_absence() && observers.unpolled.is_none() {
         return None;
     }
@@ -172,7 +177,8 @@ pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
         });
     }
 
-    // Until every observer has been polled, restarts wait and the budget stays as the previous leader left it.
+    // Until this leader has polled every observer, restarts wait. A closed budget stays closed, and an open budget
+    // stays open.
     if let Some(observer) = observers.unpolled
         && (!stop.is_eviction() || gate.is_budget_closed(stop.list.id))
     {
@@ -257,7 +263,8 @@ fn is_excused(validator: &Validator, change: Change, observers: &Observers<'_>, 
     // still be able to update its peers and quorum sets in that case.
     match change {
         Change::Peers => observers.is_gone(key),
-        // Any edit of `coreConfig` looks like a new written set, and may come with a new version.
+        // The template is from an older release, so the change may include more than the written set, such as a new
+        // version. As for any other template change, a key that is merely gone is not excused.
         Change::QuorumSetOrMore if !has_generated_set => is_dropped || is_retired,
         Change::GeneratedQuorumSet | Change::WrittenQuorumSet | Change::QuorumSetOrMore => {
             observers.is_gone(key) || is_dropped || is_retired
@@ -350,9 +357,9 @@ impl<'a> Stop<'_, 'a> {
             return true;
         }
 
-        // The pod is down, so its restart costs no vote. But if its update was already pending when it went down, that
-        // update may have broken other validators and cost this pod its quorum. Another pod must then first show that
-        // the update works.
+        // The pod is down, so its restart costs no vote, but could still spread a bad update. For example, the update
+        // breaks A and B, and C loses its quorum before its own turn. C then keeps waiting for the other pods, unless
+        // one of them shows that the update works.
         let went_down_with_update_pending = self.validator.is_outdated() && pod.has_same_revisions_as_when_up();
         went_down_with_update_pending
             && !self
@@ -390,7 +397,8 @@ impl<'a> Stop<'_, 'a> {
     fn depends_on(&self, other: &UserManagedPod<'_>) -> bool {
         let member = self.list.group.and_then(|group| group.member(other.validator));
         if self.user_managed.is_none() {
-            // The `quorum_sets` check already covers group members.
+            // A StellarNode is being stopped. `quorum_sets` covers the group members, which leaves the protected pods
+            // outside the group.
             return member.is_none() && other.node.is_protected();
         }
 

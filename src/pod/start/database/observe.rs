@@ -59,6 +59,7 @@ pub(super) fn facts(host: &Host, args: &Prepare, database: &Database) -> Facts {
 
     Facts {
         ready_marker,
+        // This marker file is written before `new-db` runs, and names the database that was being created.
         begun_marker: host.read_text(NEW_DB_BEGUN).map(|text| database.matches_marker(&text)),
         ledger_files,
         // The caller fills this in if the decision depends on whether stellar-core can open the database.
@@ -124,6 +125,7 @@ fn was_moved_without_log(host: &Host, database: &Path, configured: &Sqlite) -> R
 }
 
 fn postgres_facts(host: &Host, args: &Prepare) -> PostgresFacts {
+    // The result is `None` if the image has no psql, and `Absent` if the database has no tables.
     let table_count = postgres::count_tables(host);
     let has_psql = table_count.is_some();
     let tables = table_count.unwrap_or_else(postgres::unreadable);
@@ -131,9 +133,8 @@ fn postgres_facts(host: &Host, args: &Prepare) -> PostgresFacts {
     // The database's last ledger counts as being on this volume if the volume has all of that ledger's bucket files.
     let buckets = match tables {
         Observation::Present(_) => postgres::last_ledger_buckets(host),
-        // `Absent` would tell the decision that a bucket on the volume is a leftover of an interrupted `new-db`. But
-        // `new-db` creates its tables before its bucket. With no tables, the bucket must come from another database, so
-        // report the ledger as unknown.
+        // Without tables, the ledger is reported as unknown. `Absent` would let a bucket on the volume pass as the
+        // leftover of an interrupted `new-db`, which it cannot be: `new-db` creates the tables first.
         Observation::Absent | Observation::Unknown(_) => postgres::unreadable(),
     };
 
