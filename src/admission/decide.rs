@@ -172,6 +172,7 @@ fn is_unchanged(object: &Json<'_>, old: &Json<'_>) -> bool {
         return false;
     }
 
+    // The rules read any metadata of a StellarNode, and of a StatefulSet that is or was user-managed.
     let rules_read_all_metadata = object["kind"] == labels::KIND || join::applies_to(object, Some(old));
     if rules_read_all_metadata {
         object["metadata"] == old["metadata"]

@@ -12,8 +12,8 @@ use super::join::Sidecar;
 use crate::webhook::wire::response::Response;
 use crate::webhook::wire::review::{self, BadReview, Review};
 
-// These types were released under this path. Other such re-exports are in `aliases`, but this file uses the types, and
-// a private import would hide a re-export from there.
+// These types were released under this path. The re-export cannot move to `aliases` like the others, because this file
+// would then need a private import of the same names, which would shadow the re-export.
 #[doc(hidden)]
 pub use crate::webhook::reviewer::{Answer, Facts, Reviewer};
 

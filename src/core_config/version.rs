@@ -51,6 +51,7 @@ impl Keys {
         match keys::key_support(key, self) {
             keys::KeySupport::Known(_) => Some(true),
             keys::KeySupport::RemovedIn(_) => Some(false),
+            // The table does not list the key for this version, which is conclusive only if the table is complete.
             _ if self.is_fully_known() => Some(false),
             _ => None,
         }
@@ -61,7 +62,7 @@ impl Keys {
     /// For a specific release, the table must have that release, or a later release with the same major version.
     pub(super) fn is_fully_known(self) -> bool {
         match self {
-            // The release is assumed to be in the table. `knows` still cannot answer, because it could be any of them.
+            // Without a version, the release is assumed to be one of those in the table.
             Self::Listed => true,
             Self::PerhapsMore => false,
             Self::Of { release, .. } => keys::releases()
@@ -70,7 +71,8 @@ impl Keys {
         }
     }
 
-    /// Returns a warning if the release is newer than the key table, so that its keys cannot be fully checked.
+    /// Returns a warning if the release is newer than the key table, or the table has its keys only from a
+    /// development version.
     pub fn newer_warning(self) -> Option<String> {
         let newest = keys::releases().last()?;
         let provisional_major = keys::provisional_release().map(Release::major);

@@ -44,8 +44,9 @@ pub(super) fn warning(source: &SourceObject<'_>, objects: &[SourceObject<'_>]) -
         return None;
     }
 
-    // Find the intended node: the candidate whose pod lacks the fewest labels. A node in another file is a candidate
-    // only if the selector names it, because the selector may be meant for a node that is not in the input at all.
+    // Find the intended node: the candidate whose pod lacks the fewest labels. A node is a candidate if the selector
+    // names it, or if the object is in the node's file and clearly refers to the operator's pods. Any other selector
+    // may be meant for a node that is not in the input at all.
     let (node, missing) = neighbours
         .into_iter()
         .filter(|node| node.kind() == labels::KIND)
@@ -66,7 +67,9 @@ pub(super) fn warning(source: &SourceObject<'_>, objects: &[SourceObject<'_>]) -
     ))
 }
 
-/// Rules out the selectors of other applications, which may share an instance name with a StellarNode.
+/// Returns `false` if the selector names another application, and the object does not target the peer port either.
+///
+/// That application may share an instance name with a StellarNode.
 fn is_meant_for_stellar_node(source: &SourceObject<'_>, selector: &Selector) -> bool {
     !selector.contains_key(labels::NAME) || has_operator_signature(source, selector)
 }

@@ -162,6 +162,7 @@ fn convert_network(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), Inp
 
 fn convert_seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
     let reference = match file.text("NODE_SEED") {
+        // The imported manifest already says where the seed is.
         None if node.validator_field("seedSecretRef").is_string() || node.validator_field("kmsConfig").is_object() => {
             return Ok(());
         }
@@ -179,8 +180,8 @@ fn convert_seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) 
                 )
             })?;
 
-            // The config may refer to this node as `$name`, but the new pod calls itself `$self`. If another validator
-            // already has the name `self`, the public key is used instead.
+            // With `NODE_SEED="S... alice"`, the config can refer to this node as `$alice`. The new pod calls itself
+            // `self`, so such references become `$self`, or the public key if another validator already has that name.
             if let Some(name) = name.filter(|name| *name != "self") {
                 // A name always ends a quoted string, as in `NAME="self"` or `"G... self"`.
                 let is_self_taken = core_config::write(config).contains("self\"");
@@ -244,6 +245,8 @@ fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode
         return Ok(());
     };
 
+    // stellar-core adds a validator, but not a watcher, to `[[VALIDATORS]]` under its `NODE_HOME_DOMAIN`. The same
+    // config can therefore yield two different quorum sets.
     let public_key = node.public_key.as_deref();
     let watcher_set = imported::watcher_quorum_set(config);
     let (validator_set, problem) = if config.contains_key("VALIDATORS") && !has_home_domain {
@@ -308,12 +311,11 @@ fn describe_thresholds(set: QuorumSet) -> String {
 
 /// Adds a placeholder for the `NODE_HOME_DOMAIN` that a validator needs.
 ///
-/// Returns the quorum set that the node is expected to have, and the first error in that set. If a listed domain is
-/// short of a validator, the node probably belongs there, so the set is first evaluated with that domain. Otherwise the
-/// placeholder gets its own entry in `HOME_DOMAINS`.
+/// Returns the quorum set that the node is expected to have, and the first error in that set.
 fn add_home_domain_placeholder(config: &mut Table, public_key: Option<&str>) -> (Option<QuorumSet>, Option<String>) {
     config.insert("NODE_HOME_DOMAIN".to_owned(), FILL_IN.into());
 
+    // If a listed domain is short of a validator, the user will probably fill in that domain. Try it on a copy.
     let domains = entries(config, "HOME_DOMAINS");
     if let Some(entry) = domains
         .iter()
@@ -330,7 +332,7 @@ fn add_home_domain_placeholder(config: &mut Table, public_key: Option<&str>) -> 
         }
     }
 
-    // stellar-core allows a quality above MEDIUM only for a domain with at least three validators.
+    // Otherwise, the placeholder becomes a domain of its own. A quality above MEDIUM would need three validators.
     add_entry(
         config,
         "HOME_DOMAINS",
@@ -385,7 +387,9 @@ fn convert_database(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), In
     Ok(())
 }
 
-/// Lists the files of an SQLite database (`Database::getMiscDBName` in stellar-core), with the main file last.
+/// Lists the files of an SQLite database, with the main file last.
+///
+/// stellar-core keeps a second database, `stellar-misc.db`, next to `stellar.db` (`Database::getMiscDBName`).
 fn sqlite_files(path: &str) -> Vec<String> {
     let misc = match path.rsplit_once('.') {
         Some((stem, extension)) => format!("{stem}-misc.{extension}"),

@@ -108,6 +108,7 @@ fn effective_set(set: &Table, node: &ImportedNode) -> Table {
     let mut set = set.clone();
     for (key, id_field) in [("VALIDATORS", "PUBLIC_KEY"), ("HOME_DOMAINS", "HOME_DOMAIN")] {
         if let Some(toml::Value::Array(items)) = set.get_mut(key) {
+            // A home domain never equals a public key, so this removes an entry only from `VALIDATORS`.
             items.retain(|entry| string_field(entry, id_field) != node.public_key.as_deref());
             items.sort_by(|left, right| string_field(left, id_field).cmp(&string_field(right, id_field)));
         }

@@ -240,8 +240,9 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
     let mut transfer = Transfer::new(target, located);
 
     for (old, new) in &node.paths {
-        // The note about the main database covers the SQLite files next to it.
-        if new != DATABASE && new.contains(".db") {
+        // The note about the main database also covers files such as `stellar.db-wal` and `stellar-misc.db`.
+        let is_auxiliary_sqlite_file = new != DATABASE && new.contains(".db");
+        if is_auxiliary_sqlite_file {
             continue;
         }
         let reason = match volumes.locate(old) {
@@ -301,7 +302,7 @@ impl Transfer {
         };
 
         // If the buckets, for example, are at the root of the reused volume, everything there moves into `buckets/`.
-        // A file that already has the right name then needs a move of its own, or it would be swept along.
+        // To stay at the root, `stellar.db` then needs a move of its own, even though its name does not change.
         let moves_root = located
             .iter()
             .any(|(location, _)| transfer.reuses(location.pvc) && location.path.is_empty());

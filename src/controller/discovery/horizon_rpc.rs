@@ -47,7 +47,8 @@ pub(super) fn report(observed: &Observed, plan: &mut Plan) {
     }
 }
 
-/// Describes the captive core of an unready pod. Returns `None` if the sidecar knows nothing about it.
+/// Describes the captive core of an unready pod. Returns `None` if neither a catch-up nor a ledger is known,
+/// or if the sidecar has not responded.
 fn describe_captive_core(observed: &Observed, target: &DiagnosticsTarget) -> Option<LedgerCondition> {
     let consumer = observed
         .consumers

@@ -98,6 +98,7 @@ pub(super) fn legacy_volume_report(status: &ContainerStatus) -> Option<(VolumeRe
 ///
 /// The pod is still waiting for a permit, but the ledger on its volume is unknown.
 fn lost_legacy_report(status: &ContainerStatus) -> Option<(VolumeReport, Timestamp)> {
+    // A legacy `await-ledger` reports by failing, so a restart suggests that there was a report.
     let has_restarted = status.restart_count > 0;
     if !has_restarted {
         return None;

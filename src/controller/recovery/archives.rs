@@ -58,6 +58,7 @@ pub(super) fn allow_join(group: &RecoveryGroup<'_>, participant: &Participant<'_
 
     let must_wait = match network_ledger(group) {
         Some(ledger) => ledger < checkpoint,
+        // A voter that has not been polled yet may still report the network's ledger.
         None => group.voting().any(Participant::awaits_first_poll),
     };
     !must_wait && !is_foreign(group, participant)

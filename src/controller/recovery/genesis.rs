@@ -59,13 +59,15 @@ fn has_no_history(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> b
         if has_reported {
             return has_empty_volume(participant);
         }
-        return !(participant.is_running() && participant.has_voted());
+        let runs_with_ledgers = participant.is_running() && participant.has_voted();
+        return !runs_with_ledgers;
     }
 
     let has_closed_ledgers = participant
         .last_live_ledger()
         .is_some_and(|ledger| !ledger.is_genesis());
     let pvc_records_vote = participant.volume.is_some_and(|volume| volume.record.is_some());
+    // `has_ever_voted` consults the StatefulSet and the StellarNode's status.
     if participant.has_ever_voted() || has_closed_ledgers || pvc_records_vote {
         return false;
     }

@@ -2,6 +2,7 @@
 //!
 //! The network resumes from the newest ledger on any volume or in the backup. Validators that have this ledger
 //! *continue* from it. If they are too few for a quorum, others *follow* one of them. The rest catch up afterwards.
+//! A validator is *staying* unless it is suspended or being deleted.
 //!
 //! A plan is *lossless* if it provably closes no ledger number for a second time. Any other plan needs the user's
 //! confirmation (rule R13). The proof uses two ideas:
@@ -89,8 +90,8 @@ impl<'a, 'b> Plan<'a, 'b> {
         let from_backup = newest != newest_on_volumes;
         let source = choose_source(group, newest)?;
 
-        // `active`, `continuing` and `intact` are sets of public keys.
         let sets = group.quorum_sets();
+        // `active`, `continuing` and `intact` contain public keys.
         let active = group.keys_where(Participant::is_active);
         let continuing = group.keys_where(|participant| {
             participant.is_active()
@@ -98,8 +99,9 @@ impl<'a, 'b> Plan<'a, 'b> {
         });
         let intact = current_and_earlier_keys(group, counts_as_intact);
 
-        // Try to prove that the plan is lossless.
-        // Step 1: every closed ledger is on an intact volume, either applied or as a saved vote.
+        // The proof that the plan is lossless has four steps.
+        // Step 1: every closed ledger is on an intact volume, either applied or as a saved vote. This cannot be
+        // assumed if all volumes are empty, or if the backup is ahead of them.
         let history_is_complete = !newest.is_genesis()
             && !from_backup
             && sets.iter().all(|set| every_slice_has(set, |key| intact.contains(key)))
@@ -114,10 +116,12 @@ impl<'a, 'b> Plan<'a, 'b> {
             uses_saved_votes && !sets.iter().any(|set| can_bypass_saved_votes(set, &starting, &intact));
         let last_kept_number = newest.number.saturating_add(keeps_next_ledger.into());
 
-        // Step 3: no node has reported a ledger after `last_kept_number`. If step 2 failed, the plan is still lossless
-        // when every volume is present and intact, because no validator can then have closed the ledger after `newest`.
+        // Step 3: no node has reported a ledger after `last_kept_number`.
         let lost_up_to = highest_live_ledger(group)
             .filter(|number| *number > last_kept_number && Clause::NothingHigherReported.applies());
+
+        // Step 4: if step 2 failed, every volume must be present and intact. That shows that no validator has closed
+        // the ledger after `newest`.
         let not_compared = not_compared(group, volumes, history_is_complete);
         let all_intact = group.active().all(counts_as_intact) || !Clause::NextLedgerKept.applies();
         let next_ledger_is_safe = keeps_next_ledger || (not_compared.is_empty() && all_intact);
@@ -132,6 +136,8 @@ impl<'a, 'b> Plan<'a, 'b> {
             None => missing_validators(group, &sets, &active),
         };
 
+        // The operator changes whom validators trust without asking only if the quorum set is generated and automatic
+        // restarts are allowed.
         let changes_trust = !followers.is_empty() || replaces_quorum_set;
         let needs_confirmation = !is_lossless
             || group.is_comparison_requested()
@@ -284,9 +290,8 @@ fn can_bypass_saved_votes(set: &QuorumSet, starting: &BTreeSet<&str>, intact: &B
         .filter(|inner| can_bypass_saved_votes(inner, starting, intact))
         .count();
 
-    // The old and the new slice each need `threshold` entries, and may overlap only in forgetful ones. Two such slices
-    // exist if the set has enough entries for both, counting the shared entries twice. In the example, two slices need
-    // 2 * 3 entries, and the set offers 4, plus B and C a second time.
+    // The deciding slice and the bypassing slice each need `threshold` entries, and can share only forgetful entries.
+    // In the example, they need 2 * 3 entries. The set offers 4, plus B and C a second time, which is enough.
     let max_overlap = (forgetful_validators + forgetful_inner_sets).min(set.threshold);
     is_satisfied(set, |key| starting.contains(key)) && 2 * set.threshold <= set.entry_count() + max_overlap
 }

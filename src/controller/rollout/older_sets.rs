@@ -41,8 +41,9 @@ pub(super) fn halt_warning(voting: &[&Validator], volumes: &[Volume]) -> Option<
     while !remaining.is_empty() {
         let voters: Vec<&Validator> = remaining.iter().map(|(validator, _)| *validator).collect();
         let without_quorum = remaining.iter().position(|(_, set)| !is_quorum(&voters, set, |_| true));
-        // If there is no such validator, the network keeps running and needs no warning.
-        let stopped = remaining.remove(without_quorum?);
+        // If all remaining validators have a quorum, the network keeps running and needs no warning.
+        let index = without_quorum?;
+        let stopped = remaining.remove(index);
         first_stopped.get_or_insert(stopped);
     }
 

@@ -2,6 +2,9 @@
 //!
 //! Each cycle calls the real [`make_plan`] and applies the planned writes to the simulated API server. Tests can give
 //! the operator stale caches or a wrong clock, make writes fail, and replace the leader.
+//!
+//! A *process* is a simulated stellar-core with its sidecar. `NEIGHBOUR` is the namespace of another tenant, whose
+//! problems the simulated user neither sees nor repairs.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -74,8 +77,10 @@ impl Notice {
 /// The inputs that start a new cycle when they change.
 #[derive(Clone, PartialEq)]
 struct Triggers {
-    /// The number of writes to the kinds that peer discovery watches. Budgets are left out, because those of a group that
-    /// spans namespaces never come to rest. Only the operator writes them, and a cycle follows each of its writes.
+    /// The number of writes to the kinds that peer discovery watches, except PodDisruptionBudgets.
+    ///
+    /// The budgets of a group that spans namespaces keep changing, so the simulation would never come to rest. No cycle
+    /// is lost: only the operator writes budgets, and a cycle follows each of its writes anyway.
     api_writes: u64,
     /// Each pod's state, and the keys of the validators whose votes it does not receive.
     sidecar_responses: Vec<(State, Option<Keys>)>,
@@ -187,6 +192,7 @@ impl Operator {
         let mut waiting = self.plan.slots.values().flat_map(|slots| slots.waiting.keys());
         let has_timed_wait = waiting.any(|node| match self.plan.rollout.holds.get(node) {
             Some(hold) => hold.check == WINDOW_CHECK || matches!(hold.wait, Wait::Until(..)),
+            // The gate has no hold on this restart, so any timer of the slot planner may end the wait.
             None => self.plan.slots.values().any(|slots| slots.wake.is_some()),
         });
         // The cycle that ends a long wait grants a slot, which is not in `self.slots` yet.
@@ -221,7 +227,7 @@ impl World {
         operator.missed.clear();
     }
 
-    /// Runs a cycle if there is a leader, and either an input has changed or the scheduled time has come.
+    /// Runs a cycle if there is a leader, and a trigger or a slot holder's ledger has changed, or `wake` has come.
     pub(super) fn cycle_if_due(&mut self) {
         if self.now < self.operator.away_until {
             return;
@@ -273,7 +279,8 @@ impl World {
             }
         }
 
-        // Without this hash, a generated quorum set cannot shrink ahead of a spec change.
+        // A test can also stop a generated quorum set from shrinking ahead of a spec change. That needs `from`, the
+        // spec hash of the current template.
         if is_disabled("shrink first") {
             for validator in &observed.snapshot.validators {
                 if let Some(update) = &mut observed.roster.get_mut(&validator.id).pending_update {
@@ -323,6 +330,7 @@ impl World {
             .clone()
             .map(|process| (process.uid.clone(), self.missed_by(process)))
             .collect();
+        // A new leader has no responses yet. Otherwise, the reports are rebuilt only if the missing votes have changed.
         if self.operator.is_new || missed == self.operator.missed {
             return;
         }
@@ -594,8 +602,8 @@ impl World {
         let Some(stored) = self.api.sets.get(&set) else { return };
         let seen_version = &holder.workload.as_ref().unwrap().resource_version;
         let is_conflict = !slot.deletes_pod() && stored["metadata"]["resourceVersion"] != *seen_version;
-        let is_refused = self.hosts.get(&pod).is_some_and(|host| host.refused);
-        if is_conflict || is_refused || !self.is_step_confirmed(step, slot, caches) {
+        let is_refused_by_admission = self.hosts.get(&pod).is_some_and(|host| host.refused);
+        if is_conflict || is_refused_by_admission || !self.is_step_confirmed(step, slot, caches) {
             return;
         }
 
@@ -604,6 +612,7 @@ impl World {
         }
 
         if observed.roster.get(&slot.node).loads_only_quorum_set(slot.cause) {
+            // A new generated quorum set and a spec change are both pending. This restart loads only the quorum set.
             let config = NodeId::new(&set.namespace, labels::config_map_name(&set.name));
             let config_map = self.api.configs.all[&config].parse();
             let patches = Patches::new(&observed.snapshot, plan, slot, &config_map, stored.parse()).unwrap();
@@ -634,7 +643,8 @@ impl World {
             ..caches.clone()
         });
 
-        // The recorded status must still be accurate for the holder, and for each pod that the plan counts as up.
+        // Plans use the status that is recorded on a user-managed StatefulSet. The sidecar must still confirm that
+        // status for the holder, and for each pod that counts as up.
         for (validator, _, node) in observed.user_managed_nodes() {
             let pod = validator.pod.as_ref();
             let Some(status) = node.recorded_status_for(pod) else {

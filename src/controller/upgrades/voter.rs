@@ -1,4 +1,10 @@
 //! Derives one validator's upgrade vote from its spec, and its `Upgraded` condition from what its sidecar reports.
+//!
+//! The operator writes the vote's `Parameters` to a pod annotation. The sidecar arms stellar-core with them, and
+//! reports its progress together with a digest of the parameters that it has read.
+//!
+//! On a private network, a new protocol is withheld from the parameters until every node can run it. Meanwhile, the
+//! message `protocol_wait` names the nodes that cause the delay.
 
 use jiff::Timestamp;
 
@@ -20,6 +26,7 @@ pub(super) struct Voter<'a> {
     pub(super) now: Timestamp,
     pub(super) validator: &'a Validator,
     pub(super) state: &'a UpgradeState,
+    /// The protocols that the network's nodes can run.
     pub(super) support: &'a ProtocolSupport,
     /// The sidecar's response to the last poll.
     pub(super) report: Option<&'a Report>,
@@ -56,6 +63,7 @@ impl Voter<'_> {
         UpgradeStatus { ledger, condition }
     }
 
+    /// Converts the spec's upgrades into a vote, which is empty if they are invalid.
     fn parameters(&self, upgrades: &Upgrades) -> Parameters {
         if self.validation_error(upgrades).is_some() {
             return Parameters::default();
@@ -122,6 +130,7 @@ impl Voter<'_> {
         ))
     }
 
+    /// Returns `true` if a private network still has its initial protocol, and no vote to raise it is in sight.
     fn is_stuck_at_protocol_zero(&self, ledger: &LedgerStatus) -> bool {
         self.validator.network.is_private()
             && ledger.protocol_version == 0
@@ -154,11 +163,13 @@ impl Voter<'_> {
             .protocol_version
             .and_then(|desired| self.support.describe_wait(desired, ledger_protocol));
 
-        // If the operator cannot reach the sidecar, it learns of a vote only from the pod's annotation, which a restart
-        // erases. A lone validator's vote then seems to wait again, although it may have passed. Keep `NotReported`.
+        // Do not go back from `NotReported` to `Waiting` while the ledger's protocol is unknown. For example, a lone
+        // validator votes for a protocol while its sidecar is unreachable. A restart then erases the pod's annotation,
+        // the operator's only record of that vote. The protocol is withheld again, although the vote may have passed.
         let may_have_passed =
             self.support.is_ledger_protocol_unknown() && self.stored_condition(UpgradedReason::NotReported).is_some();
-        if parameters.protocol_version.is_none()
+        let omits_protocol = parameters.protocol_version.is_none();
+        if omits_protocol
             && !may_have_passed
             && let Some(message) = protocol_wait
         {
@@ -199,6 +210,7 @@ impl Voter<'_> {
             (Some(Protocol::Number(desired)), Some(current)) => desired <= current,
             _ => false,
         };
+        // Only the ledger's protocol is known here, so a vote that includes other values cannot be shown to be applied.
         let other_parameters = Parameters {
             protocol_version: None,
             ..self.parameters(upgrades)

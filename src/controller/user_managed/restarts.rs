@@ -62,9 +62,9 @@ pub(super) fn requested_restart(
     node: &UserManagedNode,
 ) -> Option<Need> {
     let request = node.stateful_set.requested_restart.as_ref()?;
-    // A StatefulSet has joined once the webhook has injected the sidecar, unless a StellarNode represents it instead.
-    let has_joined = node.stateful_set.injected.is_some() && node.stateful_set.claimed_by.is_none();
-    if !has_joined || node.restarts_by_pod_deletion() || !validator.is_wanted() {
+    let has_injected_sidecar = node.stateful_set.injected.is_some();
+    let belongs_to_stellar_node = node.stateful_set.claimed_by.is_some();
+    if !has_injected_sidecar || belongs_to_stellar_node || node.restarts_by_pod_deletion() || !validator.is_wanted() {
         return None;
     }
 
@@ -199,6 +199,7 @@ fn wait_for_min_ready_seconds(
     list: &UserManagedList<'_>,
     pod: &UserManagedPod<'_>,
 ) -> Option<Wait> {
+    // Waiting protects nothing if this pod is already down, or is broken and has a corrected template.
     if pod.availability == Availability::Down || pod.needs_repair() {
         return None;
     }
@@ -243,8 +244,8 @@ fn undelivered_list_need(
         return None;
     }
 
-    // On a public network, an automatic restart could cost the node's organisation its vote, because the operator does
-    // not know which validators belong to that organisation.
+    // An automatic restart must not lose the node's ledger. It is also limited to private networks: on a public
+    // network, the operator cannot tell whether the node's organisation can spare it, as the members are unknown.
     let is_allowed = options.restart != RestartMode::Never
         && node.ledger_retention == LedgerRetention::Kept
         && validator.network.is_private();

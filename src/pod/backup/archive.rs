@@ -177,7 +177,9 @@ impl Archive {
         Box::pin(self.checkpoint_from_headers(headers)).await
     }
 
-    /// Reads the state that belongs to `headers`, falling back to the root state if the headers prove that it matches.
+    /// Reads the state that lists the same buckets as `headers`, falling back to the root state.
+    ///
+    /// If an unknown file layout prevents that comparison, only the checkpoint's own state file is accepted.
     pub(super) async fn checkpoint_from_headers(
         &self,
         headers: Parsed<Headers>,

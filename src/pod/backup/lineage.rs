@@ -210,6 +210,8 @@ impl Backup {
                 return Ok(None);
             }
 
+            // The backup may have a hash to compare in two places: in its origin file, for this checkpoint's last
+            // ledger, or in its headers, for the previous checkpoint's last ledger.
             if self.remote.has_origin(on_volume.last_ledger()).await? {
                 return Ok(Some(replacement));
             }
@@ -220,11 +222,11 @@ impl Backup {
                 None => {}
             }
 
-            // Go back one checkpoint. Give up if the backup has a state file neither there nor at `backup_end`, because
-            // too little would have been compared to rule out a fork.
             on_volume = self.volume.checkpoint(previous.number).await?;
-            let has_evidence = end_state_was_compared || self.remote.has_state(previous.number).await?;
-            if on_volume.last_ledger() != previous || !has_evidence {
+            let volume_is_continuous = on_volume.last_ledger() == previous;
+            // Ruling out a fork takes a state file in the backup, either at `backup_end` or at this earlier checkpoint.
+            let has_state_to_compare = end_state_was_compared || self.remote.has_state(previous.number).await?;
+            if !volume_is_continuous || !has_state_to_compare {
                 return Ok(None);
             }
         }

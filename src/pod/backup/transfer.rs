@@ -116,7 +116,7 @@ impl Archive {
         none_if_damaged(self.ensure_file(source, &scp_file(number)).await)?;
 
         let state_mode = match self.state(number).await? {
-            // The checkpoint is already complete, and at most needs a repair.
+            // The state's buckets do not contradict the headers, so the checkpoint is complete. It may need a repair.
             FileStatus::Valid(state) if checkpoint.headers.content.may_match_state(&state.content) => {
                 return self.ensure_files(source, tx_and_result_files).await;
             }
@@ -127,8 +127,8 @@ impl Archive {
             let status = self.check_file(file).await?;
             let can_keep = match &status {
                 FileStatus::Valid(content) if content.is_verified => true,
-                // An unknown layout prevents the check against the headers. The file may be left over from another
-                // history, so it has to equal the source's.
+                // The file could not be checked against the headers, because the data has an unknown format. It may be
+                // left over from another history, so it has to equal the source's file.
                 FileStatus::Valid(content) => {
                     let original = source.check_file(file).await?.valid();
                     original.is_some_and(|original| original.hash == content.hash)

@@ -2,7 +2,8 @@
 //!
 //! A validator with an unverified volume waits in an init container for a permit from the operator. The permit may
 //! require work that needs the stellar-core binary, which that container lacks, so it leaves a list of [`Task`]s in the
-//! [`Handover`] file.
+//! [`Handover`] file. An earlier init container, `new-db`, records there the newest checkpoint of each *external*
+//! archive (a history archive outside the volume).
 //!
 //! A failed restore blocks the start, because stellar-core would fork the history from any other ledger. A failure of
 //! the other tasks can at worst leave the network halted, so it is only logged.
@@ -40,10 +41,9 @@ const MAX_METRICS_BYTES: usize = 1 << 20;
 pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Result<(), StartError> {
     let mut handover = Handover::load(host)?.ok_or(StartError::Missing(HANDOVER))?;
     if handover.has_run {
-        // The container is restarting, perhaps because stellar-core crashed on a damaged volume. The operator learns
-        // the cause from the termination message, but the kubelet's default is a truncated log that lacks the fatal
-        // error. This program cannot write a better message after a crash, because stellar-core replaces its process.
-        // So it opens the volume now, and writes any error as the termination message in advance.
+        // The container is restarting, perhaps because stellar-core crashed on a damaged volume. Check the volume, and
+        // write any error as the termination message for the operator. The kubelet's default message, a truncated log,
+        // lacks that error. This cannot wait for the next crash, because stellar-core replaces this process.
         host.enter(Step::Exec);
         if let Some(error) = stellar_core::volume_error(host) {
             write_termination_message(host, &error);
@@ -103,7 +103,7 @@ fn enter_step(host: &Host, handover: &mut Handover, step: Step) -> Result<(), St
     handover.store(host)
 }
 
-/// Fails if another validator has published to an external archive (one outside the volume) while this pod was waiting.
+/// Fails if another validator has published to an external archive while this pod was waiting.
 ///
 /// The operator based the permit on what the `new-db` container had read, so a later checkpoint invalidates the permit.
 fn recheck_archive(host: &Host, archive: &Archive, handover: &Handover) -> Result<(), StartError> {
@@ -121,6 +121,7 @@ fn recheck_archive(host: &Host, archive: &Archive, handover: &Handover) -> Resul
 
 /// Returns `true` if the archive's newest checkpoint is later than the permit assumes.
 fn has_archive_advanced(host: &Host, archive: &Archive, handover: &Handover) -> Result<bool, StartError> {
+    // Before a restore, the archive must be readable, and must not extend beyond the ledger to restore.
     if let Some(Task::Restore { ledger, .. }) = handover.tasks.front() {
         let Some(state) = archive.state(host, ROOT_STATE).present() else {
             return Err(StartError::RestoreArchiveUnreadable);
@@ -128,6 +129,7 @@ fn has_archive_advanced(host: &Host, archive: &Archive, handover: &Handover) -> 
         return Ok(state.ledger > ledger.number);
     }
 
+    // There is nothing to compare with if `new-db` did not check the archive, or could not read it.
     let Some(reported_checkpoint) = handover.checkpoints.get(&archive.name).copied().flatten() else {
         return Ok(false);
     };

@@ -14,7 +14,9 @@ use crate::util::text::{plain, truncate};
 const ATTRIBUTION: &str = "(refused by the admission webhook of stellar-operator)";
 /// The status code of a denial. The API server uses the same code when its own validation rejects an object.
 pub const UNPROCESSABLE: u16 = 422;
-/// The maximum number of errors, and of warnings, in a response. The API server shows about twenty warnings.
+/// The maximum number of errors, and of warnings, in a response.
+///
+/// The limit is generous: the API server itself passes on only about twenty warnings.
 pub(crate) const MAX_MESSAGES: usize = 50;
 /// The initial buffer size for a response without a patch or warnings.
 const ENVELOPE_CAPACITY: usize = 256;

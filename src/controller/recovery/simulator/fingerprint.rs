@@ -84,6 +84,8 @@ impl Fingerprint<'_> {
     }
 
     /// Hashes the position of a ledger number among `self.numbers`: odd for an exact match, even for a gap.
+    ///
+    /// With the numbers 1 and 50, for example, 1 has rank 1, all of 2 to 49 have rank 2, and 50 has rank 3.
     fn add_number(&mut self, number: u32) {
         let rank = match self.numbers.binary_search(&number) {
             Ok(index) => 2 * index + 1,
@@ -114,7 +116,8 @@ impl Fingerprint<'_> {
     fn add_generated_set(&mut self, set: Option<&QuorumStatus>) {
         let Some(set) = self.add_presence(set) else { return };
         self.add(Keys::parse(&set.validators).0);
-        self.add((Some(set.since.0) >= self.newest_set) as u64);
+        let is_newest = Some(set.since.0) >= self.newest_set;
+        self.add(is_newest as u64);
     }
 
     fn add_environment(&mut self) {

@@ -347,7 +347,8 @@ impl Search {
                 }
             }
 
-            // Stop at a known state, unless this trace has used fewer midway disturbances and so can branch further.
+            // A known state is worth exploring again only for new branches. For that, this trace must be below the
+            // maximum depth, and must have used fewer midway disturbances than the earlier trace.
             let previous_midway = self.explored.get(&trace.fingerprint);
             if previous_midway.is_some_and(|previous| at_max_depth || *previous <= midway) {
                 break None;

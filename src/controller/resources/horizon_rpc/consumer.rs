@@ -111,7 +111,8 @@ fn upstream_hash(upstream: &Upstream) -> String {
 /// Returns the Deployment's existing quorum set if the pod should keep it instead of restarting with `latest`.
 ///
 /// A `Recreate` Deployment stops its pod before it starts the next, so every update is an outage. Its quorum set is
-/// therefore kept while it is compatible with `latest`, unless a changed spec replaces the pod anyway.
+/// therefore kept, unless a changed spec replaces the pod anyway. The set must be able to stand in for `latest`: every
+/// quorum of `latest` satisfies it, and no minority of `latest` does.
 fn quorum_set_to_keep(node: Node<'_>, deployment: &Deployment, latest: &CaptiveQuorumSet) -> Option<CaptiveQuorumSet> {
     let spec = deployment.spec.as_ref()?;
     let template = spec.template.metadata.as_ref()?;

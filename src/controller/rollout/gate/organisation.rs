@@ -2,6 +2,9 @@
 //!
 //! A validator stops only while the others of its home domain are in consensus. Restarts are also spaced out, because
 //! a bad version may fail only some time after it starts. Each check returns `None` if the pod may stop.
+//!
+//! A `Stop` is a proposed restart or eviction of one pod. A refusal with `Remedy::Override` can be lifted with the
+//! `restart-anyway` annotation.
 
 use std::time::Duration;
 
@@ -36,15 +39,17 @@ pub(super) fn others_vote(stop: &Stop<'_, '_>) -> Option<Refusal> {
 /// Slots alone do not ensure this, because a pod that is evicted or deleted gets the new template without a slot.
 pub(super) fn spacing(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let pod = stop.user_managed?;
+    // The repair of a broken pod does not wait. Nor, in most cases, does a pod that is already down.
     if !stop.waits_for_user_managed_pods() {
         return None;
     }
 
-    // Pair each of the other nodes with the time at which it came up.
+    // Pair each of the other user-managed nodes with the time at which it came up.
     let mut up_times: Vec<_> = stop
         .other_user_managed_pods()
         .filter_map(|other| Some((other.availability.up_since()?, other.validator)))
         .collect();
+    // A validator, unlike a watcher, also waits for the group's voting members, which include StellarNodes.
     if pod.node.is_expected_to_vote()
         && let Some(group) = stop.list.group
     {
@@ -102,7 +107,8 @@ impl Stop<'_, '_> {
     /// longer.
     pub(super) fn required_uptime(&self) -> Duration {
         let is_public = self.list.group.is_some_and(|group| !group.network.is_private());
-        if is_public && self.user_managed.is_some_and(|pod| pod.is_covered()) {
+        let is_protected_public_validator = is_public && self.user_managed.is_some_and(|pod| pod.is_covered());
+        if is_protected_public_validator {
             return self.gate.observed.spacing.duration().max(self.gate.options.min_ready);
         }
         self.gate.options.min_ready

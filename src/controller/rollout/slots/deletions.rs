@@ -1,7 +1,8 @@
 //! Handles the slots of user-managed nodes that the operator restarts by deleting their pod.
 //!
 //! The user owns the template of such a node, and its readiness probe may not reflect voting. The slot therefore ends
-//! according to the pod's [`Availability`], which is based on its sidecar's reports.
+//! according to the pod's [`Availability`], which is based on its sidecar's reports. A validator is *up* while it
+//! votes, and a watcher while it follows the ledger. The *holder* is the node that has the slot.
 
 use super::Planner;
 use crate::controller::model::snapshot::{Cause, Slot, Validator};
@@ -14,7 +15,7 @@ impl<'a> Planner<'a, '_> {
         self.gate.user_managed.get(validator)
     }
 
-    /// Returns the user-managed nodes that need a new pod and take their slots from this Lease.
+    /// Returns the user-managed nodes that need a new pod and take their slots from the Lease being planned.
     pub(super) fn user_managed_candidates(&self) -> Vec<&'a Validator> {
         let lists = self.gate.user_managed.lists.values();
         let pods = lists
@@ -32,7 +33,8 @@ impl<'a> Planner<'a, '_> {
         let validator = holder.validator;
         let pod = validator.pod.as_ref();
 
-        // If the new pod is broken, a revert or a correction reuses the slot.
+        // The new pod is not up, or claims to vote although no quorum observer receives its votes. If the user has
+        // reverted or corrected the template, and that restart need not wait, the restart reuses the slot.
         if (!holder.availability.is_up() || self.are_votes_missing(validator))
             && let Some(need) = self.ready_need(validator, Cause::SpecChanged)
         {
@@ -40,13 +42,16 @@ impl<'a> Planner<'a, '_> {
         }
 
         if let Some(since) = holder.availability.up_since() {
-            // `--min-ready` must pass both by the stored timestamp and by this process's timer, if it has one.
+            // The pod must stay up for `--min-ready` by two clocks: the stored timestamp `since`, unless that lies far
+            // in the future, and this process's monotonic timer `voted_for`, if that is running.
             let now = self.snapshot.now;
             let min_ready = self.options.min_ready;
             let voted_for = pod.and_then(|pod| pod.voted_for).unwrap_or(min_ready);
             let remaining = min_ready.saturating_sub(voted_for);
             let has_passed_min_ready =
                 remaining.is_zero() && (is_past(since, min_ready, now) || !is_credible(since, now));
+            // For a holder that voted before its restart, the sidecars must also confirm that its votes arrive and
+            // that it still closes ledgers.
             if has_passed_min_ready && self.is_confirmed_by_sidecars(slot, validator) {
                 return None;
             }
@@ -57,11 +62,13 @@ impl<'a> Planner<'a, '_> {
             // A holder that was not voting before its restart only has to accept peers again.
             let serves_peer_port = pod.is_some_and(|pod| pod.ready);
             let serves_with_same_role = serves_peer_port && holder.node.changed_role(pod).is_none();
-            if (serves_with_same_role && !slot.voting) || self.yields_to_repair(holder) {
+            let voted_before_restart = slot.voting;
+            if (serves_with_same_role && !voted_before_restart) || self.yields_to_repair(holder) {
                 return None;
             }
         }
 
+        // The slot is kept even past its deadline, but is then reported as stalled.
         self.watch_deadline(slot);
         Some(slot.clone())
     }

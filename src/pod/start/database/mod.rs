@@ -57,9 +57,9 @@ fn create(host: &Host, database: &Database, uid: &str, is_confirmed: bool) -> Re
     let result = stellar_core::run(host, &["new-db"]);
 
     if matches!(database, Database::Postgres) {
-        // The owner record lets a later start drop the tables without asking the user. After a failed `new-db`, write
-        // it only if the tables can be nothing but this attempt's leftovers. They may be someone else's if the user had
-        // to confirm this attempt, or if they contain a ledger.
+        // The owner record lets a later start drop the tables without asking the user. A failed `new-db` may have left
+        // someone else's tables in place. That is ruled out only if this attempt needed no confirmation to drop tables,
+        // and the database contains no ledger.
         let owns_tables =
             result.is_ok() || (!is_confirmed && postgres::last_ledger_buckets(host) == Observation::Absent);
         if owns_tables {
