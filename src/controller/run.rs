@@ -126,6 +126,7 @@ async fn reconcile_nodes(
         writer: Writer::new(client.clone(), events.clone()),
         patcher: StatusPatcher::new(client.clone()),
         events,
+        // These are reservations of seeds and databases, not PVCs.
         claims: Claims::default(),
         memos: Memos::new(nodes.clone()),
         statuses: StatusCache::from_cached_nodes(vec![nodes.clone()]),

@@ -202,8 +202,8 @@ pub(crate) fn captive_warnings(text: &str, operator_adds_peers: bool) -> Vec<Str
     let config = document::parse_untrusted("captiveCoreConfig", text).unwrap_or_default();
     let mut warnings = Vec::new();
 
-    // Report the problems of a lone `QUORUM_SET`, which `validator_list_problems` leaves out. If that function finds
-    // errors, skip this step so as not to repeat them as warnings.
+    // The problems of a `QUORUM_SET` without `VALIDATORS` are only warnings. `watcher_problems` also returns the errors
+    // that make a config invalid, so it runs only if there are none.
     if !config.contains_key("VALIDATORS") && validator_list_problems(&config).is_empty() {
         let problems = watcher_problems(&config).into_vec().into_iter();
         warnings.extend(problems.map(|problem| format!("the captive core will not start: {problem}")));

@@ -126,8 +126,8 @@ impl<'a> SecretIndex<'a> {
             return self.network_secrets(node).next().is_some();
         }
 
-        // On a public network, all clusters of an organisation share one ID, and the user may have the Secrets of only
-        // some clusters. So a Secret counts only if this node uses it, or if no node does.
+        // On a public network, an organisation's clusters share one ID, and the input may have the Secrets of only some
+        // clusters. A Secret that only another validator uses is therefore no sign that this node's seed is missing.
         let has_unused_secret = self.unused.iter().any(|secret| has_same_network_id(secret, node));
         let has_secret_used_by_node = self
             .network_secrets(node)
@@ -170,7 +170,7 @@ fn provides_secret(provider: &SourceObject<'_>, name: &str) -> bool {
     }
 }
 
-/// Returns `true` if a `namePrefix` or `nameSuffix` could have turned either name into the other.
+/// Returns `true` for names such as `seed` and `prod-seed`, which differ by kustomize's `namePrefix` or `nameSuffix`.
 fn differ_by_affix(first: &str, second: &str) -> bool {
     let first = format!("-{first}-");
     let second = format!("-{second}-");

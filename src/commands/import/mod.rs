@@ -274,7 +274,9 @@ impl ImportArgs {
     }
 }
 
-/// Runs `check` on the converted nodes. Fails on any error that is not caused by a placeholder.
+/// Runs `check` on the converted nodes, and adds its warnings to their notes.
+///
+/// Fails on any error that is not caused by a placeholder, the `FILL_IN` text for a value that the user must supply.
 fn validate(nodes: &mut [ImportedNode]) -> Result<(), InputError> {
     let files: Vec<_> = nodes
         .iter()
@@ -290,8 +292,7 @@ fn validate(nodes: &mut [ImportedNode]) -> Result<(), InputError> {
             }
         }
 
-        // A warning that quotes the placeholder is about a value that the user has yet to supply. This looks for the
-        // quoted value, and does not depend on the warning's wording.
+        // Drop the warnings that quote the placeholder, because the user will replace that value.
         node.notes
             .extend(report.warnings.into_iter().filter(|warning| !warning.contains(FILL_IN)));
     }

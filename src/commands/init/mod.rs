@@ -194,7 +194,8 @@ impl InitArgs {
             ),
         };
 
-        // With a pinned protocol, a later version change starts no vote, and can therefore be reverted.
+        // Pin the protocol, except for a throwaway network. Otherwise, newer images would start a protocol upgrade,
+        // which cannot be reverted.
         let images = Images::read()?;
         let protocol = match self.protocol_version {
             Some(number) => Some(number.into()),

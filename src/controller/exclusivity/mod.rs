@@ -139,8 +139,8 @@ pub fn taken_into_use(is_to_run: bool, stored: Option<&StatefulSet>) -> Vec<Excl
 /// `stored` is that validator's own StatefulSet.
 ///
 /// - A rival holds a seed while it runs.
-/// - A rival holds a database if only the rival has a StatefulSet. If both have one, the rival holds the database only
-///   once it has joined its group, which shows that it has initialised the database.
+/// - A rival holds a database if the validator has no StatefulSet yet, because the rival then came first.
+/// - A rival also holds a database once it has joined its group, which shows that it has initialised the database.
 pub fn has_it(rival: &StatefulSet, what: Exclusive, stored: Option<&StatefulSet>) -> bool {
     match what {
         Exclusive::Seed => runs(rival),
@@ -236,6 +236,7 @@ impl Contest {
     pub fn in_use(&self, node: &StellarNode, stored: Option<&StatefulSet>) -> Option<InUse> {
         let metadata = stored.map(|stored| &stored.metadata);
 
+        // The second search finds pods and pod templates that still use the resource, whatever the specs now say.
         self.find_conflict(|what| self.rival_with_priority(node, what, stored))
             .or_else(|| self.find_conflict(|what| self.present.holder(node, what, metadata, &self.nodes)))
             .or_else(|| self.find_conflict(|what| self.rival_started_by_this_process(node, what)))

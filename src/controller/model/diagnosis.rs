@@ -76,13 +76,13 @@ pub(crate) fn is_node_failure(condition: &Condition<'_>) -> bool {
     is_blocked || is_proven_failure(condition)
 }
 
-/// Returns the text that refers from `Ready=False` to the cause in the node's stored status, if there is a cause.
+/// Returns a hint for the message of `Ready=False`, such as "see the condition StorageHealthy (the volume is full)".
 ///
-/// Each change of this text costs a reconcile. It therefore omits the cause's message, and the waits that are part of a
-/// validator's normal start.
+/// Each change of the hint costs a reconcile, so the hint does not quote the cause's message.
 pub(crate) fn not_ready_hint(node: &StellarNode) -> Option<String> {
     let conditions = Condition::stored(node).map(|(condition, _)| condition);
     let cause = diagnose(conditions.filter(explains_unready_pod))?;
+    // Waits are part of a validator's normal start, and are not worth a reconcile.
     if cause.severity == Severity::Waiting && node.spec.node_type == NodeType::Validator {
         return None;
     }

@@ -3,11 +3,7 @@
 //! These types are plain data, reduced to the fields that decisions need. `observe` fills them from the reflector
 //! caches, and tests build them directly.
 //!
-//! Three terms recur:
-//!
-//! - A `spec_hash` identifies a pod template: the hash of the spec that it was built from, plus any restart request.
-//! - Peer lists in different namespaces are *joined* if they form one group.
-//! - A timestamp is *credible* unless it lies too far in the future, as with a wrong clock.
+//! A `spec_hash` identifies a pod template: the hash of the spec that it was built from, plus any restart request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -398,8 +394,8 @@ pub struct Slot {
     /// The UID of the pod to replace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_uid: Option<String>,
-    /// Whether the holder voted when it got the slot, or began to vote before it went down. The slot then ends only
-    /// when it votes again.
+    /// Whether the holder voted at any time between getting the slot and going down. If so, the slot ends only when the
+    /// holder votes again.
     pub voting: bool,
 }
 

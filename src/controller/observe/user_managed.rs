@@ -170,6 +170,7 @@ fn claiming_node(set: &StatefulSet, cache: &ConversionCache) -> Option<String> {
         return Some(name.clone());
     }
 
+    // Several StatefulSets can name a StellarNode in their instance label. Only its actual workload is claimed.
     let node_name = set.labels().get(labels::INSTANCE)?;
     let instance = cache.instances.get(&NodeId::new(namespace, node_name))?;
     let workload = instance.derived.as_ref()?.sources.workload.as_ref()?;
@@ -248,6 +249,7 @@ fn stateful_set_state(
     };
 
     // The StatefulSet may have been stored while the webhook was down, and then lacks the webhook's changes.
+    // The webhook ensures that the template has an admission record exactly when the join label is set.
     let template_matches_label = has_join_label == set.template_annotation(labels::ADDED).is_some();
     let is_missing_hold = requests_protection && hold.is_none();
     let is_admitted = injected.is_some() && template_matches_label && !is_missing_hold;
@@ -289,6 +291,7 @@ fn stateful_set_state(
 fn pending_restart_request(set: &StatefulSet) -> Option<String> {
     let digest = restart_digest(set.annotations().get(labels::RESTART)?);
 
+    // The operator acts either by copying the digest to the template, or by marking the pods for deletion.
     let is_handled = set.template_annotation(labels::RESTART) == Some(&digest)
         || set.annotations().get(labels::RESTART_SEEN) == Some(&digest);
     if is_handled { None } else { Some(digest) }
@@ -422,6 +425,7 @@ fn to_validator(
     let workload = Workload {
         // The operator may write to the StatefulSet once the webhook has admitted it.
         ours: set_state.injected.is_some(),
+        // Each node appears to have its own StatefulSet, which is scaled to zero if the node's ordinal is scaled away.
         replicas: i32::from(node.ordinal < set_state.replicas),
         member: member_record(set.annotations(), &record_name(labels::MEMBER, node.ordinal), &id),
         given_back: set_workload.given_back.max(slot_returned_at),
@@ -532,6 +536,7 @@ fn to_snapshot_pod(object: &Pod, node: &UserManagedNode) -> snapshot::Pod {
         .unwrap_or_default();
     let base = convert_pod(object, admission.peer_port);
 
+    // A pod without the sidecar predates the admission record, so its stellar-core container may have another name.
     let mut started = container_started_at(object, &admission.container);
     if started.is_none() && node.lacks_sidecar {
         started = base.started;
@@ -551,6 +556,7 @@ fn to_snapshot_pod(object: &Pod, node: &UserManagedNode) -> snapshot::Pod {
 
     let recorded_status = node.recorded_status_for(Some(&pod));
     let availability = node.availability(Some(&pod));
+    // A node is *up* while it votes or, as a watcher, follows the ledger. `ready` only requires an open peer port.
     pod.ready = availability.is_up() || recorded_status.is_some_and(|status| status.state.is_serving());
     pod.voting_since = if node.is_watcher() {
         None
@@ -574,8 +580,8 @@ pub(super) fn node_versions(observed: &Observed) -> Vec<NodeVersion> {
             && let Some(protocol) = node.identity().and_then(|identity| identity.protocol)
             && validator.network.is_private()
         {
-            // The user's probes may pass while stellar-core is out of sync. Until a new pod has been polled,
-            // `protocol` is that of its predecessor.
+            // A Ready pod is not enough. The user's probes may pass while stellar-core is out of sync (`Down`), and
+            // `protocol` may still be the previous pod's (`NotPolled`).
             let availability = node.availability(validator.pod.as_ref());
             let is_ready =
                 node.ready_since.is_some() && !matches!(availability, Availability::Down | Availability::NotPolled);

@@ -126,8 +126,7 @@ impl<'a> Directory<'a> {
     /// Returns the other members of the validator's organisation, sorted by key.
     ///
     /// The running pod reports on the members that its spec named when the pod started (`monitored_keys`). The current
-    /// spec may name more (`desired_members`). Such an added member counts at once if it is remote, but only after the
-    /// validator's restart if it is local.
+    /// spec may name more (`desired_members`).
     pub(super) fn org_members(
         &self,
         validator: &Validator,
@@ -153,6 +152,7 @@ impl<'a> Directory<'a> {
                 location: self.locate(validator, key),
                 reported: poll.report().and_then(|report| report.colleagues.get(key).copied()),
             };
+            // A newly named member counts at once if it is remote, but otherwise only after the validator's restart.
             let is_known_to_pod = monitored_keys.as_ref().is_none_or(|keys| keys.contains(key));
             if is_known_to_pod || member.is_remote() {
                 members.push(member);
@@ -174,7 +174,8 @@ impl<'a> Directory<'a> {
             .max_by_key(|(is_local, node)| (*is_local, node.is_wanted(), node.is_voting()));
 
         let Some((is_local, node)) = best else {
-            if network.is_private() && hosted.contains(&(network, validator.id.namespace.as_str(), key)) {
+            let was_deleted_here = hosted.contains(&(network, validator.id.namespace.as_str(), key));
+            if network.is_private() && was_deleted_here {
                 return Location::Retired;
             }
             return Location::Remote(None);

@@ -89,6 +89,8 @@ pub(crate) fn status_message(validator: &Validator) -> String {
 }
 
 /// Returns `true` if the validator is suspended but has not been stopped, and is in the generated set in its status.
+///
+/// That set can be older than the group's newest set, so a candidate may already be at `Stage::Removed`.
 fn is_candidate(validator: &Validator) -> bool {
     if !validator.suspended || validator.deleting {
         return false;
@@ -118,25 +120,24 @@ fn find_in_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stag
         .filter(|validator| is_in_set(validator, set))
         .collect();
 
-    // Reason 1 to keep them: a quorum is voting now, but would not be without the suspended validators.
+    // A quorum is voting now, but would be lost without the suspended validators.
     let has_voting_quorum = is_quorum(group, set, Validator::is_voting);
     let needed_for_quorum =
         has_voting_quorum && !is_quorum(group, set, |validator| is_staying(validator) && validator.is_voting());
 
-    // Reason 2: a restart has briefly halted a network that can spare no validator, so reason 1 sees no voting quorum.
-    // The halt ends by itself after the restart, but only if the suspended validators are still there.
+    // A restart can briefly halt the network, so that no quorum is voting. If the staying validators are too few for a
+    // quorum, that halt ends only if the suspended validators are still running.
     let is_restarting = set_members
         .iter()
         .any(|member| !runs_with(member, set) || has_slot(snapshot, member));
     let needed_after_restart = is_restarting && !is_quorum(group, set, is_staying);
 
-    // Reason 3: they keep the restarts that shrink the set from halting the network. For example, if four of five
-    // validators stay, the old set needs all four and the new set only three. The fifth votes while each one restarts.
+    // Loading the smaller set takes restarts, which should not halt the network. For example, if four of five
+    // validators stay, the old set needs all four and the new set only three. The fifth votes while the four restart.
     let remaining = set_members.iter().filter(|member| is_staying(member)).count();
     let needed_as_spare = remaining == threshold(set) && QuorumSet::can_spare_one(remaining, set.threshold_percent);
 
-    // Reason 4: some pod does not use the newest set, because it has an earlier set or is a follower. Earlier sets are
-    // not recorded, so that pod may need any validator that is still voting.
+    // A follower, or a pod with an earlier set, may need any voting validator, because earlier sets are not recorded.
     let older_set_in_use = set_members
         .iter()
         .any(|member| member.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set));

@@ -44,7 +44,7 @@ pub(crate) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, predicate
     set.validators.iter().filter(|key| keys.contains(key)).count() >= threshold(set)
 }
 
-/// Returns `true` if the validator uses no generated set other than `set`, either now or when its next pod starts.
+/// Returns `true` if the validator `is_built_with` the set, and its pod does not use another set, as a follower does.
 pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
     let has_generated_set = validator.made_quorum.is_some();
     let runs_with_other_set = has_generated_set
@@ -54,7 +54,7 @@ pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
     is_built_with(validator, set) && !runs_with_other_set
 }
 
-/// Returns `true` if the validator's pod and stored template both have `set`, but the template is otherwise outdated.
+/// Returns `true` if the validator already runs with `set`, and only another change, such as a new version, is pending.
 pub(super) fn awaits_only_spec_change(validator: &Validator, set: &QuorumStatus) -> bool {
     let (Some(workload), Some(pod)) = (&validator.workload, &validator.pod) else {
         return false;

@@ -49,12 +49,14 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, newest
         return false;
     }
 
-    // Otherwise, the consumer keeps its data only if it reports exactly the plan's ledger. Even that report can mislead
-    // if the ledger is genesis or ends a checkpoint. For example, a captive core that restarts during the halt stays at
-    // checkpoint 63, although the consumer's database has already ingested ledger 70.
+    if consumer.current_ledger != Some(newest) {
+        return true;
+    }
+
+    // A matching ledger proves nothing at genesis or at a checkpoint. For example, a captive core that restarts during
+    // the halt stays at checkpoint 63, although the consumer's database has already ingested ledger 70.
     let may_be_checkpoint = newest.number % MIN_CHECKPOINT_LENGTH == MIN_CHECKPOINT_LENGTH - 1;
-    let report_may_mislead = may_be_checkpoint || newest.is_genesis();
-    consumer.current_ledger != Some(newest) || report_may_mislead
+    may_be_checkpoint || newest.is_genesis()
 }
 
 /// Returns `true` if no local validator has reported a ledger that a consumer could have ingested.
@@ -91,6 +93,7 @@ pub(super) fn stop<'a>(
             ledger: plan.newest.into(),
             needs_reset: needs_reset(group, consumer, plan.newest),
         };
+        // Until the hold is stored, the StellarNode controller may still start a pod.
         if consumer.hold() != Some(&hold) || !consumer.pods.is_empty() {
             still_running = Some(consumer);
         }

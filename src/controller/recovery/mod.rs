@@ -123,7 +123,7 @@ pub(crate) struct IssuedPermit {
     pub(crate) peers: Option<PeerList>,
 }
 
-/// A request to replace a pod with one that has the current spec and waits for a start permit.
+/// A request to replace a pod with one that has the current spec, reports its ledger and waits for a start permit.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StopForInspection {
     pub(crate) node: NodeId,
@@ -236,8 +236,8 @@ fn needs_pvcs(validator: &Validator, roster: &Roster) -> bool {
         return participant.details.volume.comparison_request.is_some() && participant.is_comparison_requested();
     }
 
-    // A suspended validator keeps its pod until the generated quorum set can spare it, so it may need a permit too.
-    // `Participant::is_waiting` would leave it out.
+    // Unlike `Participant::is_waiting`, this includes a suspended validator. Its pod stays until the generated quorum
+    // set can spare it, and so may need a permit too.
     let is_waiting = participant.volume_report().is_some() && !participant.is_running();
     let has_changed_seed = !participant.earlier_keys().is_empty();
     participant.is_comparison_requested() || is_waiting || has_changed_seed

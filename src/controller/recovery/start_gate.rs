@@ -59,7 +59,7 @@ pub(super) fn issue_permits<'a>(
             group.starting_peers()
         }
     });
-    // A pod that is far behind the local voters' lowest ledger catches up from an archive before it starts.
+    // The permit names the local voters' lowest ledger. A pod that is far behind first catches up from an archive.
     let network_ledger = group
         .voting()
         .filter(|participant| participant.validator.list == *group.list)
@@ -110,12 +110,14 @@ fn role_for_join<'a>(
 ) -> Option<Role> {
     let set = participant.pod_quorum_set()?;
 
-    // Without a Ready pod, the only voters are validators outside the cluster, which are merely assumed to vote. That
-    // assumption is too weak to skip a requested comparison, or to start a restored copy of a validator that is still
-    // running in another namespace.
+    // Without a Ready pod, the only voters are validators outside the cluster, which are merely assumed to vote.
     if !group.has_ready_pod() {
-        let may_be_restored_copy = !is_new_validator(participant) && group.is_running_elsewhere();
-        if may_be_restored_copy || group.is_comparison_requested() {
+        // This validator may be a restored copy, whose original is still running in another namespace.
+        if !is_new_validator(participant) && group.is_running_elsewhere() {
+            return None;
+        }
+        // Assumed votes are no reason to skip a comparison that the user has requested.
+        if group.is_comparison_requested() {
             return None;
         }
     }
@@ -128,7 +130,7 @@ fn role_for_join<'a>(
         voters.is_ready(key) || (counts_itself && participant.key() == Some(key))
     });
 
-    // If the Ready pods satisfy the set, they do not depend on the other waiting validators, and need no further proof.
+    // Ready pods count as voters if they satisfy the set, because they then need none of the other waiting validators.
     let has_voter_in_every_slice = every_slice_has(set, |key| {
         voters.is_proven(key) || (ready_pods_satisfy_set && voters.is_ready(key))
     });
@@ -136,7 +138,8 @@ fn role_for_join<'a>(
     // The network could split if some validators form a quorum alone, while this validator's set does not need them.
     let independent_quorum = split::independent_quorum(group, participant);
     let is_safe = has_voter_in_every_slice && independent_quorum.is_empty();
-    if is_safe || (voters.has_proven_voter() && !Clause::VoterInEachSlice.applies()) {
+    let is_waived_by_test = voters.has_proven_voter() && !Clause::VoterInEachSlice.applies();
+    if is_safe || is_waived_by_test {
         return Some(Role::Start);
     }
 
@@ -179,6 +182,7 @@ fn follow(source: &Participant<'_>, halted_at: Option<u32>) -> Option<Role> {
         node: source.id().clone(),
         key: source.key()?.to_owned(),
         ledger: halted_at,
+        // A source that halted exactly where its backup ends may have been restored, and then has no votes to replay.
         restored: backup_ledger.is_some_and(|ledger| Some(ledger.number) == halted_at),
         history: source.validator.workload.as_ref().and_then(|workload| workload.history),
     }))

@@ -175,7 +175,8 @@ fn await_ledger(validator: &ValidatorInput<'_>, name: &str, step: &str) -> Value
         backup(validator)
     };
     let may_restore = backup.is_some() && name == labels::AWAIT_CONTAINER;
-    let has_user_supplied_slots =
+    // The pod must not override a `MAX_SLOTS_TO_REMEMBER` that the user has set in `coreConfig`.
+    let keeps_remembered_ledgers =
         name == labels::AWAIT_CONTAINER && remembered_ledgers::is_user_supplied(validator.config);
 
     without_empty(json!({
@@ -200,7 +201,7 @@ fn await_ledger(validator: &ValidatorInput<'_>, name: &str, step: &str) -> Value
             backup.map(backup_url),
             may_restore.then(|| json!({ "name": LISTEN_ENV, "value": health_address() })),
             backup.and_then(backup_region),
-            has_user_supplied_slots.then(|| json!({ "name": remembered_ledgers::USER_SUPPLIED_ENV, "value": "true" })),
+            keeps_remembered_ledgers.then(|| json!({ "name": remembered_ledgers::USER_SUPPLIED_ENV, "value": "true" })),
         ],
         "envFrom": [backup.and_then(backup_credentials)],
         "volumeMounts": [
@@ -242,6 +243,7 @@ fn health(validator: &ValidatorInput<'_>) -> Value {
             read_only(labels::UPGRADES_VOLUME, pod_paths::UPGRADES_DIR),
             // The data volume is mounted to measure its free space.
             read_only(DATA_VOLUME, DATA_DIR),
+            // This directory also holds the handover file, from which the sidecar reads the progress of a start.
             validator.network().is_private().then(|| program_mount(Access::Read)),
         ],
         "ports": [{ "name": "health", "containerPort": labels::HEALTH_PORT, "protocol": "TCP" }],

@@ -149,7 +149,7 @@ impl<'a> Context<'a> {
         context
     }
 
-    /// Returns the disconnected members in the order in which they should restart.
+    /// Returns the disconnected members that the operator can reconnect with a restart, in restart order.
     fn disconnected_members(&self) -> Vec<&'a Validator> {
         let mut disconnected = Vec::new();
         let disconnected_indices = &self.group.links.needy;
@@ -160,6 +160,7 @@ impl<'a> Context<'a> {
             };
             let has_reported_view = workload.reports && pod.report.is_some();
             let mounts_wrong_list = pod.mounts_another(&validator.list);
+            // Without a report, the pod's peers are uncertain. With the wrong list, a restart would not help.
             if has_reported_view && !mounts_wrong_list {
                 disconnected.push(validator);
             }
@@ -245,9 +246,9 @@ impl<'a> Context<'a> {
         })
     }
 
-    /// Delays a restart for changed peers while any member's peer port is closed, for up to `--quiet` after the
-    /// last activity. Also delays it while kubelets may still be mounting an old peer list.
+    /// Delays a restart for changed peers until the new pod is likely to load the final peer list.
     fn wait_for_settled_peer_list(&self) -> Option<Wait> {
+        // A member with a closed peer port may be about to change the list. Wait for that, but only for `--quiet`.
         if !self.all_peer_ports_open
             && let Some(wait) = self.timed_wait(
                 self.last_list_activity,
@@ -354,12 +355,8 @@ impl<'a> Context<'a> {
     ///
     /// A validator that is not voting does not wait, because the change may be what fixes it.
     fn wait_for_related_spec_edits(&self, validator: &Validator) -> Option<Wait> {
-        let is_voting = validator
-            .pod
-            .as_ref()
-            .is_some_and(|pod| pod.voting_since.is_some() && !pod.deleting);
         let is_in_group = self.group.network == validator.network;
-        if !is_voting || !is_in_group || !self.restarts_for_changed_peers() {
+        if !validator.is_voting() || !is_in_group || !self.restarts_for_changed_peers() {
             return None;
         }
 

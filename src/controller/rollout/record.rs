@@ -8,6 +8,12 @@
 //!   approves continuing without it, or when the whole group is deleted.
 //! - **Deleted validators** are still named in a quorum set. Without the record, their keys would be mistaken for
 //!   validators outside the cluster.
+//!
+//! The record also keeps the *software hash* of each validator that restarts for a generated quorum set. That hash
+//! covers the sidecars' image, any restart request, and the spec apart from its peers and quorum set.
+//!
+//! A slot is *renewed* if its holder gets several in a row. `slot.since` is then the start of the latest slot, and
+//! `slot.began()` the start of the first. The field `slot.began` is set only after a renewal.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -167,15 +173,17 @@ pub(super) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
         return since.map_or(Outcome::NotVoting, |since| outcome_for_voter(gate, since));
     }
 
-    // The operator no longer sees the validator, but its key may be voting somewhere else. A validator that was voting
-    // when it left (see `has_left`) counts as voting unless the observers disagree. Any other needs their confirmation.
+    // The operator no longer sees the validator, but its key may be voting somewhere else.
     let key = changed.key.as_deref();
     if changed.has_left {
+        // The validator was voting when it left, so assume that it still votes unless the observers disagree.
         return match gate.vote_status(&changed.group, key) {
             VoteStatus::Missing => Outcome::NotVoting,
             VoteStatus::ReceivedSince(_) | VoteStatus::Unknown => Outcome::Voting,
         };
     }
+
+    // Otherwise, the observers must confirm its votes.
     match voting_elsewhere_since(gate, &changed.group, key) {
         Some(since) => outcome_for_voter(gate, since),
         None => Outcome::Stopped,
@@ -195,6 +203,7 @@ fn outcome_for_voter(gate: &Gate<'_>, voting_since: Timestamp) -> Outcome {
 fn has_uncheckable_key(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> bool {
     let node = gate.details(validator).user_managed.as_ref();
     let was_recreated = changed.uid.as_ref().is_some_and(|uid| *uid != validator.uid);
+    // A pod that still lacks the sidecar reports no key, and is judged by its readiness alone.
     changed.key.is_none() && was_recreated && node.is_some_and(|node| !node.lacks_sidecar)
 }
 
@@ -282,11 +291,13 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
 
     let slots: Vec<&Slot> = slots.iter().collect();
     for entry in &mut changed {
-        entry.has_left = !was_changed_in(entry, &slots) && has_left(gate, entry);
+        let is_restarting = was_changed_in(entry, &slots);
+        entry.has_left = !is_restarting && has_left(gate, entry);
     }
 
     changed.retain(|entry| {
-        was_changed_in(entry, &slots) || may_be_incomplete(gate, &entry.group) || !is_resolved(gate, entry, needs)
+        let is_restarting = was_changed_in(entry, &slots);
+        is_restarting || may_be_incomplete(gate, &entry.group) || !is_resolved(gate, entry, needs)
     });
     enforce_entry_limit(gate, &mut changed);
 
@@ -305,6 +316,7 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
 fn software_before_restart(gate: &Gate<'_>, lease: &str, slot: &Slot) -> Option<String> {
     let holder = gate.holder(slot)?;
     if is_triggered(slot, holder) {
+        // The new template is already written, so only the record still has the old hash.
         return stored_record(gate, lease)?.software.get(&slot.uid).cloned();
     }
 
@@ -339,7 +351,7 @@ fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
     let is_still_managed = nodes_of_entry(gate, entry).any(|validator| match gate.user_managed.get(validator) {
         // A user-managed node that the operator restarts by deleting its pod.
         Some(pod) => !matches!(pod.node.stateful_set.protection, Some(Protection::Ending(_))),
-        // Any other user-managed node, such as a node whose protection has ended.
+        // Any other user-managed node. A node whose protection has ended is still active, so `has_left` must persist.
         None if gate.details(validator).user_managed.is_some() => validator.is_wanted() && !entry.has_left,
         // A StellarNode, which is managed for as long as it should run.
         None => validator.is_wanted(),
@@ -350,7 +362,7 @@ fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
 
 /// Returns `true` if the holder gave the slot back without ever having restarted in it.
 fn ended_unused(gate: &Gate<'_>, slot: &Slot) -> bool {
-    // A slot is identified by its `since`. Its `began` is set only if the holder has had several slots in a row.
+    // `given_back` names only the latest slot. The holder of a renewed slot may have restarted in an earlier slot.
     let returned_slot = gate
         .holder(slot)
         .and_then(|holder| holder.workload.as_ref()?.given_back);
@@ -417,6 +429,7 @@ fn is_resolved(gate: &Gate<'_>, entry: &ChangedValidator, needs: &BTreeMap<NodeI
 
 /// Builds the record's list of deleted validators.
 fn next_deleted(gate: &Gate<'_>, lease: &str) -> Vec<DeletedValidator> {
+    // Groups that may be incomplete keep their stored entries. The entries of all other groups are rebuilt.
     let mut deleted: Vec<DeletedValidator> = stored_record(gate, lease)
         .into_iter()
         .flat_map(|record| &record.deleted)

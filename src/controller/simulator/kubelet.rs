@@ -54,7 +54,7 @@ impl Program {
         serde_json::from_str(metadata["annotations"][PROGRAM].as_str().unwrap()).unwrap()
     }
 
-    /// Returns the key of the pod with this ordinal.
+    /// Returns the key of the pod with this ordinal. A `Watcher` keeps the validator's key only if its number is 0.
     pub(super) fn key(&self, ordinal: u8) -> Key {
         match self.version {
             Version::OtherKey | Version::Watcher(1..) => Keys::replacement_for(self.seed + ordinal),
@@ -198,7 +198,8 @@ impl Process {
             return Some(first);
         };
 
-        // Each round is a back-off followed by a run. The run of the last round does not end.
+        // Each round of the crash loop is a back-off followed by a run. No round begins from `crash.until` on, so the
+        // last run does not end.
         let loop_start = crash.from.max(first);
         let round_length = BACK_OFF + crash.uptime;
         let completed_rounds = (now.min(crash.until - 1) - loop_start) / round_length;
@@ -286,7 +287,7 @@ impl World {
             let host = &self.hosts[name];
             process.started = process.last_start(host, now);
 
-            // A restarted container behaves like that of a new pod, so the age is derived from its last start.
+            // The delays are pod ages. A container restart resets the age to `START_DELAY`, so they apply again.
             let age = process.started.map_or(0, |started| now - started + START_DELAY);
             let works = match process.program.version {
                 Version::Mute | Version::Crashing | Version::Silent | Version::OtherNetwork => false,
@@ -294,6 +295,7 @@ impl World {
                 Version::FailsEarly => age < EARLY_FAILURE_DELAY,
                 Version::FailsLate => age < LATE_FAILURE_DELAY,
                 Version::Good(_) | Version::OtherKey | Version::Watcher(_) => {
+                    // A test can make even a working version hang in all its pods.
                     self.consensus.hung != Some(process.program.version)
                 }
             };
@@ -302,6 +304,7 @@ impl World {
             let is_behind = host.lags_since.is_some_and(|since| now - since >= LAG_DETECTION_DELAY);
             process.is_healthy = process.serves && age >= self.timing.boot && works && !host.broken && !is_behind;
             process.is_healthy &= process.hung_since.is_none();
+            // The kernel accepts connections for a hung process, but only until the listen backlog is full.
             process.serves &= !process.has_full_backlog(now);
             process.is_late = process.program.version == Version::Slow || host.lags_since.is_some();
         }
@@ -337,6 +340,7 @@ impl World {
         process
             .dials
             .extend(list.iter().flat_map(|list| list.addresses()).map(str::to_owned));
+        // stellar-core also dials the addresses that earlier pods saved in its peer database.
         process.dials.extend(self.hosts[name].database.values().cloned());
     }
 

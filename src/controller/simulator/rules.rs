@@ -79,7 +79,7 @@ pub(super) struct Tally {
     overdue: BTreeSet<(String, Timestamp)>,
     /// The voters that received a bad version, by pod.
     trials: BTreeMap<NodeId, Trial>,
-    /// The version that was waiting for each pod when the operator halted the network to restart that pod for its peers.
+    /// The version that each restarting pod must not receive yet: see `record_held_version`.
     held_versions: BTreeMap<NodeId, Version>,
     /// The StellarNodes and StatefulSets with an unused `restart-anyway` annotation.
     overridden: BTreeSet<NodeId>,
@@ -137,7 +137,7 @@ impl World {
         }
     }
 
-    /// Updates the tally for restarted validators that have come back.
+    /// Removes the validators that are back from `down`, and marks the trials that look healthy after the rollout.
     pub(super) fn record_returns(&mut self) {
         let mut down = std::mem::take(&mut self.tally.down);
         down.retain(|pod, old| {
@@ -272,20 +272,29 @@ impl World {
             self.tally.excused.insert(Excuse::Approved);
             return;
         }
-        let excused = if process.is_stellar_node && process.program == *next {
+        let changes_only_peers_or_quorum_set = process.is_stellar_node && process.program == *next;
+        let excused = if changes_only_peers_or_quorum_set {
             self.excused_keys(&process, slot.cause)
         } else {
             Keys::default()
         };
         self.check_spared(pod, &process, excused, 0);
 
+        self.record_held_version(pod, &process, next.version);
+    }
+
+    /// Records the version that the user applied, if this restart omits that version and halts the network.
+    ///
+    /// For example, the quorum set needs three of four validators, and the user has deleted one. The other three may
+    /// restart for their peers, but a new version is *held back*, because a bad version would make the halt permanent.
+    fn record_held_version(&mut self, pod: &NodeId, process: &Process, next: Version) {
         let set = process.quorum_set.as_ref().unwrap();
         let others = set.keys().without(Keys::single(process.key));
         let removed: Keys = others.iter().filter(|key| self.is_removed(*key)).collect();
-        if set.is_met_by(others)
-            && !set.is_met_by(others.without(removed))
+        let is_needed_because_of_removal = set.is_met_by(others) && !set.is_met_by(others.without(removed));
+        if is_needed_because_of_removal
             && let Some(release) = self.find_release(process.key)
-            && release.version != next.version
+            && release.version != next
         {
             self.tally.held_versions.insert(pod.clone(), release.version);
         }
@@ -293,6 +302,7 @@ impl World {
 
     /// R17: a version that was held back does not reach a pod just because the operator itself has taken the pod down.
     fn check_held_version(&self, pod: &NodeId, slot: &Slot, next: Version) {
+        // The hold ends when the user overrides it, or brings all removed validators back.
         let is_held = self.tally.held_versions.get(pod) == Some(&next)
             && !self.tally.overridden.contains(&slot.node)
             && !self.releases.iter().all(Values::is_active);
@@ -302,7 +312,8 @@ impl World {
     /// Checks an eviction that a budget has allowed. A budget reflects a change only one cycle later.
     pub(super) fn check_eviction(&mut self, pod: &NodeId) {
         let process = self.processes[pod].clone();
-        if self.now <= self.operator.away_until + 2 * self.timing.step {
+        let was_leaderless_recently = self.now <= self.operator.away_until + 2 * self.timing.step;
+        if was_leaderless_recently {
             self.tally.excused.insert(Excuse::NoLeader);
         } else if process.votes() {
             self.check_spared(pod, &process, Keys::default(), self.timing.step);
@@ -382,13 +393,14 @@ impl World {
             .filter(|set| !set.is_met_by(voters_before.without(stopping)));
         let replaced: Keys = in_sync.iter().filter_map(|other| other.earlier_key).collect();
 
-        // Waiting cannot help if the set needs this pod even with every other key voting, apart from replaced keys.
         for set in broken_sets {
             let other_keys = set.keys().without(stopping);
             let absent = set.keys().without(voters_before);
             let excuse = if !set.is_met_by(other_keys.without(replaced)) {
+                // The set would need this pod even if all absent validators returned. A replaced key never returns.
                 Some(Excuse::WaitingCannotHelp)
             } else if !set.is_met_by(other_keys.without(absent.intersection(excused))) {
+                // Only the return of an excused validator would let the set spare this pod.
                 Some(Excuse::OnlyPeers)
             } else {
                 absent.iter().find_map(|key| self.excuse_for_overlooking(key, lag))
@@ -504,6 +516,8 @@ impl World {
             } else if trial.outlived_rollout {
                 Some(Excuse::AfterRollout)
             } else if (looks_healthy && !failed_during_slot) || is_unwatched {
+                // The failed pod still looks healthy, or lacks the labels by which the operator finds pods. A failure
+                // during the slot is not excused by a healthy look, because `--min-ready` should have revealed it.
                 self.excuse_for_overlooking(expected_key, 0)
             } else {
                 None

@@ -85,13 +85,13 @@ pub(super) fn validator_condition(
         return progress_condition(controller_progress);
     }
 
-    // A blocker that `warns` is not expected to clear by itself. It stalls the validator after a grace period, or at
-    // once if it is unknown when the pod stopped voting, for example because there is no pod.
+    // A blocker that `warns` is not expected to clear by itself, so it stalls the validator after a grace period.
     let is_pod_current = pod_matches_spec(validator, findings);
     if let Some(blocked) = find(findings, ConditionType::PodBlocked)
         && blocked.warns
         && is_pod_current
     {
+        // There is no grace period if its start is unknown, for example because there is no pod.
         let not_voting_since = validator.pod.as_ref().and_then(|pod| pod.silent_since);
         if not_voting_since.is_none_or(|since| is_past(since, BLOCKED_POD_TIMEOUT, now)) {
             return Some(stalled(Stalled::PodBlocked, blocked));

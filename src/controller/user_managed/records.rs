@@ -52,15 +52,14 @@ pub(super) fn update(
         edits.insert(record_name(labels::PROVEN, node.ordinal), proven.as_ref().map(to_text));
     }
 
-    // The user requests a restart for a whole StatefulSet. The operator turns that request into a `REPLACE` record for
-    // each current pod, and so waits until it can see all the pods. `RESTART_SEEN` then marks the request as handled,
-    // or the new pods would be restarted too.
+    // A restart request covers the whole StatefulSet, so the pods are marked only once the operator sees all of them.
     if let Some(request) = &node.stateful_set.requested_restart
         && node.restarts_by_pod_deletion()
         && !node.stateful_set.has_unseen_pods
     {
         let pod_uid = pod.map(|pod| pod.uid.clone());
         edits.insert(record_name(labels::REPLACE, node.ordinal), pod_uid);
+        // Mark the request as handled, so that it does not also restart the new pods.
         edits.insert(labels::RESTART_SEEN.to_owned(), Some(request.clone()));
     }
 
@@ -83,21 +82,22 @@ fn next_proven_state(validator: &Validator, node: &UserManagedNode, is_status_cu
     let pod = validator.pod.as_ref();
     let mut proven = node.proven.clone().unwrap_or_default();
 
-    // A changed role, such as a new key, may be a mistake, so it is stored only once the user approves it. The first
-    // role that a node reports needs no approval. The exception is a node that used to run without a sidecar and whose
-    // template has changed since: the operator cannot tell whether that change also changed the role.
+    // A changed role, such as a new key, may be a mistake, so it is stored only once the user approves it.
     if let Some(role) = node.changed_role(pod)
         && validator.approved == Some(role_approval_hash(validator, &role))
     {
         proven.role = Some(role);
     }
-    if proven.role.is_none() && !node.had_unknown_role() {
+
+    // The first reported role needs no approval, unless it may hide a change. For example, one update both adds the
+    // sidecar and edits the config: the old pod never reported its key, so the edit may have replaced that key.
+    let may_hide_change = node.had_unknown_role();
+    if proven.role.is_none() && !may_hide_change {
         proven.role = node.role();
     }
 
-    // While the node is up, record three revisions: its pod's (`revision`), the one before that (`earlier`), and the
-    // StatefulSet's latest (`template`). If the node later fails, comparing a new template with them shows whether the
-    // user has reverted or corrected the change.
+    // Record the revisions while the node is up. After a later failure, they show whether the user has reverted or
+    // corrected the template.
     let is_up = is_status_current && node.availability(pod).is_up();
     let controller_has_seen_spec = workload.observed;
     if is_up
@@ -156,9 +156,10 @@ fn next_status(
 
 /// Returns `true` if stellar-core is isolated, and has not received a peer list that would give it someone to dial.
 fn is_waiting_for_peer_list(validator: &Validator, report: &IdentityReport, peer_list: &PeerList) -> bool {
+    let has_current_list = report.delivered == Some(peer_list.version);
     report.state == State::Behind
         && !report.has_peer
-        && report.delivered != Some(peer_list.version)
+        && !has_current_list
         && peer_list.others(&validator.id).any(|peer| peer.address.is_some())
 }
 

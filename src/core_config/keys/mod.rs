@@ -95,6 +95,7 @@ fn is_upper_snake_case(text: &str) -> bool {
 pub(super) fn problems(key: &str, value: &Value, version: Keys) -> Vec<String> {
     let problem = match key_support(key, version) {
         KeySupport::Known(rows) => return values::problems(rows, value, version),
+        // In the next three cases, stellar-core may well accept the key, so `warning` reports it instead.
         KeySupport::Unknown if !version.is_fully_known() && may_be_new(key) => return Vec::new(),
         KeySupport::TestsOnly | KeySupport::AddedIn(_) if !version.is_fully_known() => return Vec::new(),
         KeySupport::ProvisionallyRemovedIn(_) => return Vec::new(),

@@ -35,7 +35,7 @@ impl Archive {
         } else if let Some(existing) = existing
             && matches!(self.headers(existing).await?, FileStatus::Missing)
         {
-            // An interrupted copy keeps its checkpoint, even if the source has grown since.
+            // Missing headers show an interrupted copy. Keep its checkpoint, even if the source has grown since.
             existing
         } else {
             source.newest_checkpoint().await?.ok_or(BackupError::Empty)?
@@ -53,9 +53,9 @@ impl Archive {
         // A restore does not need the consensus (SCP) messages, so their file may be missing or damaged.
         none_if_damaged(self.ensure_file(source, &scp_file(number)).await)?;
 
-        // A very young network is restored by replaying it from genesis, which needs the earlier checkpoints too. The
-        // copy must be enough to restore an empty volume.
+        // A very young network is restored by replaying it from genesis, which needs the earlier checkpoints too.
         let headers = &checkpoint.headers.content;
+        // Assume an empty volume, which needs the most files.
         let volume_ledger = None;
         Box::pin(self.add_files_to_replay(source, headers, volume_ledger)).await?;
         let previous_checkpoint_error = match Box::pin(self.add_previous_checkpoint(source, headers)).await {
@@ -95,6 +95,7 @@ impl Archive {
     /// Fails if the prefix is in use by anything other than an earlier attempt to copy the same checkpoint.
     async fn reserve(&self, checkpoint: &Checkpoint, is_resuming: bool) -> Result<(), BackupError> {
         let ledger = checkpoint.last_ledger();
+        // An origin file that names this very ledger comes from an earlier attempt.
         let is_reserved = self.has_origin(ledger).await?;
         let is_free = matches!(self.origin().await?, FileStatus::Missing)
             && matches!(self.headers(ledger.number).await?, FileStatus::Missing);

@@ -1,4 +1,4 @@
-//! A stream that fails when a write takes too long, when its lifetime ends, or when the connection limit closes it.
+//! A stream that fails when a write takes too long, when its lifetime ends, or when the server evicts the client.
 //!
 //! hyper limits the time for reading a request, but not for writing a response. Without this wrapper, a client that
 //! reads nothing would hold its connection for ever.
@@ -28,7 +28,8 @@ pub struct Timeouts {
 pub struct TimeoutStream<S> {
     inner: S,
     timeouts: Timeouts,
-    /// Completes when the connection limit closes this connection. It is then cleared, as it cannot be polled again.
+    /// Completes when the server closes this connection to make room for others. A completed receiver must not be
+    /// polled again, so the field is then `None`.
     closed: Option<oneshot::Receiver<()>>,
     /// Runs while a write waits for the client.
     write_timer: Option<Pin<Box<Sleep>>>,

@@ -44,10 +44,12 @@ fn largest_quorum(mut voters: Vec<Voter>) -> Vec<Voter> {
 
 /// Finds two quorums with no validator in common, by trying every way to divide `voters` in two.
 fn disjoint_quorums(voters: &[Voter]) -> Option<[Vec<Voter>; 2]> {
+    // A quorum set needs more than half of its validators, so two quorums of the same set always overlap.
     if voters.iter().all(|voter| voter.set == voters[0].set) {
         return None;
     }
 
+    // Each bit stands for a voter. The upper half of the range would repeat the divisions with their sides swapped.
     let everyone: u64 = (1 << voters.len()) - 1;
     for subset in 1..=everyone / 2 {
         let quorums =
@@ -195,6 +197,7 @@ impl World {
             .iter()
             .filter_map(|instance| instance.node.as_ref()?.recovery.as_ref()?.last_reported.as_ref())
             .any(|ledger| ledger.number > self.oracle.number(quorum[0].tip) + 1);
+        // A disturbance that the operator may be unable to detect marks the volume as `unseen` until it has caught up.
         let invisible_restore = (0..self.instances.len())
             .filter_map(|index| self.data(index)?.unseen)
             .find(|&unseen| unseen == Unseen::TemplateKept || (unseen == Unseen::RolledBack && !rollback_is_visible));
@@ -205,8 +208,10 @@ impl World {
         let volumes: Vec<&Data> = quorum.iter().filter_map(|voter| self.data(voter.index)).collect();
         let has_written_set = self.instances[quorum[0].index].written_set.is_some();
         if has_written_set && volumes.iter().all(|data| data.unseen == Some(Unseen::LeftOut)) {
+            // A recovery plan left all these validators out, and their written sets let them continue alone.
             Fork::Unseen(Unseen::LeftOut)
         } else if volumes.iter().all(|data| data.has_caught_up) && self.written_sets_can_split() {
+            // No volume is behind because it is new or restored, so only the user's quorum sets are to blame.
             Fork::WrittenSets
         } else {
             Fork::Violation
@@ -234,10 +239,10 @@ impl World {
         disjoint_quorums(&voters).is_some()
     }
 
-    /// Moves `voter` to the newest ledger whose holders *block* its quorum set: the set cannot be satisfied without them.
+    /// Moves `voter` to the newest ledger that enough of its peers have.
     ///
-    /// If the peers' saved messages have gaps, only a ledger that has just closed or that the voter has itself decided on
-    /// can be obtained.
+    /// Those peers must *block* the voter's quorum set, which means that the set cannot be satisfied without them. For
+    /// example, any two validators block a set that needs three of four.
     fn catch_up(&mut self, voter: &Voter, voters: &[Voter], just_closed: &[LedgerId]) {
         let oracle = &self.oracle;
         let ahead: Vec<&Voter> = voters
@@ -251,6 +256,8 @@ impl World {
         let mut target = None;
         for tip in ahead.iter().map(|other| other.tip) {
             let holders = ahead.iter().filter(|other| oracle.leads_to(tip, other.tip));
+            // Past ledgers are replayed from the peers' saved messages. Gaps in those messages prevent a replay, unless
+            // the voter has itself decided on the ledger.
             let is_obtainable = just_closed.contains(&tip) || !self.faults.has_gaps || decided == Some(tip);
             if is_obtainable && voter.set.is_blocked_by(holders.map(|other| other.key).collect()) {
                 target = target.max(Some(tip));

@@ -212,6 +212,7 @@ impl<'a> Gate<'a> {
         };
 
         if options.quorum_guard != QuorumGuard::Off {
+            // A peer list of user-managed nodes has no group until one of them is known to be a validator.
             let without_group = gate.user_managed.lists.iter().filter(|(_, list)| list.group.is_none());
             let lists = groups
                 .iter()
@@ -240,8 +241,8 @@ impl<'a> Gate<'a> {
             }
         }
 
-        // While the sidecar is first rolled out, the first updated pod is the only source of reports. It therefore
-        // observes even though the user has not confirmed its key yet.
+        // The first pod to get the sidecar does not count as up until the user confirms its key. If the template
+        // changes meanwhile, that pod is due for replacement (`needs_repair`), yet may be the only source of reports.
         if let Some(user_managed) = self.user_managed.lists.get(list) {
             let unconfirmed = user_managed
                 .pods
@@ -282,7 +283,7 @@ impl<'a> Gate<'a> {
         failed_change::check(&list.stop(validator, Purpose::Restart { need, lease }, &[])).is_some()
     }
 
-    /// Like [`Self::check_restart`], but only checks that the change was not being held back when the validator stopped.
+    /// Runs only the "held change" check, by which a spec change can keep waiting after its validator stops voting.
     pub(super) fn check_held_change(&self, validator: &Validator, need: &Need, lease: &str) -> Option<Hold> {
         self.list(&validator.list)
             .stop(validator, Purpose::Restart { need, lease }, &[])
@@ -418,7 +419,8 @@ impl<'a> Gate<'a> {
             return min_available as usize >= stellar_node_pods + user_managed_pods;
         }
 
-        // Other budgets are recorded by the evictions that they allow. A *strict* budget also protects unready pods.
+        // Any other budget is observed as the number of evictions that it allows. That number is in `strict_budgets` if
+        // the budget also protects unready pods, and otherwise in the snapshot.
         let max_unavailable = self
             .snapshot
             .budgets

@@ -103,6 +103,7 @@ impl Facts {
     ///
     /// This is not proof: `new-db` writes a single bucket, but a young imported ledger may also have only one.
     fn may_be_interrupted_creation(&self) -> Result<bool, StartError> {
+        // `Some(false)` is a marker that was written for another database.
         let creation_has_begun = self.begun_marker.clone().require_known()? == Some(true);
         if !creation_has_begun || self.buckets()?.len() > 1 {
             return Ok(false);
@@ -239,6 +240,7 @@ fn use_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, Start
         return Err(StartError::PostgresEmpty(found));
     }
 
+    // The database belongs to this StellarNode if the volume has all the buckets of the database's ledger.
     let matches_volume = postgres.ledger == Observation::Present(true);
     if matches_volume && postgres.owner_record == Observation::Absent {
         return Ok(Action::RecordOwner);
