@@ -19,6 +19,8 @@ pub(crate) struct RolloutRecord {
     /// Ordered from oldest to newest.
     pub(crate) changed: Vec<ChangedValidator>,
     pub(crate) deleted: Vec<DeletedValidator>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) held: Vec<HeldChange>,
     /// The start times of the slots that this record accounts for. Any other slot was granted by an older release, which
     /// does not update the record.
     pub(crate) slots: Vec<Timestamp>,
@@ -30,7 +32,7 @@ pub(crate) struct RolloutRecord {
 
 impl RolloutRecord {
     pub(crate) fn is_empty(&self) -> bool {
-        self.changed.is_empty() && self.deleted.is_empty()
+        self.changed.is_empty() && self.deleted.is_empty() && self.held.is_empty()
     }
 }
 
@@ -59,6 +61,16 @@ pub(crate) struct ChangedValidator {
 pub(crate) struct DeletedValidator {
     pub(crate) group: ListId,
     pub(crate) key: String,
+}
+
+/// A spec change that was pending while its validator still voted, in a group that has lost another validator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HeldChange {
+    pub(crate) group: ListId,
+    /// The validator's UID.
+    pub(crate) uid: String,
+    /// Identifies the change by [`PendingUpdate::to`], which labels and annotations do not affect.
+    pub(crate) hash: String,
 }
 
 /// The old and new spec hashes of a StellarNode whose pod template is waiting to be rolled out.

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use super::wait::{Need, Wait, pending_until, restartable, wait_if_not_serving};
+use super::wait::{Need, Wait, pending_until, restartable};
 use crate::controller::model::options::Options;
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Cause, Snapshot, Validator};
@@ -78,7 +78,7 @@ fn need_for_set_alone(group: &Group<'_>, validator: &Validator, pending: &[Need]
     Some(Need {
         cause: Cause::PeersChanged,
         hash: spec_need.hash.clone(),
-        wait: spec_need.wait.clone().or_else(|| wait_if_not_serving(validator)),
+        wait: spec_need.wait.clone(),
     })
 }
 

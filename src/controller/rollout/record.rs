@@ -1,6 +1,6 @@
 //! Maintains the [`RolloutRecord`], which is stored in each network's Lease and so outlives the validators in it.
 //!
-//! The record has two lists:
+//! The record has three lists:
 //!
 //! - **Changed validators** have received a new pod template in the current rollout. While the [`outcome`] of any of
 //!   them is in doubt, the gate blocks further template changes in the group (rule R18). A voter is added in the same
@@ -8,6 +8,7 @@
 //!   approves continuing without it, or when the whole group is deleted.
 //! - **Deleted validators** are still named in a quorum set. Without the record, their keys would be mistaken for
 //!   validators outside the cluster.
+//! - **Held changes** were already pending while their validators voted, and so are no fix for a later outage.
 //!
 //! The record also keeps the *software hash* of each validator that restarts for a generated quorum set. That hash
 //! covers the sidecars' image, any restart request, and the spec apart from its peers and quorum set.
@@ -21,11 +22,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::gate::{Change, Gate};
+use super::gate::{Change, Gate, held_change};
 use super::observers::VoteStatus;
 use super::progress::is_triggered;
 use super::wait::{Need, pending_hash, pending_until};
-use crate::controller::model::rollout::{ChangedValidator, DeletedValidator, RolloutRecord};
+use crate::controller::model::rollout::{ChangedValidator, DeletedValidator, HeldChange, RolloutRecord};
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Validator};
 use crate::controller::model::template::spec_hash_part;
 use crate::controller::model::user_managed::Protection;
@@ -304,6 +305,7 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
     RolloutRecord {
         changed,
         deleted: next_deleted(gate, lease),
+        held: next_held(gate, lease),
         slots: slots.iter().map(|slot| slot.began()).collect(),
         software: slots
             .iter()
@@ -425,6 +427,60 @@ fn is_resolved(gate: &Gate<'_>, entry: &ChangedValidator, needs: &BTreeMap<NodeI
         .filter(|other| is_in_group(&other.group))
         .map(|other| approval_hash(&other))
         .any(|hash| members.iter().any(|member| member.approved.as_ref() == Some(&hash)))
+}
+
+/// Returns `true` if the validator's pending spec change was already being held back while the validator voted.
+pub(super) fn was_held_while_voting(gate: &Gate<'_>, validator: &Validator) -> bool {
+    let record = stored_record(gate, validator.network.short_hash());
+    let (Some(record), Some(update)) = (record, &gate.details(validator).pending_update) else {
+        return false;
+    };
+    record
+        .held
+        .iter()
+        .any(|held| held.uid == validator.uid && held.hash == update.to)
+}
+
+/// Builds the record's list of held changes.
+fn next_held(gate: &Gate<'_>, lease: &str) -> Vec<HeldChange> {
+    let mut held: Vec<HeldChange> = stored_record(gate, lease)
+        .into_iter()
+        .flat_map(|record| &record.held)
+        .filter(|entry| may_be_incomplete(gate, &entry.group))
+        .cloned()
+        .collect();
+
+    for group in gate.groups {
+        if group.network.short_hash() != lease || may_be_incomplete(gate, &group.id) {
+            continue;
+        }
+
+        let used_entries = held
+            .iter()
+            .filter(|entry| entry.group.namespace == group.id.namespace)
+            .count();
+        let entries = group
+            .nodes
+            .iter()
+            .filter_map(|validator| held_entry(gate, group, validator));
+        held.extend(entries.take(MAX_ENTRIES.saturating_sub(used_entries)));
+    }
+
+    held
+}
+
+fn held_entry(gate: &Gate<'_>, group: &Group<'_>, validator: &Validator) -> Option<HeldChange> {
+    let update = gate.observed.roster.get(&validator.id).pending_update.as_ref()?;
+    let was_pending_while_voting = validator.is_voting() || was_held_while_voting(gate, validator);
+    if !was_pending_while_voting || !held_change::applies(gate, group, validator) {
+        return None;
+    }
+
+    Some(HeldChange {
+        group: group.id.clone(),
+        uid: validator.uid.clone(),
+        hash: update.to.clone(),
+    })
 }
 
 /// Builds the record's list of deleted validators.

@@ -382,10 +382,19 @@ impl<'a> Planner<'a, '_> {
         let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
 
         let another_needs_slot = validators.any(|other| {
+            if other.uid == holder.uid {
+                return false;
+            }
+            if self.gate.details(other).loads_quorum_set_first()
+                && self.ready_need(other, Cause::PeersChanged).is_some()
+            {
+                return true;
+            }
+
             let Some(need) = self.ready_need(other, Cause::SpecChanged) else {
                 return false;
             };
-            if other.uid == holder.uid || self.gate.check_held_change(other, need, self.network).is_some() {
+            if self.gate.check_held_change(other, need, self.network).is_some() {
                 return false;
             }
 

@@ -86,6 +86,19 @@ fn a_bad_version_that_comes_with_a_removal_reaches_one_validator_and_halts_nothi
 }
 
 #[test]
+fn the_smaller_set_keeps_rolling_out_when_another_failure_halts_the_network() {
+    let mut world = generated(5);
+    world.apply_event(Event::DeleteLastAndUpgrade);
+    assert!(world.run_until(|world| world.restarts() == 1));
+
+    world.host(3).no_machine = true;
+    world.kill_pod(3);
+    world.settle();
+
+    assert_eq!((world.voting(), world.count(Good(3))), (3, 0), "{}", world.describe());
+}
+
+#[test]
 fn a_change_waits_with_working_advice_if_the_smaller_set_could_spare_nobody() {
     let mut world = generated(4);
     world.apply_event(Event::Delete);
@@ -121,6 +134,8 @@ fn a_held_version_can_be_forced_on_a_pod_that_does_not_return_and_a_later_fix_pa
     let mut world = Layout::Generated.world();
     world.apply_event(Event::Cordon);
     world.apply_event(Event::DeleteLastAndUpgrade);
+    world.held_by("held change");
+    world.annotate(0, "example.org/chart-version", &serde_json::json!("2"));
     let message = world.held_by("held change");
     assert_eq!(world.versions(), [Good(0); 3]);
 

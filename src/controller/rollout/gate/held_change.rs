@@ -7,8 +7,9 @@
 use std::collections::BTreeSet;
 
 use super::stop::{Change, Stop};
-use super::{Refusal, Remedy};
-use crate::controller::model::snapshot::{Slot, Validator};
+use super::{Gate, Refusal, Remedy};
+use crate::controller::model::snapshot::{Cause, Validator};
+use crate::controller::peering::groups::Group;
 use crate::controller::rollout::observers::VoteStatus;
 use crate::controller::rollout::record;
 
@@ -18,7 +19,7 @@ pub(super) fn quorum_set_first(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    let outdated = with_earlier_set(stop).find(|validator| validator.is_voting())?;
+    let outdated = with_earlier_set(stop.gate, stop.validator_group()?).find(|validator| validator.is_voting())?;
     let message = format!("waiting for {} to load the group's new quorum set first", outdated.id);
     Some(Refusal::waiting(message, Remedy::Override))
 }
@@ -28,7 +29,7 @@ pub(super) fn quorum_set_first(stop: &Stop<'_, '_>) -> Option<Refusal> {
 /// Such a validator normally gets its new spec at once, because the spec may be a fix. But a change that is older than
 /// the outage was not meant as a fix.
 pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    if !changes_spec(stop) || is_heard(stop) || !is_change_older_than_outage(stop) {
+    if !changes_spec(stop) || is_heard(stop) || !record::was_held_while_voting(stop.gate, stop.validator) {
         return None;
     }
 
@@ -37,14 +38,20 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    let is_set_changing = with_earlier_set(stop).any(|other| other.uid != stop.validator.uid);
-    if !is_set_changing && !is_needed_because_of_removal(stop) {
-        return None;
-    }
-
     let message = "the change was already waiting when this validator stopped voting, and could halt the network if \
                    it fails. It keeps waiting until the network can spare this validator";
     Some(Refusal::waiting(message.to_owned(), Remedy::Override))
+}
+
+/// Returns `true` if the validator's pending change has to stay held should the validator stop voting.
+pub(in crate::controller::rollout) fn applies(gate: &Gate<'_>, group: &Group<'_>, validator: &Validator) -> bool {
+    if gate.classify_change(validator, Cause::SpecChanged) != Change::Template {
+        return false;
+    }
+
+    let is_set_changing =
+        validator.made_quorum.is_some() && with_earlier_set(gate, group).any(|other| other.uid != validator.uid);
+    is_set_changing || is_needed_because_of_removal(gate, validator)
 }
 
 /// Returns `true` if the restart applies an edit of a StellarNode that affects more than its peers and quorum set.
@@ -59,39 +66,22 @@ fn is_heard(stop: &Stop<'_, '_>) -> bool {
 }
 
 /// Returns the group's active validators whose template does not have the current generated set yet.
-fn with_earlier_set<'a>(stop: &Stop<'_, 'a>) -> impl Iterator<Item = &'a Validator> {
-    let nodes = stop.validator_group().into_iter().flat_map(|group| &group.nodes);
-    nodes.copied().filter(|validator| {
-        let update = stop.gate.details(validator).pending_update.as_ref();
+fn with_earlier_set<'a>(gate: &Gate<'_>, group: &Group<'a>) -> impl Iterator<Item = &'a Validator> {
+    group.nodes.iter().copied().filter(|validator| {
+        let update = gate.details(validator).pending_update.as_ref();
         validator.is_wanted() && update.is_some_and(|update| update.changes_generated_set)
     })
 }
 
-fn is_change_older_than_outage(stop: &Stop<'_, '_>) -> bool {
-    let validator = stop.validator;
-    let slot = stop
-        .gate
-        .stored_slots()
-        .find(|slot| slot.uid == validator.uid && slot.voting);
-    let member = stop.list.group.and_then(|group| group.member(validator));
-
-    let restarted_at = slot.map(Slot::began);
-    let lost_pod_at = member.and_then(|member| member.record.lost);
-    let unready_since = validator.pod.as_ref().and_then(|pod| pod.silent_since);
-    let outage_began = [restarted_at, lost_pod_at, unready_since].into_iter().flatten().min();
-
-    match (validator.changed, outage_began) {
-        (Some(changed_at), Some(outage_began)) => changed_at <= outage_began,
-        _ => false,
-    }
-}
-
 /// Returns `true` if the validator's quorum set could spare the validator, had others not been suspended or deleted.
-fn is_needed_because_of_removal(stop: &Stop<'_, '_>) -> bool {
-    let (Some(set), Some(key)) = (&stop.validator.quorum_set, stop.validator.public_key.as_deref()) else {
+fn is_needed_because_of_removal(gate: &Gate<'_>, validator: &Validator) -> bool {
+    let (Some(set), Some(key)) = (&validator.quorum_set, validator.public_key.as_deref()) else {
         return false;
     };
-    let Some(observers) = stop.gate.enforced_observers(stop.list.id) else {
+    let Some(observers) = gate
+        .enforced_observers(&validator.list)
+        .filter(|observers| !observers.down.is_empty())
+    else {
         return false;
     };
 

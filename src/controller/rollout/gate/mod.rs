@@ -10,7 +10,7 @@
 #[cfg(test)]
 pub(crate) mod disabled_checks;
 mod failed_change;
-mod held_change;
+pub(super) mod held_change;
 mod joined_budgets;
 mod ledger;
 mod one_at_a_time;

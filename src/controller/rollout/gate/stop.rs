@@ -189,9 +189,10 @@ impl<'s, 'a> Stop<'s, 'a> {
         self.is_repair() && self.user_managed.is_some_and(|pod| pod.votes_with_unconfirmed_key())
     }
 
-    /// Returns `true` if the validator is not voting, and a new spec, a reconnection or an eviction may fix that.
+    /// Returns `true` if the validator is not voting, and the stop may fix that.
     pub(super) fn may_restore_voting(&self) -> bool {
-        !self.validator.is_voting() && self.cause() != Some(Cause::PeersChanged)
+        let only_reloads_peers = self.cause() == Some(Cause::PeersChanged) && self.change() == Some(Change::Peers);
+        !self.validator.is_voting() && !only_reloads_peers
     }
 
     /// Returns the peer list's group, unless the validator is configured for a different network.
