@@ -11,6 +11,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use stellar_strkey::ed25519::PublicKey;
 
+use crate::core_config::remembered_ledgers;
 use crate::core_config::render::{Database, PeerArchives, Sources, preview_with};
 use crate::core_config::{
     ConfigError, GroupArchives, Keys, base_config, network_mismatch, network_passphrase, pod_paths, publishes,
@@ -143,7 +144,16 @@ impl StoredObjects {
         let file =
             preview_with(&sources, PeerArchives::BySidecar, public_key).map_err(|error| self.config_error(error))?;
 
-        Ok(without_seeds(header_comment(&self.id, config, public_key) + &file))
+        let mut header = header_comment(&self.id, config, public_key);
+        if file.contains(remembered_ledgers::KEY) && !remembered_ledgers::is_user_supplied(config) {
+            header.push_str(&format!(
+                "# {}, which the pod lowers to {} unless an older operator release created its volume\n",
+                remembered_ledgers::KEY,
+                remembered_ledgers::FOR_NEW_VOLUMES
+            ));
+        }
+
+        Ok(without_seeds(header + &file))
     }
 
     fn config_error(&self, source: ConfigError) -> ShowError {

@@ -11,7 +11,7 @@
 use super::document;
 use crate::crd::ValidatorConfig;
 
-pub(super) const KEY: &str = "MAX_SLOTS_TO_REMEMBER";
+pub(crate) const KEY: &str = "MAX_SLOTS_TO_REMEMBER";
 
 /// The value with which older releases have written their volumes.
 pub(crate) const FOR_OLD_VOLUMES: u32 = 120;

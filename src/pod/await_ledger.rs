@@ -222,12 +222,16 @@ impl AwaitLedger {
     /// Lowering the setting for an existing database would hide saved votes. The config therefore has the old, higher
     /// default, and only a volume that is still empty gets a record of the new default.
     fn apply_remembered_ledgers(&self, pod: &mut PodState) -> Result<(), AwaitError> {
+        let record = self.marker.with_file_name(REMEMBERED_LEDGERS);
         let has_default_value = pod.config.remembered_ledgers() == Some(remembered_ledgers::FOR_OLD_VOLUMES);
         if self.has_user_supplied_slots || !has_default_value {
+            // Once stellar-core has run with a higher value, the volume must not return to the recorded value.
+            if pod.config.remembered_ledgers() > Some(remembered_ledgers::FOR_NEW_VOLUMES) {
+                remove(&record)?;
+            }
             return Ok(());
         }
 
-        let record = self.marker.with_file_name(REMEMBERED_LEDGERS);
         if pod.handover.ledger.is_some_and(Ledger::is_genesis) {
             write(&record, &to_text(&remembered_ledgers::FOR_NEW_VOLUMES))?;
         }

@@ -325,6 +325,17 @@ async fn a_volume_keeps_the_number_of_remembered_ledgers_that_it_began_with() {
     }
 }
 
+#[tokio::test]
+async fn a_volume_does_not_return_to_the_lower_default_after_the_user_has_raised_the_value() {
+    let mut pod = Pod::new();
+    assert_eq!(pod.remembered_ledgers(120, 1, Role::Start), 92);
+
+    for is_user_supplied in [true, false] {
+        pod.command.has_user_supplied_slots = is_user_supplied;
+        assert_eq!(pod.remembered_ledgers(120, 600, Role::Start), 120);
+    }
+}
+
 /// Models stellar-core's saved votes. Returns `true` if a source that halted at ledger `newest` restores its votes for
 /// the last `gap` ledgers and for the ledger in progress.
 fn restores_votes(written_with: u32, read_with: u32, newest: u32, gap: u32) -> bool {

@@ -38,6 +38,9 @@ async fn config_prints_the_pods_file_without_the_seed() {
         // The other pod may have a new address since this pod read the list.
         file.remove(labels::KNOWN_PEERS);
         let peers = printed.remove(labels::KNOWN_PEERS).expect("a peer");
+        // A new volume lowers this default, as the output's header says.
+        assert_eq!(printed.remove("MAX_SLOTS_TO_REMEMBER"), Some(120.into()));
+        assert_eq!(file.remove("MAX_SLOTS_TO_REMEMBER"), Some(92.into()));
         assert_eq!(printed, file, "{name}");
         let own = format!("{}:11625", env.pod_ip(name).expect("an address"));
         let others: Vec<String> = env.peers().into_iter().filter(|peer| *peer != own).collect();
