@@ -89,6 +89,12 @@ fn describe_wipe(observed: &Observed, validator: &Validator) -> String {
     let mut advice = "The network has the ledger, so you can wipe this volume".to_owned();
     if volume.has_external_archive {
         advice += ", although unpublished checkpoints would leave a hole in this validator's archive";
+    } else if validator
+        .workload
+        .as_ref()
+        .is_some_and(|workload| workload.history.is_some())
+    {
+        advice += ". That also deletes its archive, so check that another validator or the backup has the old history";
     }
 
     // The name of the PVC is known only if the operator built the pod.

@@ -162,8 +162,8 @@ impl HungValidator<'_> {
     fn wait_for_rollout(&self) -> Option<Wait> {
         self.is_rollout_pending.then(|| {
             self.leave_to_user(
-                "a change is being rolled out in the group, and a restart could make a bad change look healthy and \
-                 let it spread. If this validator already has the change, revert or fix it",
+                "a change is being rolled out. If this validator already has the change, revert or fix it: after a \
+                 restart it would vote again, and the change would reach the next validator",
             )
         })
     }
