@@ -95,7 +95,7 @@ pub(super) fn validator_archive_warnings(config: &Table) -> impl Iterator<Item =
 ///
 /// A validator that trusts other organisations must reach one of them, so addresses in its own organisation do not
 /// count.
-pub(crate) fn has_no_configured_peers(config: &ValidatorConfig) -> bool {
+pub(crate) fn needs_peer_address(config: &ValidatorConfig) -> bool {
     if !config.known_peers.is_empty() {
         return false;
     }

@@ -1,6 +1,6 @@
 //! The pod settings that every type of StellarNode has, such as scheduling, probes and sidecars.
 //!
-//! All fields are optional, and their values are copied into the pod template unchanged.
+//! All fields are optional, and are copied into the pod template unchanged unless their description says otherwise.
 
 use k8s_openapi::api::core::v1::{EnvVar, LocalObjectReference, Probe, Toleration, TopologySpreadConstraint};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};

@@ -67,7 +67,8 @@ impl WebhookConfig {
             leaf_lifetime: self.certificate_lifetime,
             ca_lifetime: self.ca_lifetime,
             // `settle` is how long a new CA must be in `caBundle` before it signs a certificate. API servers watch
-            // the webhook configuration, and normally see the new CA within a second or so.
+            // the webhook configuration, and normally see the new CA within a second or so. A short-lived CA waits
+            // for only a small part of its lifetime.
             settle: SignedDuration::from_secs(30).min(self.ca_lifetime / 12),
         }
     }

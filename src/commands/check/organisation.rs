@@ -66,7 +66,7 @@ impl<'a> Validator<'a> {
             key: seeds::public_key(source, &config, objects).and_then(Result::ok),
             org_members: parse_org_members(&config).unwrap_or_default(),
             put_commands: archives.into_iter().map(|(_, commands)| commands.put).collect(),
-            has_configured_peers: !core_config::pitfalls::has_no_configured_peers(&config),
+            has_configured_peers: !core_config::pitfalls::needs_peer_address(&config),
             config,
         })
     }

@@ -239,7 +239,7 @@ impl<'a> PodComparison<'a> {
             return;
         };
 
-        // `ports` falls back to the default port if the pod declares none, so that value proves nothing.
+        // `core_container::ports` returns the default port if the pod declares none, so that value proves nothing.
         if ![peer_port, core_container::DEFAULT_PEER_PORT.into()].contains(&declared.number.into()) {
             node.add_note(format!(
                 "the old pod declares the peer port {}, but its config has {peer_port}: set peerPort to the port that \

@@ -79,9 +79,9 @@ fn record_source_lines(file: &ConfigFile, node: &mut ImportedNode) {
 /// Drops the keys that the node's stellar-core version does not use. Fails if the remaining keys conflict.
 fn drop_unsupported_keys(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
     const INVARIANTS: &str = "INVARIANT_CHECKS";
-    let version = node.config_keys();
+    let known_keys = node.config_keys();
     config.retain(|key, _| {
-        let Some(reason) = imported::unused_key_reason(key, version) else {
+        let Some(reason) = imported::unused_key_reason(key, known_keys) else {
             return true;
         };
         node.record_dropped(key, &reason);
@@ -89,7 +89,7 @@ fn drop_unsupported_keys(file: &ConfigFile, config: &mut Table, node: &mut Impor
     });
 
     // SDF's example config enables all invariants, which recent releases refuse on a validator.
-    if let Some(conflict) = imported::first_conflict(config, version).filter(|conflict| conflict.key == INVARIANTS) {
+    if let Some(conflict) = imported::first_conflict(config, known_keys).filter(|conflict| conflict.key == INVARIANTS) {
         node.record_dropped(
             INVARIANTS,
             &format!("stellar-core would not start ({})", conflict.message),
@@ -97,7 +97,7 @@ fn drop_unsupported_keys(file: &ConfigFile, config: &mut Table, node: &mut Impor
         config.remove(INVARIANTS);
     }
 
-    match imported::first_conflict(config, version) {
+    match imported::first_conflict(config, known_keys) {
         Some(conflict) => Err(file.error(conflict.key, None, conflict.message)),
         None => Ok(()),
     }
@@ -181,7 +181,7 @@ fn convert_seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) 
             })?;
 
             // With `NODE_SEED="S... alice"`, the config can refer to this node as `$alice`. The new pod calls itself
-            // `self`, so such references become `$self`, or the public key if another validator already has that name.
+            // `self`, so such references become `$self`, or the public key if another validator is named `self`.
             if let Some(name) = name.filter(|name| *name != "self") {
                 // A name always ends a quoted string, as in `NAME="self"` or `"G... self"`.
                 let is_self_taken = core_config::write(config).contains("self\"");
@@ -225,13 +225,13 @@ fn find_mounted_secret(path: &str, node: &ImportedNode) -> Option<Value> {
 
 /// Completes the quorum settings and checks that they suit a validator. An imported watcher becomes a validator too.
 fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) -> Result<(), InputError> {
-    // A manifest for the Stellar-K8s operator may contain only a part of the config.
+    // A manifest for Stellar-K8s, a different operator, may contain only a part of the config.
     let is_complete_config = !matches!(node.origin, Origin::StellarK8s);
     let is_watcher = is_complete_config && config.get("NODE_IS_VALIDATOR") != Some(&true.into());
     let has_home_domain = file.text("NODE_HOME_DOMAIN").is_some();
 
-    // Errors point at the key that defines the quorum set. With `HOME_DOMAINS` alone, the node trusts only itself.
-    let key = if config.contains_key("QUORUM_SET") {
+    // Find the key that defines the quorum set. With `HOME_DOMAINS` alone, the node trusts only itself.
+    let quorum_key = if config.contains_key("QUORUM_SET") {
         "QUORUM_SET"
     } else if config.contains_key("VALIDATORS") {
         "VALIDATORS"
@@ -245,7 +245,7 @@ fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode
         return Ok(());
     };
 
-    // stellar-core adds a validator, but not a watcher, to `[[VALIDATORS]]` under its `NODE_HOME_DOMAIN`. The same
+    // A validator adds itself to `[[VALIDATORS]]` under its `NODE_HOME_DOMAIN`, but a watcher does not. The same
     // config can therefore yield two different quorum sets.
     let public_key = node.public_key.as_deref();
     let watcher_set = imported::watcher_quorum_set(config);
@@ -256,12 +256,14 @@ fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode
     };
 
     if is_watcher {
-        let change = describe_threshold_change(watcher_set, validator_set).unwrap_or_default();
+        let change = describe_threshold_change(watcher_set, validator_set)
+            .map(|sentence| format!(". {sentence}"))
+            .unwrap_or_default();
         if let Some(problem) = problem {
             let message = format!(
                 "this node only watches the network, and its config is invalid for a validator: {problem}{change}"
             );
-            return Err(file.error(key, None, message));
+            return Err(file.error(quorum_key, None, message));
         }
 
         node.add_note(format!(
@@ -272,9 +274,9 @@ fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode
     }
 
     if let Some(problem) = problem {
-        return Err(file.error(key, None, problem));
+        return Err(file.error(quorum_key, None, problem));
     }
-    if key == "HOME_DOMAINS" {
+    if quorum_key == "HOME_DOMAINS" {
         config.extend(toml::toml! { QUORUM_SET = { VALIDATORS = ["$self"] } });
         node.add_note(
             "the config lists no other validator, so the node trusts only itself: quorumSet now states this in a \
@@ -293,7 +295,7 @@ fn describe_threshold_change(watcher_set: Option<QuorumSet>, validator_set: Opti
     }
 
     Some(format!(
-        ". stellar-core adds the node to [[VALIDATORS]], so the threshold of the quorum set goes from {old} to {new}"
+        "stellar-core adds the node to [[VALIDATORS]], so the threshold of the quorum set goes from {old} to {new}"
     ))
 }
 
@@ -311,7 +313,8 @@ fn describe_thresholds(set: QuorumSet) -> String {
 
 /// Adds a placeholder for the `NODE_HOME_DOMAIN` that a validator needs.
 ///
-/// Returns the quorum set that the node is expected to have, and the first error in that set.
+/// Returns the quorum set that the node is expected to have once the user has replaced the placeholder, and the first
+/// error in that set.
 fn add_home_domain_placeholder(config: &mut Table, public_key: Option<&str>) -> (Option<QuorumSet>, Option<String>) {
     config.insert("NODE_HOME_DOMAIN".to_owned(), FILL_IN.into());
 
@@ -341,7 +344,7 @@ fn add_home_domain_placeholder(config: &mut Table, public_key: Option<&str>) -> 
     imported::validator_quorum_set(config, public_key)
 }
 
-/// Returns `true` if, without this node, the domain is empty or one short of the three that a high quality needs.
+/// Returns `true` if, without this node, the domain is empty or one short of the three that HIGH or CRITICAL needs.
 fn needs_another_validator(domain: &toml::Value, config: &Table, public_key: Option<&str>) -> bool {
     let other_members = entries(config, "VALIDATORS")
         .iter()

@@ -76,7 +76,8 @@ pub(crate) struct InitArgs {
     #[arg(short, long, default_value = NAMESPACE, value_parser = parse_namespace)]
     namespace: String,
     /// A prefix for all object names, to run a second network in the same namespace
-    // Horizon and RPC find their validators by the passphrase, so networks in one namespace must differ in it.
+    // Horizon and RPC find their validators by the passphrase, so each network in a namespace needs its own.
+    // A fixed passphrase could be the same as that of the first network.
     #[arg(long, value_parser = parse_name, conflicts_with_all = ["passphrase", "quickstart"])]
     name: Option<String>,
     /// The passphrase of the network, instead of a generated passphrase

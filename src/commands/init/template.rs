@@ -36,7 +36,7 @@ impl Values<'_> {
     }
 }
 
-/// Replaces the placeholders in a single pass, so that a user-supplied value containing `{root}` is not expanded.
+/// Replaces the placeholders in a single pass, so that a placeholder inside a user-supplied value is not expanded.
 pub(crate) fn substitute(text: &str, values: &[(&str, &str)]) -> String {
     // Each piece ends at a closing brace, so a placeholder can only be at the end of a piece.
     let pieces = text.split_inclusive('}').flat_map(|piece| {

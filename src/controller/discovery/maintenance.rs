@@ -204,7 +204,8 @@ fn has_relevant_change(target: &Target, previous: &MaintenanceReports, current: 
 fn relevant_fields(target: &Target, report: &MaintenanceReport) -> MaintenanceReport {
     let mut report = report.clone();
 
-    // `missed` changes only while another validator is missing, which already blocks restarts and evictions.
+    // `missed` has the last ledger at which each member was missing. It changes only while a member is missing,
+    // which already blocks restarts and evictions.
     report.missed.clear();
 
     if target.is_urgent {

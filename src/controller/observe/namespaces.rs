@@ -30,7 +30,7 @@ pub(crate) enum Namespaces {
     /// A cluster-wide operator watches all Namespaces.
     Watched(Store<PartialObjectMeta<Namespace>>),
     /// An operator that is limited to certain namespaces uses [`follow_namespaces`], because a Role can grant `get` on
-    /// its own Namespace but not `watch`.
+    /// its own Namespace but not `watch`. If a ClusterRole adds `watch`, changes trigger the reads instead of a timer.
     Polled(watch::Receiver<PauseStates>),
 }
 
@@ -94,6 +94,7 @@ impl Namespaces {
 /// Returns `false` while the first read of `namespace` is outstanding. With `None`, checks all namespaces.
 fn is_known(states: &PauseStates, namespace: Option<&str>) -> bool {
     match namespace {
+        // A namespace that is not tracked has no read to wait for.
         Some(name) => states.get(name).is_none_or(Option::is_some),
         None => states.values().all(Option::is_some),
     }

@@ -7,6 +7,9 @@
 //! Here, a *member* is a validator of the organisation, whether or not it is on a peer list.
 //! A member is *local* if it is a StellarNode in the validator's namespace or group, and otherwise *remote*. On a
 //! private network, a local member that was suspended or deleted is *retired*, and nothing waits for it.
+//! A remote member is either a StellarNode that this operator sees in another namespace, or known only from reports.
+//!
+//! The *spacing* (`--rollout-spacing`) is the number of ledgers to wait before a spec change goes to the next member.
 //!
 //! - [`members`] finds the other validators of a home domain, wherever they run.
 //! - [`window`] gives each member its own range of ledgers in which to begin a restart.
@@ -96,7 +99,8 @@ impl<'a> OrganisationGuard<'a> {
             if !interrupted::is_rollout_spaced(validator, &org.members, self.spacing_for(cause)) {
                 return None;
             }
-            // Block a change that was already pending when the validator stopped. It may have broken another member.
+            // Block a change that was already pending when the validator stopped. Another member may already have
+            // received the same change and crashed, costing this validator its quorum.
             return interrupted::check(validator, org.membership, self.snapshot.now);
         }
 
@@ -332,7 +336,8 @@ impl Organisation<'_> {
             let local_members = self.members.iter().filter(|member| !member.is_remote());
             status.hosted = local_members.map(|member| member.key.to_owned()).collect();
         }
-        // Store the hash of a pending spec, so that it is not mistaken for a repair if the validator stops voting.
+        // Store the hash of a pending spec, so that this spec keeps waiting if the validator stops voting. Only a change
+        // made after the stop counts as a repair, which is applied at once.
         if interrupted::is_rollout_spaced(self.validator, &self.members, spacing) {
             status.waiting_spec = interrupted::waiting_spec(self.validator, self.membership).map(str::to_owned);
         }

@@ -1,7 +1,11 @@
 //! Uses live reports to decide whether the nodes of a peer list can spare one more validator (rule R17).
 //!
 //! A *quorum observer* is a validator or watcher that is in sync. Its sidecar reports its quorum set, and the keys in
-//! that set from which it receives no votes. If a StellarNode's sidecar does not report, the set in its spec is used.
+//! that set from which it receives no votes. If a StellarNode's sidecar does not report, the set in its spec is used,
+//! but only while some validator is gone.
+//!
+//! A key is *missing* if a report says so, and *down* if the operator knows that it is not voting. A down key is *gone*
+//! if it will not return without the user's help. *Absent* covers all of these, and the keys that hold a slot.
 //!
 //! The gate describes a stop as a [`Proposal`]. Any observer that would lose its quorum can veto the proposal, provided
 //! that waiting for an absent validator would help.
@@ -81,7 +85,7 @@ pub(super) struct Proposal<'p> {
     pub(super) stopping: BTreeSet<&'p str>,
     /// Keys that count as present, because the stop cannot happen until they are back.
     pub(super) assumed_present: BTreeSet<&'p str>,
-    /// Returns `true` for an absent key that the stop need not wait for.
+    /// Returns `true` for an absent key that the stop need not wait for, such as an old key that will never vote again.
     pub(super) is_excused: &'p dyn Fn(&str) -> bool,
 }
 
@@ -131,7 +135,7 @@ impl<'a> Observers<'a> {
             observers.add(observed, node, has_sidecar);
         }
 
-        if !observers.know_of_no_absence()
+        if observers.know_of_absence()
             && let Some(group) = group
         {
             observers.replaced = replaced_keys(observed, group);
@@ -182,10 +186,14 @@ impl<'a> Observers<'a> {
         self.all.iter().any(|observer| observer.report.is_some())
     }
 
-    /// Returns `true` if there are no observers, or no key is known to be absent.
-    pub(super) fn know_of_no_absence(&self) -> bool {
+    /// Returns `true` if there is at least one observer, and a key is known to be absent.
+    pub(super) fn know_of_absence(&self) -> bool {
+        if self.all.is_empty() {
+            return false;
+        }
+
         let mut reports = self.all.iter().filter_map(|observer| observer.report);
-        self.all.is_empty() || (self.down.is_empty() && reports.all(|report| report.missing.is_empty()))
+        !self.down.is_empty() || reports.any(|report| !report.missing.is_empty())
     }
 
     /// Returns `true` if `key` will not vote again without the user's help.
@@ -274,7 +282,7 @@ impl<'a> Observers<'a> {
             return false;
         };
 
-        // With no other observer to ask, assume that the other nodes share the set only on a private network.
+        // With no other observer to ask, assume that the set is this validator's alone, unless the network is private.
         if self.all.len() == 1 {
             return !observer.node.network.is_private();
         }
@@ -292,12 +300,10 @@ impl<'a> Observers<'a> {
 
         // Prefer a key that may return by itself, so that the user is not alerted unnecessarily.
         let key = awaited.iter().copied().min_by_key(|key| self.is_gone(key))?;
-        if observer.allows_stop(proposal.key, &absent, &excused) {
-            return None;
-        }
-        Some(key)
+        observer.objects_to_stop(proposal.key, &absent, &excused).then_some(key)
     }
 
+    /// Returns the clause that completes "waiting for NAME, which ...".
     fn describe_absence(&self, observer: &Observer<'_>, proposal: &Proposal<'_>, key: &str) -> String {
         match self.down.get(key) {
             Some(Down::Gone(validator)) if validator.suspended => "is suspended or scaled to 0".to_owned(),
@@ -350,11 +356,12 @@ impl<'a> Observers<'a> {
 }
 
 impl Observer<'_> {
-    /// Returns `true` if the observer can spare `key`, or if waiting for the absent validators would not help.
+    /// Returns `true` if the observer needs `key`, and waiting for the absent validators would help.
     ///
     /// After waiting, only the `excused` keys would still be absent. For example, take a set that needs three of A, B,
     /// C and D, with D absent. Stopping A has to wait for D. But if D is excused, waiting gains nothing, so A may stop.
-    fn allows_stop(&self, key: Option<&str>, absent: &BTreeSet<&str>, excused: &BTreeSet<&str>) -> bool {
+    /// Waiting also helps if the set has no quorum now, but would have one afterwards.
+    fn objects_to_stop(&self, key: Option<&str>, absent: &BTreeSet<&str>, excused: &BTreeSet<&str>) -> bool {
         // A key is *needed* if the set has no quorum without that key and the absent keys.
         let needed_now = self.set.critical_validators(absent);
         let needed_after_waiting = self.set.critical_validators(excused);
@@ -363,12 +370,12 @@ impl Observer<'_> {
         match key {
             Some(key) => {
                 let waiting_helps = !needed_after_waiting.contains(key) || waiting_ends_a_halt;
-                !needed_now.contains(key) || !waiting_helps
+                needed_now.contains(key) && waiting_helps
             }
             // The pod's key is unknown, so it could be any of the needed keys.
             None => {
                 let waiting_helps = !needed_now.is_subset(&needed_after_waiting) || waiting_ends_a_halt;
-                needed_now.is_empty() || !waiting_helps
+                !needed_now.is_empty() && waiting_helps
             }
         }
     }
@@ -376,7 +383,7 @@ impl Observer<'_> {
 
 /// Returns the keys that the group's voters used previously, and that none of its validators uses now.
 ///
-/// A replaced key can permit a stop, so reports from other namespaces are ignored.
+/// A replaced key can permit a stop, so the untrusted reports from other namespaces are ignored.
 fn replaced_keys<'a>(observed: &'a Observed, group: &Group<'_>) -> BTreeSet<&'a str> {
     let mut keys = BTreeSet::new();
     for voter in group.validators.iter().filter(|validator| validator.is_voting()) {

@@ -1,7 +1,7 @@
 //! Writes peer discovery's part of each StellarNode's status, and publishes Events for new warnings.
 //!
 //! The writer runs in its own task, so that a thousand status writes never delay the next peer list. It works in
-//! *rounds*, each of which writes the reports of the latest decision. If a newer decision arrives during a round, the
+//! *rounds*, each of which writes the reports of the latest plan. If a newer plan arrives during a round, the
 //! remaining reports are skipped. *Count-only writes*, which change nothing but the number of known peers, are subject
 //! to a quota.
 
@@ -258,11 +258,11 @@ impl StatusWriter {
         }
     }
 
-    /// Releases the fields that an earlier release's field managers own, and then passes `write_result` on.
+    /// Releases the fields that an older operator's field managers own, and then passes `write_result` on.
     ///
     /// This comes after the status write, because releasing a condition first would briefly remove it. It also runs if
     /// the write was rejected as invalid. That can happen when the write removes a condition that a former manager
-    /// partly owns, and the retry can then succeed only after the release.
+    /// partly owns, and the retry can then succeed only once those fields are released.
     async fn release_former_managers(
         &self,
         node: &StellarNode,

@@ -156,7 +156,7 @@ pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
     // Observers object only while some validator is absent. An observer that has not been polled may yet report that.
-    if stop.is_eviction() && observers.know_of_no_absence() && observers.unpolled.is_none() {
+    if stop.is_eviction() && !observers.know_of_absence() && observers.unpolled.is_none() {
         return None;
     }
     if !costs_a_vote(stop, observers) {
