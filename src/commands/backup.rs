@@ -83,7 +83,7 @@ pub(crate) enum BackupCommandError {
     SamePrefix,
     #[error(
         "{0} is missing or damaged. Repair the file and run the command again, or find a restorable ledger with \
-         `stellar-operator backup verify` and copy that ledger to another prefix"
+         `stellar-operator backup verify` and pass its number to `stellar-operator backup copy --to-ledger`"
     )]
     Damaged(String),
     #[error(transparent)]

@@ -136,8 +136,8 @@ pub enum ConfigError {
     )]
     NoQuorumSet { network: String },
     #[error(
-        "captiveCoreConfig is absent and {network} has no default: name the validators to trust, as [[HOME_DOMAINS]] \
-         and [[VALIDATORS]] with ADDRESS and HISTORY, or as PREFERRED_PEERS and [QUORUM_SET]"
+        "captiveCoreConfig is absent and {network} has no default: set it, and name the validators to trust. Use \
+         either [[VALIDATORS]] (with ADDRESS and HISTORY) plus [[HOME_DOMAINS]], or [QUORUM_SET] plus PREFERRED_PEERS"
     )]
     NoCaptiveCoreConfig { network: String },
     #[error("stellar-core would refuse this config: {}", .0.join("; "))]

@@ -443,7 +443,8 @@ impl AwaitLedger {
             Role::Start => println!("{}: starting", self.node),
             Role::Resume | Role::Restore(_) => {
                 println!(
-                    "{}: resuming from the newest ledger, and discarding the saved vote for the next ledger",
+                    "{}: resuming from the newest ledger in the recovery plan, and discarding stellar-core's saved \
+                     vote for the next ledger so that it cannot keep the network halted",
                     self.node
                 );
                 // stellar-core will run briefly with throwaway keys, so that a meaningless vote replaces the saved one.

@@ -219,7 +219,7 @@ fn entry_problem(entry: &Value, network: &Network, home_domain: &str) -> Option<
     let command = string_field(entry, "HISTORY").unwrap_or_default();
     if has_password(command) {
         return Some(
-            "HISTORY seems to hold a password, and the quorum set is public: use a command without a password"
+            "HISTORY seems to hold a password, but is part of the public quorum set: use a command without a password"
                 .to_owned(),
         );
     }

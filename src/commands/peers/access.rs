@@ -175,7 +175,7 @@ pub(crate) fn unread_slots_warning(namespace: &str) -> String {
 
 pub(crate) fn unread_pvcs_warning(namespace: &str, error: &ApiError) -> String {
     let cause = match error.code() {
-        Some(FORBIDDEN) => "your account may not list",
+        Some(FORBIDDEN) => "your account is not allowed to list",
         _ => "the API server did not list",
     };
     format!(
@@ -192,15 +192,18 @@ pub(crate) fn skipped_kind_warning(kind: OptionalKind, slots_namespace: &str) ->
              validators are restarting: restarts are shown as if none were in progress"
         ),
         OptionalKind::Budgets => {
-            "your account may not list poddisruptionbudgets: the output assumes that no PodDisruptionBudget exists"
+            "your account is not allowed to list poddisruptionbudgets, so the output assumes that no \
+             PodDisruptionBudget exists"
                 .to_owned()
         }
         OptionalKind::Refusals => {
-            "your account may not list events: a pod that the API server refuses is shown without the reason".to_owned()
+            "your account is not allowed to list events, so a pod that the API server refuses is shown without \
+             the reason"
+                .to_owned()
         }
         OptionalKind::Namespaces => {
-            "your account may not read Namespace objects: a namespace with the annotation stellar.org/pause-restarts \
-             is shown as not paused"
+            "your account is not allowed to read Namespace objects, so a namespace with the annotation \
+             stellar.org/pause-restarts is shown as not paused"
                 .to_owned()
         }
     }

@@ -150,8 +150,8 @@ async fn joined_peer_lists(
         Err(error) if error.code() == Some(403) => {
             writeln!(
                 out,
-                "warning: your account may not list statefulsets in namespace {namespace}, so the command will not \
-                 wait for StatefulSets with the label {}: use an account with the role view",
+                "warning: your account is not allowed to list statefulsets in namespace {namespace}, so the command \
+                 will not wait for StatefulSets with the label {}: use an account with the role view",
                 labels::JOIN
             )?;
             Ok(BTreeSet::new())
@@ -201,7 +201,7 @@ mod tests {
         assert!(
             String::from_utf8(out)
                 .unwrap()
-                .contains("may not list statefulsets in namespace stellar")
+                .contains("is not allowed to list statefulsets in namespace stellar")
         );
     }
 }

@@ -143,7 +143,7 @@ pub(super) fn warning(key: &str, value: &Value, version: Keys) -> Option<String>
             ))
         }
         KeySupport::AddedIn(since) if !version.is_fully_known() => Some(format!(
-            "{key} was added in stellar-core {since}, and this version may not know it: {advice}"
+            "{key} was added in stellar-core {since}, and this version might not know it: {advice}"
         )),
         KeySupport::TestsOnly if !version.is_fully_known() => Some(format!(
             "{key} is known only to builds of stellar-core for tests: {advice}"

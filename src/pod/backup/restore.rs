@@ -264,8 +264,8 @@ impl Backup {
         volume.add_checkpoint(remote, &checkpoint).await?;
         if let Err(error) = Box::pin(volume.add_previous_checkpoint(remote, headers)).await {
             println!(
-                "failed to download the previous checkpoint, so Stellar RPC may not start until the next checkpoint: \
-                 {error}"
+                "failed to download the previous checkpoint, so Stellar RPC might not start until the next \
+                 checkpoint: {error}"
             );
         }
 

@@ -146,7 +146,7 @@ fn check_source(parent: &Json<'_>, allowed: &[&str], field: &str, verdict: &mut 
     let field = format!("{field}.{kind}");
     if !allowed.contains(&kind) {
         let message = format!(
-            "a StellarNode may not mount this kind of volume: use one of {}",
+            "a StellarNode is not allowed to mount this kind of volume: use one of {}",
             allowed.join(", ")
         );
         return verdict.error(FieldError::forbidden(field, message));
