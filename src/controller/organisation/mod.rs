@@ -336,8 +336,8 @@ impl Organisation<'_> {
             let local_members = self.members.iter().filter(|member| !member.is_remote());
             status.hosted = local_members.map(|member| member.key.to_owned()).collect();
         }
-        // Store the hash of a pending spec, so that this spec keeps waiting if the validator stops voting. Only a change
-        // made after the stop counts as a repair, which is applied at once.
+        // Store the hash of a pending spec, so that this spec keeps waiting if the validator stops voting. Only a
+        // change made after the stop counts as a repair, which is applied at once.
         if interrupted::is_rollout_spaced(self.validator, &self.members, spacing) {
             status.waiting_spec = interrupted::waiting_spec(self.validator, self.membership).map(str::to_owned);
         }
