@@ -119,7 +119,7 @@ pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Refuses a restart for changed peers while the group is halted. Reconnecting or recovering the group comes first.
 pub(super) fn another_voter(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    if stop.validator.is_voting() || stop.cause() != Some(Cause::PeersChanged) {
+    if stop.validator.is_voting() || stop.may_restore_voting() {
         return None;
     }
 
