@@ -301,7 +301,7 @@ mod tests {
         let served = json!([{ "name": "history", "image": "o", "ports": port }]);
         let told = degraded(&private, &hash, &none).unwrap();
         assert!(
-            told.warns && told.message.contains("history.publish: Volume"),
+            told.warns && told.message.contains("history.publish to Volume"),
             "{}",
             told.message
         );
