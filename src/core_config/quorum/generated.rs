@@ -51,7 +51,8 @@ pub(crate) fn flat_settings(keys: Vec<String>, percent: u8) -> Table {
 
 /// Replaces the generated set in a rendered base config, and keeps all other settings.
 pub(crate) fn replace_in_config(base: &str, set: &QuorumStatus) -> Result<String, ConfigError> {
-    let mut config = document::parse("the base config", base)?;
+    // The text comes from a ConfigMap that tenants can edit.
+    let mut config = document::parse_untrusted("the base config", base)?;
     config.retain(|key, _| key != "UNSAFE_QUORUM");
     config.extend(flat_settings(set.validators.clone(), set.threshold_percent));
     Ok(document::write(&config))
@@ -101,6 +102,13 @@ mod tests {
     use crate::core_config::base_config;
     use crate::core_config::quorum::parse_quorum;
     use crate::crd::{QuorumSource, QuorumStatus, StellarNodeSpec};
+
+    #[test]
+    fn an_oversized_stored_config_is_refused() {
+        let set = serde_json::json!({ "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": [] });
+        let result = super::replace_in_config(&"[[a]]\n".repeat(100_000), &serde_json::from_value(set).unwrap());
+        assert!(matches!(result, Err(super::ConfigError::TooLarge { .. })));
+    }
 
     #[test]
     fn a_status_that_the_operator_did_not_write_is_refused() {
