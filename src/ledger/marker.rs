@@ -4,12 +4,14 @@
 //! marker. A later pod that finds the same name starts without a permit, so a network survives a power cut without the
 //! operator. To have a volume verified again, for example after a suspension, the operator changes the name.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::Ledger;
 use super::start::{Role, StartPermit, VolumeReport};
 
-/// Maximum number of public keys in a marker: the current key, and earlier ones that a quorum set may still name.
+/// Maximum number of distinct keys in a marker: the current key, and earlier ones that a quorum set may still name.
 const MAX_KEYS: usize = 3;
 
 /// The contents of the marker file, which is stored as JSON.
@@ -30,8 +32,11 @@ pub(crate) struct Marker {
     /// reboots meanwhile, the config files for those steps are lost, and the pod must read its permit again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) unfinished: bool,
-    /// The public keys that have used this volume, most recent first.
+    /// The public keys that have used this volume, most recent first. The current key may be repeated at the end.
     keys: Vec<String>,
+    /// The volume's default for `MAX_SLOTS_TO_REMEMBER`, as long as stellar-core has never run with a higher value.
+    #[serde(rename = "rememberedLedgers", skip_serializing_if = "Option::is_none")]
+    remembered_ledgers: Option<u32>,
 }
 
 impl Marker {
@@ -53,6 +58,7 @@ impl Marker {
             after,
             unfinished: false,
             keys: previous.map(|marker| marker.keys).unwrap_or_default(),
+            remembered_ledgers: None,
         }
     }
 
@@ -85,8 +91,27 @@ impl Marker {
 
     /// Returns the most recent keys, other than `key`, that have used the volume.
     pub(crate) fn earlier_keys(&self, key: &str) -> Vec<String> {
-        let others = self.keys.iter().filter(|other| *other != key);
+        let mut seen = BTreeSet::from([key]);
+        let others = self.keys.iter().filter(|other| seen.insert(other.as_str()));
         others.take(MAX_KEYS - 1).cloned().collect()
+    }
+
+    pub(crate) fn remembered_ledgers(&self) -> Option<u32> {
+        self.remembered_ledgers
+    }
+
+    /// Records the volume's default for `MAX_SLOTS_TO_REMEMBER`. Call this after [`Self::record_key`].
+    ///
+    /// After a rollback, a pod of an older release runs with a higher value, so the record must not survive that pod.
+    /// Older releases drop unknown fields when they save the marker, but save it only if they have changed it. Repeating
+    /// the current key forces such a change, because they remove the duplicate.
+    pub(crate) fn record_remembered_ledgers(&mut self, count: Option<u32>) {
+        self.remembered_ledgers = count;
+        if count.is_some()
+            && let Some(current_key) = self.keys.first()
+        {
+            self.keys.push(current_key.clone());
+        }
     }
 
     /// Builds the report for a volume that needs a permit. The caller adds the state of the archives and the backup.

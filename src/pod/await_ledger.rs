@@ -46,8 +46,6 @@ const PERMIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const HAS_REPORTED: &str = "ledger-reported";
 /// A file that records which pod has begun to restore which ledger. It is on the volume, so that it survives a reboot.
 const RESTORE_BEGUN: &str = ".restore-begun";
-/// A file on the volume with its default for `MAX_SLOTS_TO_REMEMBER`. Volumes from older releases lack this file.
-const REMEMBERED_LEDGERS: &str = ".remembered-ledgers";
 
 /// Delay a validator's start until the operator has compared its ledger with those of the other validators.
 #[derive(Debug, clap::Args)]
@@ -143,6 +141,8 @@ struct PodState {
     public_key: String,
     /// The marker on the volume. A marker that cannot be parsed counts as absent, so that the volume is verified again.
     marker: Option<Marker>,
+    /// The volume's own default for `MAX_SLOTS_TO_REMEMBER`, which this pod passes on in the marker.
+    remembered_ledgers: Option<u32>,
 }
 
 impl AwaitLedger {
@@ -207,12 +207,13 @@ impl AwaitLedger {
         let config_text = fs::read_to_string(&self.config).map_err(file_error(&self.config))?;
         let config = RenderedConfig::parse(&config_text)?;
         let public_key = config.seed()?.public_key().to_owned();
-        let marker = read(&self.marker)?.as_deref().and_then(from_text);
+        let marker: Option<Marker> = read(&self.marker)?.as_deref().and_then(from_text);
 
         Ok(PodState {
             handover,
             config,
             public_key,
+            remembered_ledgers: marker.as_ref().and_then(Marker::remembered_ledgers),
             marker,
         })
     }
@@ -222,21 +223,24 @@ impl AwaitLedger {
     /// Lowering the setting for an existing database would hide saved votes. The config therefore has the old, higher
     /// default, and only a volume that is still empty gets a record of the new default.
     fn apply_remembered_ledgers(&self, pod: &mut PodState) -> Result<(), AwaitError> {
-        let record = self.marker.with_file_name(REMEMBERED_LEDGERS);
-        let has_default_value = pod.config.remembered_ledgers() == Some(remembered_ledgers::FOR_OLD_VOLUMES);
+        // If this container has restarted, its earlier run may already have written the new default.
+        let has_default_value = matches!(
+            pod.config.remembered_ledgers(),
+            Some(remembered_ledgers::FOR_OLD_VOLUMES | remembered_ledgers::FOR_NEW_VOLUMES)
+        );
         if self.has_user_supplied_slots || !has_default_value {
             // Once stellar-core has run with a higher value, the volume must not return to the recorded value.
             if pod.config.remembered_ledgers() > Some(remembered_ledgers::FOR_NEW_VOLUMES) {
-                remove(&record)?;
+                pod.remembered_ledgers = None;
             }
             return Ok(());
         }
 
         if pod.handover.ledger.is_some_and(Ledger::is_genesis) {
-            write(&record, &to_text(&remembered_ledgers::FOR_NEW_VOLUMES))?;
+            pod.remembered_ledgers = Some(remembered_ledgers::FOR_NEW_VOLUMES);
         }
 
-        if let Some(count) = read(&record)?.as_deref().and_then(from_text) {
+        if let Some(count) = pod.remembered_ledgers {
             pod.config.set_remembered_ledgers(count);
             write(&self.config, &pod.config.text())?;
         }
@@ -310,6 +314,7 @@ impl AwaitLedger {
     fn finish(&self, pod: &PodState, mut marker: Marker, mut started: Started) -> Result<(), AwaitError> {
         started.has_new_seed = marker.record_key(&pod.public_key);
         started.earlier_keys = marker.earlier_keys(&pod.public_key);
+        marker.record_remembered_ledgers(pod.remembered_ledgers);
         if pod.marker.as_ref() != Some(&marker) {
             write(&self.marker, &to_text(&marker))?;
         }

@@ -336,6 +336,46 @@ async fn a_volume_does_not_return_to_the_lower_default_after_the_user_has_raised
     }
 }
 
+/// Treats the marker as the pods of 698e049 to adc9470 do: they save the fields that they know, if the keys have changed.
+fn start_released_pod(pod: &Pod) {
+    let marker: serde_json::Value = serde_json::from_str(&pod.read("marker").unwrap()).unwrap();
+    let stored_keys = marker["keys"].as_array().unwrap();
+
+    let mut keys = vec![stored_keys[0].clone()];
+    keys.extend(
+        stored_keys
+            .iter()
+            .filter(|key| **key != stored_keys[0])
+            .take(2)
+            .cloned(),
+    );
+    if keys != *stored_keys {
+        let saved = json!({ "volume": marker["volume"], "claim": marker["claim"], "keys": keys });
+        fs::write(&pod.command.marker, saved.to_string()).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_volume_does_not_return_to_the_lower_default_after_a_rollback_of_the_operator() {
+    let mut pod = Pod::new();
+    assert_eq!(pod.remembered_ledgers(120, 1, Role::Start), 92);
+    assert_eq!(pod.remembered_ledgers(120, 300, Role::Start), 92);
+
+    start_released_pod(&pod);
+    assert_eq!(pod.remembered_ledgers(120, 600, Role::Start), 120);
+}
+
+#[tokio::test]
+async fn the_repeated_key_of_a_new_volume_is_reported_once_after_a_change_of_seed() {
+    let mut pod = Pod::new();
+    pod.remembered_ledgers(120, 1, Role::Start);
+
+    pod.render(2);
+    let started = pod.starts();
+    assert!(started.has_new_seed);
+    assert_eq!(started.earlier_keys.len(), 1);
+}
+
 /// Models stellar-core's saved votes. Returns `true` if a source that halted at ledger `newest` restores its votes for
 /// the last `gap` ledgers and for the ledger in progress.
 fn restores_votes(written_with: u32, read_with: u32, newest: u32, gap: u32) -> bool {
