@@ -75,18 +75,20 @@ pub(crate) fn service_file(keywords: &str) -> Option<String> {
 /// Parses one value, and returns it with the remaining input. Returns `None` if a quote is not closed.
 fn parse_value(text: &str) -> Option<(String, &str)> {
     let is_quoted = text.starts_with('\'');
-    let terminator = if is_quoted { '\'' } else { ' ' };
     let mut chars = text.strip_prefix('\'').unwrap_or(text).chars();
 
     let mut value = String::new();
     loop {
         match chars.next() {
             Some('\\') => value.extend(chars.next()),
-            Some(c) if c != terminator => value.push(c),
+            Some('\'') if is_quoted => break,
+            Some(c) if c.is_ascii_whitespace() && !is_quoted => break,
+            Some(c) => value.push(c),
             None if is_quoted => return None,
-            _ => return Some((value, chars.as_str())),
+            None => break,
         }
     }
+    Some((value, chars.as_str()))
 }
 
 fn host_and_port(text: &str) -> (&str, &str) {
@@ -116,6 +118,7 @@ mod tests {
             ("", Some("")),
             ("dbname=a  host = db dbname=b", Some("dbname=b\nhost=db\ndbname=a\n")),
             (r"password='p= \'w' user=a\ b", Some("user=a b\npassword=p= 'w\n")),
+            ("host=db\tuser=a\r\ndbname=b\n", Some("dbname=b\nuser=a\nhost=db\n")),
             ("password='open", None),
             ("host=db core", None),
         ] {
