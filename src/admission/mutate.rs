@@ -98,21 +98,10 @@ fn mutate_stateful_set(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn 
     let core_container = set.core();
     let owning_node = set.owner();
 
-    let mut peer_port = usable_peer_port(set, core_container);
-    if owning_node.is_none() {
-        if let Some(port) = peer_port
-            && set.port_annotation().is_none()
-            && core_container.is_some()
-        {
-            mutation.add_annotation(object, labels::PEER_PORT, &port.to_string());
-        }
-        if let Some(old) = old
-            && let Some(new_port) = port_for_stale_annotation(set, old)
-        {
-            mutation.update_port_annotation(new_port);
-            peer_port = Some(new_port);
-        }
-    }
+    let peer_port = match owning_node {
+        Some(_) => usable_peer_port(set, core_container),
+        None => mutation.sync_port_annotation(object, old, set, core_container),
+    };
 
     if let Some(old) = old {
         // Patching the template would restart the validator, which an update that only scales or annotates must not do.
@@ -240,6 +229,31 @@ impl Mutation {
         if !is_number_taken && !is_name_taken {
             self.append_to_list(core, "ports", peer_container_port(peer_port));
         }
+    }
+
+    /// Adds the port annotation if it is absent, or corrects it if it is stale. Returns the resulting peer port.
+    fn sync_port_annotation(
+        &mut self,
+        object: &Json<'_>,
+        old: Option<&Json<'_>>,
+        set: ValidatorSet<'_>,
+        core: Option<Container<'_>>,
+    ) -> Option<u16> {
+        let peer_port = usable_peer_port(set, core);
+        if let Some(port) = peer_port
+            && set.port_annotation().is_none()
+            && core.is_some()
+        {
+            self.add_annotation(object, labels::PEER_PORT, &port.to_string());
+        }
+
+        if let Some(old) = old
+            && let Some(new_port) = port_for_stale_annotation(set, old)
+        {
+            self.update_port_annotation(new_port);
+            return Some(new_port);
+        }
+        peer_port
     }
 
     /// Overwrites the port annotation, and tells the user.

@@ -4,12 +4,17 @@
 //! forces the update strategy to `OnDelete`, and saves the user's strategy as a [`HoldRecord`] in the
 //! [`HELD`](labels::HELD) annotation.
 //!
-//! Removing `PROTECT` or the join label does not end the hold, because that removal can itself change the pod template.
+//! Removing `PROTECT` or the join label does not end the hold, because that removal can itself change the pod template,
+//! and Kubernetes would then roll the pods.
+//!
 //! The hold ends when the operator sets `HELD` to [`RELEASED`], provided that every pod has the current template. The
 //! user's strategy is then restored.
 //!
 //! The *additions* are what the webhook adds to the pod template, such as the sidecar. An [`AdmissionRecord`] describes
 //! them.
+//!
+//! A StatefulSet is *only labelled* if the user added the join label, and has not otherwise changed the template. Its
+//! old pods have no sidecar to report their keys, so the operator assumes that their replacements have the same keys.
 
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -65,13 +70,8 @@ pub(super) fn update(
         return Err(FieldError::forbidden("spec.updateStrategy", message));
     }
 
-    // A pod that predates the join label has no sidecar to report its key. The operator assumes that its replacement
-    // has the same key if the StatefulSet was *only labelled*: the user's template has not changed since.
-    let was_only_labelled = match &stored_hold {
-        Some(hold) => hold.is_only_labelled,
-        None => old.is_some_and(|old| join_label(old).is_none()),
-    };
-    let is_only_labelled = was_only_labelled && old_set.is_some_and(|old_set| has_same_user_template(old_set, set));
+    let is_only_labelled = was_only_labelled(old, stored_hold.as_ref())
+        && old_set.is_some_and(|old_set| has_same_user_template(old_set, set));
 
     // The API server may call the webhook twice for one request. The second call carries the hold from the first.
     let previous_hold = read_hold(object).or(stored_hold);
@@ -121,6 +121,14 @@ fn can_release(object: &Json<'_>, old: Option<&Json<'_>>) -> bool {
     // Adoption by a StellarNode counts as a release too.
     let is_released = is_operator_managed(object) || object["metadata"]["annotations"][labels::HELD] == RELEASED;
     is_released && old.is_some_and(|old| all_pods_are_current(object, old))
+}
+
+/// Returns `true` if the stored StatefulSet is only labelled, or has yet to get the join label.
+fn was_only_labelled(old: Option<&Json<'_>>, stored_hold: Option<&HoldRecord>) -> bool {
+    match stored_hold {
+        Some(hold) => hold.is_only_labelled,
+        None => old.is_some_and(|old| join_label(old).is_none()),
+    }
 }
 
 /// Compares the pod templates of two StatefulSets, ignoring the operator's labels and annotations.

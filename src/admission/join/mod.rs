@@ -80,7 +80,7 @@ pub(crate) fn without_additions(object: Value) -> Value {
 /// Fails if the patch would replace a pod and lose its ledger. The validating webhook cannot check that, because it
 /// cannot tell whether the user or the patch changed the template.
 pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sidecar) -> Result<Mutation, FieldError> {
-    // These two copies keep their additions, and are never edited.
+    // `requested` and `stored` are `object` and `old` as `Value`s, with their additions. Neither is edited.
     let requested = copy_relevant_fields(object)?;
     let stored = old.and_then(|old| copy_relevant_fields(old).ok());
     let previous_additions = old.and_then(read_record);
@@ -210,9 +210,9 @@ impl Change<'_> {
             return Ok(());
         };
 
-        // Several replicas become invalid when a StatefulSet joins without distinct seeds, or stops declaring them. The
-        // new template would stop the extra pods, and the operator's ValidatingAdmissionPolicy would refuse their
-        // replacements. `check` is not enough, because its error is only a warning if the replica count is unchanged.
+        // `check` only warns about a replica count that has not changed. But an unchanged count of 3 becomes invalid
+        // when the StatefulSet joins without distinct seeds, or stops declaring them. The rollout would stop the extra
+        // pods, and the operator's ValidatingAdmissionPolicy would refuse their replacements, so fail here.
         let previously_allowed_several_pods = self.previous.is_none_or(|previous| previous.distinct_seeds);
         if self.desired.is_some() && previously_allowed_several_pods {
             check_replicas(self.object)?;
@@ -229,12 +229,7 @@ impl Change<'_> {
             return Ok(());
         };
 
-        // Protect the ledger only if the webhook's additions cause the replacement.
-        let is_joining = self.previous.is_none() && self.desired.is_some();
-        let additions_changed = is_joining || settings_changed;
-        // The pods of a held StatefulSet may be older than its template, so only the operator can check their volumes.
-        let operator_checks_ledger = self.was_held && self.desired.is_some();
-        if additions_changed && !operator_checks_ledger {
+        if self.must_check_ledger(settings_changed) {
             check_ledger_survives(self.object, old, &record.container)?;
         }
 
@@ -244,13 +239,26 @@ impl Change<'_> {
         Ok(())
     }
 
+    /// Returns `true` if the webhook is responsible for checking that the ledger survives the pod's replacement.
+    fn must_check_ledger(&self, settings_changed: bool) -> bool {
+        // The pods of a held StatefulSet may be older than its template, so only the operator can check their volumes.
+        if self.was_held && self.desired.is_some() {
+            return false;
+        }
+
+        // Only a change to the additions is checked. Any other change, such as a new image, would replace the
+        // pod even without the webhook.
+        let is_joining = self.previous.is_none() && self.desired.is_some();
+        is_joining || settings_changed
+    }
+
     /// Makes the desired additions to the template of `set`, or cleans the template up if the StatefulSet is leaving.
     fn rebuild_template(&self, set: &mut Value, sidecar: &Sidecar, edited_sidecar: Option<&Value>) {
         if let Some(desired) = self.desired {
             template::add(set, desired, sidecar, edited_sidecar);
 
-            // `mark_restart_done` writes to the template. That is needless if the operator restarts pods by deleting
-            // them, and would stop a rollback from reproducing the earlier template exactly.
+            // A finished restart is recorded in the template only if the operator restarts pods by changing that
+            // template. Otherwise the record would just stop a rollback from reproducing the earlier template exactly.
             let operator_deletes_pods = self.is_held || desired.distinct_seeds;
             if !operator_deletes_pods {
                 mark_restart_done(set, self.object);

@@ -27,17 +27,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     let database = parse_object::<SecretKeyRef>(&config["database"]["secretKeyRef"]);
 
     check_peer_list_name(namespace, name, peer_list, context, verdict);
-
-    // A Horizon or RPC node gives its own name to its Service, so no such node may be named like this validator's
-    // Service.
-    let service = labels::headless_service_name(name);
-    let consumer_name = &service;
-    if context
-        .node(namespace, consumer_name)
-        .is_some_and(|node| node.spec.node_type != NodeType::Validator)
-    {
-        verdict.error(service_name_in_use(&service, consumer_name));
-    }
+    check_service_name(namespace, name, context, verdict);
 
     let mut other_networks = Vec::new();
     let mut config_map_is_peer_list = false;
@@ -99,6 +89,18 @@ fn check_peer_list_name(namespace: &str, name: &str, peer_list: &str, context: &
                 labels::DEFAULT_PEERS_CONFIG_MAP
             ),
         ));
+    }
+}
+
+/// Refuses a validator whose headless Service would collide with the Service of a Horizon or RPC node.
+fn check_service_name(namespace: &str, name: &str, context: &dyn Context, verdict: &mut Verdict) {
+    let service = labels::headless_service_name(name);
+    // A Horizon or RPC node has the same name as its Service.
+    let other_name = &service;
+    if let Some(other) = context.node(namespace, other_name)
+        && other.spec.node_type != NodeType::Validator
+    {
+        verdict.error(service_name_in_use(&service, other_name));
     }
 }
 

@@ -80,15 +80,7 @@ fn worst_impact(node: &Json<'_>, removal: Removal, context: &dyn Context) -> Opt
         removal,
     };
 
-    // Record which public keys belong to an active validator before the removal.
-    let mut active_by_key = BTreeMap::from([(departing.public_key.to_owned(), true)]);
-    context.each_validator(namespace, &mut |other| {
-        if let Some(key) = public_key(other)
-            && departing.is_peer(other)
-        {
-            *active_by_key.entry(key.to_owned()).or_default() |= is_active(other);
-        }
-    });
+    let active_by_key = activity_before_removal(&departing, namespace, context);
 
     // Evaluate each distinct quorum set among the validators that remain.
     let mut checked: Vec<ValidatorConfig> = Vec::new();
@@ -109,6 +101,24 @@ fn worst_impact(node: &Json<'_>, removal: Removal, context: &dyn Context) -> Opt
     });
 
     impacts.into_iter().min_by_key(|impact| impact.failures_to_halt)
+}
+
+/// Maps the public key of each of the network's validators in `namespace` to whether an active validator has that key.
+fn activity_before_removal(
+    departing: &Departing<'_>,
+    namespace: &str,
+    context: &dyn Context,
+) -> BTreeMap<String, bool> {
+    let mut active_by_key = BTreeMap::from([(departing.public_key.to_owned(), true)]);
+    context.each_validator(namespace, &mut |other| {
+        if let Some(key) = public_key(other)
+            && departing.is_peer(other)
+        {
+            *active_by_key.entry(key.to_owned()).or_default() |= is_active(other);
+        }
+    });
+
+    active_by_key
 }
 
 fn has_same_quorum_settings(a: &ValidatorConfig, b: &ValidatorConfig) -> bool {
@@ -148,18 +158,9 @@ fn impact_on(
         return None;
     }
 
-    // Suspending a validator of a generated set can be harmless even so, because the operator keeps it running until
-    // the others have restarted with a smaller set. For example, a set needs 4 of 5 validators:
-    //
-    // - During the change, all five still run, so four vote while one restarts.
-    // - After the change, the set needs 3 of 4, and can spare a validator again.
     let remaining = set.remaining_entries(&down_after);
     let others_form_quorum = failures_to_halt > 0;
-    if others_form_quorum
-        && departing.removal == Removal::Suspension
-        && let Some(quorum) = &config.quorum
-        && QuorumSet::can_spare_one(remaining, quorum.percent())
-    {
+    if others_form_quorum && shrinks_safely(config, departing.removal, remaining) {
         return None;
     }
 
@@ -182,6 +183,20 @@ fn impact_on(
         failures_to_halt,
         message,
     })
+}
+
+/// Returns `true` if the quorum set shrinks to `remaining` members before the validator stops, and then has a spare.
+///
+/// The operator keeps a suspended validator running until the others have restarted with a smaller generated set. For
+/// example, a set needs 4 of 5 validators:
+///
+/// - During the change, all five still run, so four vote while one restarts.
+/// - After the change, the set needs 3 of 4, and can spare a validator again.
+fn shrinks_safely(config: &ValidatorConfig, removal: Removal, remaining: usize) -> bool {
+    let Some(generated_quorum) = &config.quorum else {
+        return false;
+    };
+    removal == Removal::Suspension && QuorumSet::can_spare_one(remaining, generated_quorum.percent())
 }
 
 /// If the others still form a quorum, they keep voting but have no validator to spare. If they do not, a deletion halts
