@@ -135,13 +135,7 @@ impl<'a> Validator<'a> {
     fn compare(&self, other: &Self, verdict: &mut Verdict) {
         let name = format!("validator {} in {}", other.metadata("name"), other.source.file);
 
-        // Within one namespace of one cluster, the webhook's rules already report a shared Secret or archive, so those
-        // are not reported again here. Nodes with the same namespace and name must be meant for different clusters.
-        let is_checked_by_webhook = self.metadata("namespace") == other.metadata("namespace")
-            && self.metadata("name") != other.metadata("name");
-        let shares_secret = is_checked_by_webhook && self.config.seed_source() == other.config.seed_source();
-        let shares_network = self.network == other.network;
-        if shares_network && self.key.is_some() && self.key == other.key && !shares_secret {
+        if self.has_unreported_duplicate_seed(other) {
             verdict.errors.push(FieldError::duplicate(
                 "spec.validatorConfig.seedSecretRef",
                 format!(
@@ -155,11 +149,7 @@ impl<'a> Validator<'a> {
         if self.config.home_domain.is_none() || self.config.home_domain != other.config.home_domain {
             return;
         }
-        if !is_checked_by_webhook
-            && self
-                .archives()
-                .any(|ours| other.archives().any(|theirs| ours == theirs))
-        {
+        if self.has_unreported_duplicate_archive(other) {
             verdict.errors.push(FieldError::duplicate(
                 "spec.validatorConfig.history.commands.put",
                 format!(
@@ -169,7 +159,7 @@ impl<'a> Validator<'a> {
             ));
         }
 
-        if !shares_network {
+        if self.network != other.network {
             if self
                 .endpoints()
                 .any(|ours| other.endpoints().any(|theirs| ours == theirs))
@@ -186,6 +176,29 @@ impl<'a> Validator<'a> {
                  same VALIDATORS for that domain in both quorum sets, with the public keys of their seeds"
             ));
         }
+    }
+
+    /// Returns `true` if the webhook's rules, which `check` also runs, compare the two validators.
+    ///
+    /// Those rules cover one namespace of one cluster. Nodes with the same name must be meant for different clusters.
+    fn is_compared_by_webhook(&self, other: &Self) -> bool {
+        self.metadata("namespace") == other.metadata("namespace") && self.metadata("name") != other.metadata("name")
+    }
+
+    fn has_unreported_duplicate_seed(&self, other: &Self) -> bool {
+        // The webhook reports two references to the same Secret, but cannot see that two Secrets hold the same seed.
+        if self.is_compared_by_webhook(other) && self.config.seed_source() == other.config.seed_source() {
+            return false;
+        }
+        self.network == other.network && self.key.is_some() && self.key == other.key
+    }
+
+    fn has_unreported_duplicate_archive(&self, other: &Self) -> bool {
+        if self.is_compared_by_webhook(other) {
+            return false;
+        }
+        self.archives()
+            .any(|ours| other.archives().any(|theirs| ours == theirs))
     }
 
     /// Returns the addresses and archives that the quorum set lists for the organisation.

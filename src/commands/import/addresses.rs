@@ -61,6 +61,7 @@ pub(super) fn convert(workload: &Workload<'_>, node: &mut ImportedNode, old_obje
     check_dns_name(workload, &neighbours, node, old_objects);
     pods.report_lost_labels(node);
     pods.report_lost_ports(workload, node);
+    pods.report_peer_port_mismatch(workload, node);
 }
 
 impl<'a> PodComparison<'a> {
@@ -99,7 +100,8 @@ impl<'a> PodComparison<'a> {
 
     /// Handles a Service that selects the old pod.
     ///
-    /// The Service is kept unless the import or the operator replaces it. Either way, notes tell the user what breaks.
+    /// The import replaces the headless Service of SDF's chart, and the operator replaces a Service whose name it
+    /// needs. Any other Service is kept. In each case, notes tell the user what breaks.
     fn convert_service(
         &self,
         service: &Value,
@@ -230,8 +232,11 @@ impl<'a> PodComparison<'a> {
                 );
             }
         }
+    }
 
-        // A declared peer port that differs from the config suggests that the old pod overrides the config.
+    /// Adds a note if the old pod declares another peer port than its config, because the pod may override the config.
+    fn report_peer_port_mismatch(&self, workload: &Workload<'_>, node: &mut ImportedNode) {
+        let peer_port = self.peer_port;
         let stateful_set = Json::from(workload.object);
         let core = core_container::containers(&stateful_set)
             .find(|core| workload.core_index.as_ref().ok() == Some(&core.index));

@@ -13,7 +13,7 @@ use super::node::{ImportedNode, OldObjects, Origin, array_items, find_by_name, n
 use super::pod::{self, is_set};
 use super::reader::ConfigFile;
 use super::volumes::OldVolumes;
-use super::workload::{Workload, config_maps};
+use super::workload::{MountedConfig, Workload, config_maps};
 use super::{addresses, config};
 use crate::kubernetes::core_container::find_metadata_value;
 use crate::labels;
@@ -226,33 +226,23 @@ impl Workload<'_> {
             ));
         }
 
+        // The last migration step deletes a Helm release's old config, which may contain the seed. A ConfigMap with the
+        // reserved name is deleted earlier, together with the workload.
         if let Some(config) = &self.config {
-            let config_map = config.config_map;
-            let name = name_of(config_map);
-            let keys = [&config_map["data"], &config_map["binaryData"]]
-                .into_iter()
-                .filter_map(Value::as_object)
-                .flatten();
-            let other_keys: Vec<_> = keys.map(|(key, _)| key).filter(|key| *key != config.key).collect();
-            for key in &other_keys {
-                node.record_dropped(
-                    *key,
-                    &format!("only the stellar-core config in the ConfigMap {name} is converted"),
-                );
-            }
-
-            // The last migration step deletes a Helm release's old config, which may contain the seed, provided that
-            // nothing else needs the ConfigMap. A ConfigMap with the reserved name is already handled above.
-            let is_obsolete = other_keys.is_empty()
-                && name != reserved_name
-                && !self.shares_config_map(name)
-                && !mounts_config_map(&node.spec, name);
-            if is_obsolete && old_objects.helm.is_some() {
+            report_other_keys(config, node);
+            let name = name_of(config.config_map);
+            if old_objects.helm.is_some() && name != reserved_name && !self.is_config_map_still_needed(config, node) {
                 old_objects.config_map = Some(name.to_owned());
             }
         }
 
         Ok(old_objects)
+    }
+
+    /// Returns `true` if the ConfigMap holds more than the old config, or if another pod or the new pod mounts it.
+    fn is_config_map_still_needed(&self, config: &MountedConfig<'_>, node: &ImportedNode) -> bool {
+        let name = name_of(config.config_map);
+        !other_keys(config).is_empty() || self.shares_config_map(name) || mounts_config_map(&node.spec, name)
     }
 
     /// Returns `true` if another pod or workload in the same input file and namespace mounts the ConfigMap.
@@ -261,6 +251,28 @@ impl Workload<'_> {
             .iter()
             .any(|other| mounts_config_map(pod_spec(other), name))
     }
+}
+
+fn report_other_keys(config: &MountedConfig<'_>, node: &mut ImportedNode) {
+    let name = name_of(config.config_map);
+    for key in other_keys(config) {
+        node.record_dropped(
+            key,
+            &format!("only the stellar-core config in the ConfigMap {name} is converted"),
+        );
+    }
+}
+
+/// Returns the keys that the ConfigMap has besides the stellar-core config.
+fn other_keys<'a>(config: &MountedConfig<'a>) -> Vec<&'a str> {
+    let config_map = config.config_map;
+    [&config_map["data"], &config_map["binaryData"]]
+        .into_iter()
+        .filter_map(Value::as_object)
+        .flatten()
+        .map(|(key, _)| key.as_str())
+        .filter(|key| *key != config.key)
+        .collect()
 }
 
 fn mounts_config_map(pod: &Value, name: &str) -> bool {

@@ -168,7 +168,7 @@ fn convert_seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) 
         }
         None => node.store_secret(SecretKind::Seed, labels::SEED_KEY, FILL_IN),
         Some(setting) if setting.starts_with(FILE_PREFIX) => {
-            secret_for_file(setting, SecretKind::Seed, labels::SEED_KEY, node)
+            reuse_or_add_secret(setting, SecretKind::Seed, labels::SEED_KEY, node)
         }
         Some(setting) => {
             let (seed, name) = seed_and_name(setting);
@@ -180,13 +180,8 @@ fn convert_seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) 
                 )
             })?;
 
-            // With `NODE_SEED="S... alice"`, the config can refer to this node as `$alice`. The new pod calls itself
-            // `self`, so such references become `$self`, or the public key if another validator is named `self`.
             if let Some(name) = name.filter(|name| *name != "self") {
-                // A name always ends a quoted string, as in `NAME="self"` or `"G... self"`.
-                let is_self_taken = core_config::write(config).contains("self\"");
-                let replacement = if is_self_taken { seed.public_key() } else { "$self" };
-                core_config::substitute(config, &format!("${name}"), replacement);
+                replace_own_name(config, name, seed.public_key());
             }
 
             node.public_key = Some(seed.public_key().to_owned());
@@ -200,10 +195,21 @@ fn convert_seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) 
     Ok(())
 }
 
+/// Rewrites the config's references to this node, because the new pod does not keep the name in `NODE_SEED`.
+///
+/// With `NODE_SEED="S... alice"`, each `$alice` becomes `$self`, or the public key if another validator is named
+/// `self`.
+fn replace_own_name(config: &mut Table, name: &str, public_key: &str) {
+    // A name always ends a quoted string, as in `NAME="self"` or `"G... self"`.
+    let is_self_taken = core_config::write(config).contains("self\"");
+    let replacement = if is_self_taken { public_key } else { "$self" };
+    core_config::substitute(config, &format!("${name}"), replacement);
+}
+
 /// Returns the Secret reference for a `$FILE:` setting.
 ///
 /// If the old pod mounts the file from a Secret, that Secret is reused. Otherwise the user has to fill in a new Secret.
-fn secret_for_file(setting: &str, secret: SecretKind, key: &str, node: &mut ImportedNode) -> Value {
+fn reuse_or_add_secret(setting: &str, secret: SecretKind, key: &str, node: &mut ImportedNode) -> Value {
     let path = setting.trim_start_matches(FILE_PREFIX);
     if let Some(reference) = find_mounted_secret(path, node) {
         return reference;
@@ -249,11 +255,17 @@ fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode
     // config can therefore yield two different quorum sets.
     let public_key = node.public_key.as_deref();
     let watcher_set = imported::watcher_quorum_set(config);
-    let (validator_set, problem) = if config.contains_key("VALIDATORS") && !has_home_domain {
-        add_home_domain_placeholder(config, public_key)
-    } else {
-        imported::validator_quorum_set(config, public_key)
-    };
+    let mut expected_config = None;
+    if config.contains_key("VALIDATORS") && !has_home_domain {
+        // The user has to choose the home domain. Check the quorum set with the likely choice, if there is one.
+        config.insert("NODE_HOME_DOMAIN".to_owned(), FILL_IN.into());
+        expected_config = with_likely_home_domain(config, public_key);
+        if expected_config.is_none() {
+            declare_placeholder_domain(config);
+        }
+    }
+    let config_to_check = expected_config.as_ref().unwrap_or(&*config);
+    let (validator_set, problem) = imported::validator_quorum_set(config_to_check, public_key);
 
     if is_watcher {
         let change = describe_threshold_change(watcher_set, validator_set)
@@ -311,37 +323,28 @@ fn describe_thresholds(set: QuorumSet) -> String {
     }
 }
 
-/// Adds a placeholder for the `NODE_HOME_DOMAIN` that a validator needs.
+/// Returns a copy of the config in which the node joins the first home domain that is short of a validator.
 ///
-/// Returns the quorum set that the node is expected to have once the user has replaced the placeholder, and the first
-/// error in that set.
-fn add_home_domain_placeholder(config: &mut Table, public_key: Option<&str>) -> (Option<QuorumSet>, Option<String>) {
-    config.insert("NODE_HOME_DOMAIN".to_owned(), FILL_IN.into());
-
-    // If a listed domain is short of a validator, the user will probably fill in that domain. Try it on a copy.
-    let domains = entries(config, "HOME_DOMAINS");
-    if let Some(entry) = domains
+/// Returns `None` if there is no such domain, or if the resulting quorum set is invalid.
+fn with_likely_home_domain(config: &Table, public_key: Option<&str>) -> Option<Table> {
+    let entry = entries(config, "HOME_DOMAINS")
         .iter()
-        .find(|domain| needs_another_validator(domain, config, public_key))
-    {
-        let mut trial = config.clone();
-        trial.insert(
-            "NODE_HOME_DOMAIN".to_owned(),
-            string_field(entry, "HOME_DOMAIN").unwrap_or_default().into(),
-        );
-        let (set, problem) = imported::validator_quorum_set(&trial, public_key);
-        if problem.is_none() {
-            return (set, None);
-        }
-    }
+        .find(|domain| needs_another_validator(domain, config, public_key))?;
+    let domain = string_field(entry, "HOME_DOMAIN").unwrap_or_default();
 
-    // Otherwise, the placeholder becomes a domain of its own. A quality above MEDIUM would need three validators.
+    let mut copy = config.clone();
+    copy.insert("NODE_HOME_DOMAIN".to_owned(), domain.into());
+    let (_, problem) = imported::validator_quorum_set(&copy, public_key);
+    problem.is_none().then_some(copy)
+}
+
+/// Lists the placeholder as a home domain of its own. A quality above MEDIUM would need three validators.
+fn declare_placeholder_domain(config: &mut Table) {
     add_entry(
         config,
         "HOME_DOMAINS",
         toml::toml! { HOME_DOMAIN = FILL_IN QUALITY = "MEDIUM" }.into(),
     );
-    imported::validator_quorum_set(config, public_key)
 }
 
 /// Returns `true` if, without this node, the domain is empty or one short of the three that HIGH or CRITICAL needs.
@@ -364,7 +367,7 @@ fn convert_database(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), In
     };
 
     let reference = match setting.split_once("://") {
-        _ if setting.starts_with(FILE_PREFIX) => secret_for_file(setting, SecretKind::Database, KEY, node),
+        _ if setting.starts_with(FILE_PREFIX) => reuse_or_add_secret(setting, SecretKind::Database, KEY, node),
         Some(("sqlite3", path)) => {
             if node.take_field("validatorConfig.database").is_some() {
                 node.record_dropped("spec.database", "the node's config names an SQLite database");

@@ -110,20 +110,32 @@ fn check_argument(location: &str, previous: &str, argument: &str, node: &mut Imp
         return;
     }
 
-    let is_path =
-        ["/", "./", "../", "~/"].iter().any(|start| value.starts_with(start)) || FILE_OPTIONS.contains(&option);
-
-    // `has_password` recognises an option such as `--token` only between spaces.
-    let looks_like_password = has_password(&format!(" {previous} {argument} "));
-    // A base64 secret can begin with a slash, and must not be printed as a path. A dot or `/etc/` indicates a real path.
-    let is_secret = looks_like_password && !value.contains('.') && !value.starts_with("/etc/");
-    // The import itself assigns the directories `history-2`, `history-3` and so on to additional local archives.
-    let exists_in_pod = value == "/dev/null" || value.starts_with(&format!("{HISTORY_DIR}-"));
-    // An argument such as `/{0}` has been reduced to `/`, which names no file.
-    let names_file = is_path && value.len() > 1;
-    if names_file && !is_secret && !exists_in_pod {
+    if names_file(option, value) && !may_be_secret(previous, argument, value) && !is_provided_by_new_pod(value) {
         check_file(location, value, node);
     }
+}
+
+fn names_file(option: &str, value: &str) -> bool {
+    // An argument such as `/{0}` has been reduced to `/`, which names no file.
+    if value.len() <= 1 {
+        return false;
+    }
+    ["/", "./", "../", "~/"].iter().any(|start| value.starts_with(start)) || FILE_OPTIONS.contains(&option)
+}
+
+/// Returns `true` if an apparent path may be a base64 secret, as in `--token /x8Kq`, which no note may print.
+fn may_be_secret(previous: &str, argument: &str, path: &str) -> bool {
+    let is_real_path = path.contains('.') || path.starts_with("/etc/");
+    if is_real_path {
+        return false;
+    }
+    // `has_password` recognises an option such as `--token` only between spaces.
+    has_password(&format!(" {previous} {argument} "))
+}
+
+fn is_provided_by_new_pod(path: &str) -> bool {
+    // The import itself assigns the directories `history-2`, `history-3` and so on to additional local archives.
+    path == "/dev/null" || path.starts_with(&format!("{HISTORY_DIR}-"))
 }
 
 /// Returns the programs that a command runs, for example `timeout` and `aws` for `timeout 60 aws s3 cp {0} {1}`.

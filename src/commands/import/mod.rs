@@ -150,19 +150,19 @@ impl ImportArgs {
         }
 
         let mut nodes = Vec::new();
-        let mut core_configs: Vec<_> = configs.iter().filter(|file| !file.is_stellar_toml).collect();
+        let mut unpaired_configs: Vec<_> = configs.iter().filter(|file| !file.is_stellar_toml).collect();
         for input in &manifests {
-            nodes.extend(self.import_manifests(input, &mut core_configs)?);
+            nodes.extend(self.import_manifests(input, &mut unpaired_configs)?);
         }
 
         // Each config that was not paired with a workload describes a node outside Kubernetes.
-        if self.name.len() > core_configs.len() {
+        if self.name.len() > unpaired_configs.len() {
             return Err(ImportError::UnusedFlag("--name"));
         }
-        if self.core_version.is_some() && core_configs.is_empty() {
+        if self.core_version.is_some() && unpaired_configs.is_empty() {
             return Err(ImportError::UnusedFlag("--core-version"));
         }
-        for (index, file) in core_configs.into_iter().enumerate() {
+        for (index, file) in unpaired_configs.into_iter().enumerate() {
             nodes.push(self.import_standalone_config(file, self.name.get(index), &configs)?);
         }
 
@@ -208,12 +208,12 @@ impl ImportArgs {
 
     /// Converts the nodes in a manifest file.
     ///
-    /// If the file has a single workload without a config, and `configs` has a single entry, the two are paired and
-    /// `configs` is emptied.
+    /// `unpaired_configs` are the `stellar-core.cfg` files on the command line that no workload has taken yet. A sole
+    /// workload without a config takes its config out of that list.
     fn import_manifests(
         &self,
         input: &Input,
-        configs: &mut Vec<&ConfigFile>,
+        unpaired_configs: &mut Vec<&ConfigFile>,
     ) -> Result<Vec<ImportedNode>, ImportError> {
         let documents = parse_documents(&input.name, &input.text).map_err(ImportError::Read)?;
         // `without_additions` removes what this operator's webhook has injected into a user-managed StatefulSet.
@@ -257,20 +257,26 @@ impl ImportArgs {
             return Ok(nodes);
         }
 
-        // Otherwise the config has to come from a separate file, and the pairing must be unambiguous.
-        match (&without_config[..], &configs[..]) {
-            ([workload], [config]) => {
-                nodes.push(chart::convert(input, workload, config.input.clone())?);
-                configs.clear();
-            }
-            ([workload, ..], _) => return Err(input.error(None, workload.missing_config_advice()).into()),
-            ([], _) => {
-                let message = "the file has no StellarNode, and no StatefulSet with the ConfigMap of its stellar-core.cfg: pass \
-                     the output of `helm get manifest` or of `kubectl get stellarnodes -o yaml`";
-                return Err(input.error(None, message).into());
-            }
+        let node = convert_with_separate_config(input, &without_config, unpaired_configs)?;
+        unpaired_configs.clear();
+        Ok(vec![node])
+    }
+}
+
+/// Converts a workload whose config is in another file. Fails unless there is exactly one workload and one config.
+fn convert_with_separate_config(
+    input: &Input,
+    workloads: &[Workload<'_>],
+    configs: &[&ConfigFile],
+) -> Result<ImportedNode, InputError> {
+    match (workloads, configs) {
+        ([workload], [config]) => chart::convert(input, workload, config.input.clone()),
+        ([workload, ..], _) => Err(input.error(None, workload.missing_config_advice())),
+        ([], _) => {
+            let message = "the file has no StellarNode, and no StatefulSet with the ConfigMap of its \
+                stellar-core.cfg: pass the output of `helm get manifest` or of `kubectl get stellarnodes -o yaml`";
+            Err(input.error(None, message))
         }
-        Ok(nodes)
     }
 }
 

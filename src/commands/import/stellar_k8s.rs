@@ -290,12 +290,8 @@ fn convert_consumer(node: &mut ImportedNode) {
     let is_horizon = node.spec["nodeType"] == "Horizon";
     let block = if is_horizon { "horizonConfig" } else { "sorobanConfig" };
     node.merge(&json!({ block: {} }));
-    if is_horizon && let Some(reference) = take_database_reference(node) {
-        node.merge(
-            &json!({ block: { "databaseSecretRef": reference["name"], "databaseSecretKey": reference["key"] } }),
-        );
-    } else if is_horizon && !is_set(&node.spec[block]["databaseSecretRef"]) {
-        node.merge(&json!({ block: { "databaseSecretRef": FILL_IN } }));
+    if is_horizon {
+        convert_horizon_database(node, block);
     }
 
     for field in ["horizonConfig.ingestWorkers", "sorobanConfig.enablePreflight"] {
@@ -317,7 +313,21 @@ fn convert_consumer(node: &mut ImportedNode) {
         }
     }
 
-    // The rest concerns the captive core, which only an ingesting node runs.
+    convert_captive_core(node, block);
+}
+
+fn convert_horizon_database(node: &mut ImportedNode, block: &str) {
+    if let Some(reference) = take_database_reference(node) {
+        node.merge(
+            &json!({ block: { "databaseSecretRef": reference["name"], "databaseSecretKey": reference["key"] } }),
+        );
+    } else if !is_set(&node.spec[block]["databaseSecretRef"]) {
+        node.merge(&json!({ block: { "databaseSecretRef": FILL_IN } }));
+    }
+}
+
+/// Adapts the settings in `spec.{block}` to the captive core, which only an ingesting node runs.
+fn convert_captive_core(node: &mut ImportedNode, block: &str) {
     if node.spec[block]["enableIngest"] == false {
         return;
     }
@@ -327,10 +337,14 @@ fn convert_consumer(node: &mut ImportedNode) {
         "the pod has its own captive core",
     );
 
-    // Only testnet and private networks have default validators for a captive core to trust.
     let network = node.network();
+    let has_default_quorum_set = network.is_private() || network.is_testnet();
+    if has_default_quorum_set {
+        return;
+    }
+
     let captive_config = node.spec[block]["captiveCoreConfig"].as_str().unwrap_or_default();
-    if !network.is_private() && !network.is_testnet() && !core_config::names_validators(captive_config) {
+    if !core_config::names_validators(captive_config) {
         let text = format!("{captive_config}\n{FILL_IN} the [[HOME_DOMAINS]] and [[VALIDATORS]] that it trusts\n");
         node.merge(&json!({ block: { "captiveCoreConfig": text.trim_start() } }));
     }

@@ -229,16 +229,10 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
         }
     }
 
-    // Choose the PVC to reuse. A PVC that already has the new name wins, because the new pod will mount it regardless
-    // of its content. Otherwise the PVC with the buckets is reused, unless other pods may need it.
-    let same_name_pvc = volumes.pvcs.iter().find(|pvc| pvc.name == new_pvc_name);
-    let buckets_pvc = located
-        .iter()
-        .find(|(_, new)| *new == BUCKETS)
-        .map(|(location, _)| location.pvc);
-    let target = same_name_pvc.or(buckets_pvc.filter(|pvc| !pvc.is_shared));
-    let mut transfer = Transfer::new(target, located);
+    let reused_pvc = choose_reused_pvc(&volumes.pvcs, &new_pvc_name, &located);
+    let mut transfer = Transfer::new(reused_pvc, located);
 
+    // Tell the user what stays behind.
     for (old, new) in &node.paths {
         // The note about the main database also covers files such as `stellar.db-wal` and `stellar-misc.db`.
         let is_auxiliary_sqlite_file = new != DATABASE && new.contains(".db");
@@ -246,6 +240,7 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
             continue;
         }
         let reason = match volumes.locate(old) {
+            // This path is part of the transfer.
             Ok(_) if is_ledger_on_pvcs => continue,
             Ok(location) => format!("stays on the PVC {}", location.pvc.name),
             Err(reason) => reason,
@@ -259,7 +254,7 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
             .extend(transfer.describe_leftover_pvc(&pvc.name, &new_pvc_name));
     }
     if !is_ledger_on_pvcs {
-        node.notes.push(match target {
+        node.notes.push(match reused_pvc {
             Some(_) => format!(
                 "the new pod mounts the existing PVC {new_pvc_name} with its current contents. The pod will not start \
                  if that PVC holds an incomplete ledger (docs/existing-data.md)"
@@ -270,16 +265,30 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
     }
 
     if matches!(node.origin, Origin::Workload(_)) {
-        let (storage, note) = storage_spec(target);
+        let (storage, note) = storage_spec(reused_pvc);
         node.merge(&json!({ "storage": storage }));
         node.notes.extend(note);
     }
     node.transfer = transfer;
 }
 
+/// Returns the old PVC whose volume the new pod takes over, or `None` if the pod needs a new volume.
+fn choose_reused_pvc<'a>(pvcs: &'a [Pvc], new_pvc_name: &str, located: &[(Location<'a>, &str)]) -> Option<&'a Pvc> {
+    // The new pod mounts its PVC by name, so it gets an existing PVC of that name regardless of the content.
+    if let Some(pvc) = pvcs.iter().find(|pvc| pvc.name == new_pvc_name) {
+        return Some(pvc);
+    }
+
+    let (buckets, _) = located.iter().find(|(_, new)| *new == BUCKETS)?;
+    if buckets.pvc.is_shared {
+        return None;
+    }
+    Some(buckets.pvc)
+}
+
 /// Returns `spec.storage` for the reused PVC or for a new volume, and a note if the PVC's size is unknown.
-fn storage_spec(target: Option<&Pvc>) -> (Value, Option<String>) {
-    let Some(Pvc { name, spec, .. }) = target else {
+fn storage_spec(reused_pvc: Option<&Pvc>) -> (Value, Option<String>) {
+    let Some(Pvc { name, spec, .. }) = reused_pvc else {
         return (json!({ "size": "100Gi", "storageClass": FILL_IN }), None);
     };
     match spec.pointer("/resources/requests/storage") {
@@ -294,15 +303,15 @@ fn storage_spec(target: Option<&Pvc>) -> (Value, Option<String>) {
 }
 
 impl Transfer {
-    /// Plans the moves to `target`, or to a new volume. `located` pairs each old location with its new name.
-    fn new(target: Option<&Pvc>, mut located: Vec<(Location<'_>, &str)>) -> Self {
+    /// Plans the moves to `reused_pvc`, or to a new volume. `located` pairs each old location with its new name.
+    fn new(reused_pvc: Option<&Pvc>, mut located: Vec<(Location<'_>, &str)>) -> Self {
         let mut transfer = Self {
-            reused_pvc: target.map(|pvc| pvc.name.clone()),
+            reused_pvc: reused_pvc.map(|pvc| pvc.name.clone()),
             ..Self::default()
         };
 
-        // If the buckets, for example, are at the root of the reused volume, everything there moves into `buckets/`.
-        // To stay at the root, `stellar.db` then needs a move of its own, even though its name does not change.
+        // A file that already has its new name normally needs no move. But if, say, the buckets are at the root of the
+        // reused volume, the whole root moves into `buckets/`. Only a move of its own keeps `stellar.db` at the root.
         let moves_root = located
             .iter()
             .any(|(location, _)| transfer.reuses(location.pvc) && location.path.is_empty());
