@@ -203,21 +203,8 @@ impl<'a> Generator<'a> {
             ));
         }
 
-        // `runs_with` is false if the pod, or the template for its next pod, may have a set other than `current`.
-        for validator in nodes.iter().filter(|validator| !runs_with(validator, current)) {
-            let id = &validator.id;
-            // The validator may have `current` after all, and merely await a spec change such as a new version. Only a
-            // shrinking set may overtake that change, whose rollout may need the smaller set to spare a validator.
-            if !shrinks || !awaits_only_spec_change(validator, current) {
-                return Err(Blocker::Temporary(format!(
-                    "{id} still runs with an earlier quorum set, or may start with one"
-                )));
-            }
-            if !self.may_shrink_first(validator, desired_keys.len(), current.threshold_percent) {
-                return Err(Blocker::SpecChange(format!(
-                    "the quorum set shrinks once the pending change of {id} has been rolled out or reverted"
-                )));
-            }
+        for validator in nodes {
+            self.check_uses_current_set(validator, current, shrinks, desired_keys.len())?;
         }
 
         match find_step_blocker(nodes, staying, current, &next) {
@@ -226,13 +213,44 @@ impl<'a> Generator<'a> {
         }
     }
 
+    /// Checks that both the validator's pod and the template for its next pod have the `current` set.
+    ///
+    /// A pending spec change, such as a new version, normally fails this check too. A step that `shrinks` the set
+    /// towards `desired_size` may overtake that change, whose rollout may need the smaller set to spare a validator.
+    fn check_uses_current_set(
+        &self,
+        validator: &Validator,
+        current: &QuorumStatus,
+        shrinks: bool,
+        desired_size: usize,
+    ) -> Result<(), Blocker> {
+        if runs_with(validator, current) {
+            return Ok(());
+        }
+
+        let id = &validator.id;
+        let overtakes_spec_change = shrinks && awaits_only_spec_change(validator, current);
+        if !overtakes_spec_change {
+            return Err(Blocker::Temporary(format!(
+                "{id} still runs with an earlier quorum set, or may start with one"
+            )));
+        }
+        if !self.may_shrink_first(validator, desired_size, current.threshold_percent) {
+            return Err(Blocker::SpecChange(format!(
+                "the quorum set shrinks once the pending change of {id} has been rolled out or reverted"
+            )));
+        }
+        Ok(())
+    }
+
     /// Returns `true` if the set may shrink to `size` validators while this validator's spec change keeps waiting.
     fn may_shrink_first(&self, validator: &Validator, size: usize, percent: u8) -> bool {
         // Templates from older releases lack the hash that tells a new set from any other change.
         let update = self.roster.get(&validator.id).pending_update.as_ref();
         let can_separate_changes = update.is_none_or(|update| update.from.is_some());
 
-        // If the smaller set needed every validator, the spec change would stop waiting and could halt the network.
+        // A restart does not wait for a spare validator if the set can never spare any. Shrinking to such a set would
+        // therefore release the spec change, which could halt the network.
         can_separate_changes && QuorumSet::can_spare_one(size, percent)
     }
 
@@ -246,26 +264,7 @@ impl<'a> Generator<'a> {
         current: &QuorumStatus,
     ) -> Result<QuorumStatus, Blocker> {
         let remaining_keys = keys_where(staying, |_| true);
-        let missing_key = current
-            .validators
-            .iter()
-            .find(|key| !remaining_keys.contains(key.as_str()))
-            .map_or("", String::as_str);
-        let missing_validator = group
-            .nodes
-            .iter()
-            .find(|validator| validator.public_key.as_deref() == Some(missing_key));
-        let remedy = match missing_validator {
-            Some(validator) if !validator.deleting => format!("resume {}", validator.id.name),
-            Some(_) | None => format!("run the validator {missing_key} again, with its seed and its volume"),
-        };
-        let halted = format!(
-            "the network is halted: its quorum set needs {required} of its {total} validators, and {remaining} \
-             remain. To recover without losing ledgers, {remedy}",
-            required = threshold(current),
-            total = current.validators.len(),
-            remaining = keys_where(staying, |validator| is_in_set(validator, current)).len()
-        );
+        let halted = describe_lost_quorum(group, staying, current, &remaining_keys);
 
         // Pods that still run with the old set could form a second quorum.
         let has_leftover_pod = group
@@ -371,6 +370,35 @@ fn find_uncertainty(snapshot: &Snapshot, group: &Group<'_>, staying: &[&Validato
     }
 
     None
+}
+
+/// Describes the halt, and how to bring back the first validator of `current` that is missing.
+fn describe_lost_quorum(
+    group: &Group<'_>,
+    staying: &[&Validator],
+    current: &QuorumStatus,
+    remaining_keys: &BTreeSet<&str>,
+) -> String {
+    let missing_key = current
+        .validators
+        .iter()
+        .find(|key| !remaining_keys.contains(key.as_str()))
+        .map_or("", String::as_str);
+    let missing_validator = group
+        .nodes
+        .iter()
+        .find(|validator| validator.public_key.as_deref() == Some(missing_key));
+    let remedy = match missing_validator {
+        Some(validator) if !validator.deleting => format!("resume {}", validator.id.name),
+        Some(_) | None => format!("run the validator {missing_key} again, with its seed and its volume"),
+    };
+    format!(
+        "the network is halted: its quorum set needs {required} of its {total} validators, and {remaining} \
+         remain. To recover without losing ledgers, {remedy}",
+        required = threshold(current),
+        total = current.validators.len(),
+        remaining = keys_where(staying, |validator| is_in_set(validator, current)).len()
+    )
 }
 
 fn describe_duplicate_key(first: &Validator, second: &Validator) -> String {

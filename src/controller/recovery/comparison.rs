@@ -167,8 +167,22 @@ fn find_plan_blocker(
         return Some((LedgerReason::Halted, message));
     }
 
-    // The user may already have fixed a problem with an archive or backup by editing the spec. If a pod may predate the
-    // current spec, wait for its replacement's report instead of showing the old problem.
+    if let Some(blocker) = find_archive_or_backup_blocker(group, plan, recovery) {
+        return Some(blocker);
+    }
+
+    user_managed::find_blocker(group, plan).map(|message| (LedgerReason::Halted, message))
+}
+
+/// Checks the external archives and then the backups. The latter check may schedule new reports in `recovery`.
+///
+/// The user may already have fixed a reported problem by editing the spec. If a pod may predate the current spec, the
+/// message therefore says that a new report is awaited, instead of showing the old problem.
+fn find_archive_or_backup_blocker(
+    group: &RecoveryGroup<'_>,
+    plan: &Plan<'_, '_>,
+    recovery: &mut Recovery,
+) -> Option<(LedgerReason, String)> {
     for participant in group.active() {
         if let Some(blocker) = archives::find_blocker(group, participant, plan) {
             if participant.may_be_outdated() {
@@ -177,14 +191,12 @@ fn find_plan_blocker(
             return Some(blocker);
         }
     }
-    if let Some(blocker) = backup::find_blocker(group, plan, recovery) {
-        if let Some(participant) = group.waiting().find(|participant| participant.may_be_outdated()) {
-            return Some(describe_missing_report(group, participant));
-        }
-        return Some(blocker);
-    }
 
-    user_managed::find_blocker(group, plan).map(|message| (LedgerReason::Halted, message))
+    let blocker = backup::find_blocker(group, plan, recovery)?;
+    if let Some(participant) = group.waiting().find(|participant| participant.may_be_outdated()) {
+        return Some(describe_missing_report(group, participant));
+    }
+    Some(blocker)
 }
 
 /// Carries out steps 3 to 5 of a plan that is confirmed or needs no confirmation.

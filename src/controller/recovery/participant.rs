@@ -9,6 +9,9 @@
 //!
 //! A pod with a verified volume begins at stage 3. Facts that must outlive the pod are *stored* in `status.recovery`.
 //!
+//! A *request* is the `stellar.org/recover` annotation, with which the user asks for a comparison. It names the pod to
+//! stop, and is *open* until the validator gets a start permit or votes. A *forced* request stops even a voting pod.
+//!
 //! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use jiff::Timestamp;
@@ -285,15 +288,13 @@ impl<'a> Participant<'a> {
     ///
     /// It must still have the PVC with which it voted, and that must contain at least the last live ledger.
     pub(super) fn is_intact(&self) -> bool {
-        // Ephemeral data contains votes only in a running pod that has voted or that needed no permit.
+        // Ephemeral data contains votes only in a running pod that has voted or that needed no permit. In both cases,
+        // the pod has no `startup_ledger`.
         if self.is_ephemeral() {
             return self.is_running() && self.startup_ledger().is_none();
         }
 
-        // To announce a rollback within the same PVC, the user suspends the validator, requests a comparison and
-        // resumes the validator. The new pod then has an open request, but was not created by an inspection.
-        let may_be_rolled_back = self.start.is_some_and(|start| !start.is_for_inspection());
-        if self.is_comparison_requested() && may_be_rolled_back && Clause::RequestShowsRollback.applies() {
+        if self.may_be_rolled_back() {
             return false;
         }
 
@@ -315,6 +316,15 @@ impl<'a> Participant<'a> {
         ledger_before_stop.is_none_or(|ledger| ledger.number < volume_ledger.number || ledger == volume_ledger)
     }
 
+    /// Returns `true` if the user may have reverted the data to a snapshot without replacing the PVC.
+    ///
+    /// The PVC's UID cannot reveal such a rollback. The user announces it by suspending the validator, requesting a
+    /// comparison and resuming. After an ordinary request, the operator stops the pod for an inspection instead.
+    fn may_be_rolled_back(&self) -> bool {
+        let started_without_inspection = self.start.is_some_and(|start| !start.is_for_inspection());
+        self.is_comparison_requested() && started_without_inspection && Clause::RequestShowsRollback.applies()
+    }
+
     /// Returns the request that is currently in the `stellar.org/recover` annotation.
     fn annotated_request(&self) -> Option<&'a ComparisonRequest> {
         self.details.volume.comparison_request.as_ref()
@@ -322,7 +332,7 @@ impl<'a> Participant<'a> {
 
     /// Returns the user's latest request for a comparison, or `None` once it is closed and its annotation is gone.
     ///
-    /// A request is closed by a start permit, or by the validator voting. Removing the annotation does not close it.
+    /// The status remembers an open request, so removing the annotation does not close the request.
     pub(super) fn last_request(&self) -> Option<RequestState<'a>> {
         let stored = self.stored_status().and_then(|status| status.request.as_ref());
         let digest = match self.annotated_request() {

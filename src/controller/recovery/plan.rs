@@ -56,6 +56,26 @@ pub(super) struct Plan<'a, 'b> {
     pub(super) status: RecoveryPlan,
 }
 
+/// How much of the history a plan is proven to keep. The comments continue the example at the top of this file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Coverage {
+    /// Any number of ledgers may have closed after ledger 100, without leaving a trace on an intact volume.
+    Unknown,
+    /// Only ledger 101 is at risk: its saved votes are dropped, or a quorum can do without them.
+    NewestLedger,
+    /// If ledger 101 was decided, the saved votes reproduce it.
+    NextLedger,
+}
+
+/// What a plan may lose.
+struct LossAssessment {
+    is_lossless: bool,
+    /// The highest ledger number that a running node has reported, if the plan does not keep that ledger.
+    lost_up_to: Option<u32>,
+    /// The names of the validators and PVCs that the comparison leaves out.
+    not_compared: BTreeSet<String>,
+}
+
 impl<'a, 'b> Plan<'a, 'b> {
     /// Builds a plan from the ledgers reported so far, or returns `None` if there are none.
     ///
@@ -99,33 +119,28 @@ impl<'a, 'b> Plan<'a, 'b> {
         });
         let intact = current_and_earlier_keys(group, counts_as_intact);
 
-        // The proof that the plan is lossless has four steps.
-        // Step 1: every closed ledger is on an intact volume, either applied or as a saved vote. This cannot be
-        // assumed if all volumes are empty, or if the backup is ahead of them.
+        // The history is complete if every closed ledger is on an intact volume, either applied or as a saved vote.
+        // That cannot be assumed if all volumes are empty, or if the backup is ahead of them.
         let history_is_complete = !newest.is_genesis()
             && !from_backup
             && sets.iter().all(|set| every_slice_has(set, |key| intact.contains(key)))
             && !has_edited_quorum_set(group);
-
-        // Step 2: the ledger after `newest` may already have been decided. The saved votes reproduce it, unless they
-        // are dropped or a quorum can do without them.
         let uses_saved_votes = history_is_complete && !drops_votes;
         let followers = choose_followers(&sets, &active, &continuing, uses_saved_votes);
+
         let starting: BTreeSet<&str> = continuing.union(&followers).copied().collect();
-        let keeps_next_ledger =
-            uses_saved_votes && !sets.iter().any(|set| can_bypass_saved_votes(set, &starting, &intact));
-        let last_kept_number = newest.number.saturating_add(keeps_next_ledger.into());
-
-        // Step 3: no node has reported a ledger after `last_kept_number`.
-        let lost_up_to = highest_live_ledger(group)
-            .filter(|number| *number > last_kept_number && Clause::NothingHigherReported.applies());
-
-        // Step 4: if step 2 failed, every volume must be present and intact. That shows that no validator has closed
-        // the ledger after `newest`.
-        let not_compared = not_compared(group, volumes, history_is_complete);
-        let all_intact = group.active().all(counts_as_intact) || !Clause::NextLedgerKept.applies();
-        let next_ledger_is_safe = keeps_next_ledger || (not_compared.is_empty() && all_intact);
-        let is_lossless = history_is_complete && lost_up_to.is_none() && next_ledger_is_safe;
+        let coverage = if !history_is_complete {
+            Coverage::Unknown
+        } else if drops_votes || sets.iter().any(|set| can_bypass_saved_votes(set, &starting, &intact)) {
+            Coverage::NewestLedger
+        } else {
+            Coverage::NextLedger
+        };
+        let LossAssessment {
+            is_lossless,
+            lost_up_to,
+            not_compared,
+        } = assess_loss(group, volumes, newest, coverage);
 
         // If too few validators remain, the operator can replace a generated set. Only the user can fix a written one.
         let generated_set = group.generated_set();
@@ -199,6 +214,32 @@ impl<'a, 'b> Plan<'a, 'b> {
             role: self.role(participant),
             ..self.status.clone()
         }
+    }
+}
+
+/// Works out whether resuming from `newest` may lose a ledger that has closed.
+fn assess_loss(group: &RecoveryGroup<'_>, volumes: &[&Volume], newest: Ledger, coverage: Coverage) -> LossAssessment {
+    let last_kept_number = match coverage {
+        Coverage::Unknown | Coverage::NewestLedger => newest.number,
+        Coverage::NextLedger => newest.number.saturating_add(1),
+    };
+    let lost_up_to = highest_live_ledger(group)
+        .filter(|number| *number > last_kept_number && Clause::NothingHigherReported.applies());
+
+    let history_is_complete = coverage != Coverage::Unknown;
+    let not_compared = not_compared(group, volumes, history_is_complete);
+    let all_intact = group.active().all(counts_as_intact) || !Clause::NextLedgerKept.applies();
+    let covers_all_closed_ledgers = match coverage {
+        Coverage::Unknown => false,
+        // If every volume is present and intact, no validator can have closed the ledger after `newest`.
+        Coverage::NewestLedger => not_compared.is_empty() && all_intact,
+        Coverage::NextLedger => true,
+    };
+
+    LossAssessment {
+        is_lossless: covers_all_closed_ledgers && lost_up_to.is_none(),
+        lost_up_to,
+        not_compared,
     }
 }
 

@@ -54,9 +54,9 @@ pub(crate) fn adjust(
             .collect();
 
         for validator in validators {
-            let member = Participant::new(validator, input.roster);
-            let new_need =
-                lagging::restart_need(input, validator, recovery).or_else(|| follower_need(input, &member, recovery));
+            let participant = Participant::new(validator, input.roster);
+            let new_need = lagging::restart_need(input, validator, recovery)
+                .or_else(|| follower_need(input, &participant, recovery));
             if let Some(need) = new_need {
                 let pending = needs.entry(validator.id.clone()).or_default();
                 pending.retain(|other| other.cause != need.cause);
@@ -65,7 +65,7 @@ pub(crate) fn adjust(
 
             if let Some(pending) = needs.get_mut(&validator.id) {
                 let network_is_forked = forked_networks.contains(&validator.network);
-                delay_unsafe_restarts(group, &member, network_is_forked, recovery, pending);
+                delay_unsafe_restarts(group, &participant, network_is_forked, recovery, pending);
             }
         }
     }
@@ -80,29 +80,31 @@ fn is_forked(validator: &Validator, recovery: &Recovery) -> bool {
 
 fn delay_unsafe_restarts(
     group: &Group<'_>,
-    member: &Participant<'_>,
+    participant: &Participant<'_>,
     network_is_forked: bool,
     recovery: &Recovery,
     pending: &mut [Need],
 ) {
-    let would_lose_needed_data =
-        member.is_ephemeral() && member.has_voted() && member.is_running() && is_indispensable(group, member.validator);
+    let would_lose_needed_data = participant.is_ephemeral()
+        && participant.has_voted()
+        && participant.is_running()
+        && is_indispensable(group, participant.validator);
 
     for need in pending {
         // Restarts rely on readiness, which is misleading during a fork. A validator on the wrong history can be Ready,
         // and a voting validator can be unready because its ledgers carry the other history's old close times.
-        if network_is_forked && member.is_active() {
+        if network_is_forked && participant.is_active() {
             let message = "the network has forked: see the Ledger condition for the next steps";
             need.wait = Some(Wait::ForPerson(message.into()));
         }
 
-        if recovery.keeps_voting.contains(member.id()) {
+        if recovery.keeps_voting.contains(participant.id()) {
             let message = "the validator must keep voting until the other validators in its new quorum set have joined";
             need.wait.get_or_insert(Wait::For(message.into()));
         }
 
         if would_lose_needed_data {
-            require_data_loss_approval(need, member.validator);
+            require_data_loss_approval(need, participant.validator);
         }
     }
 }
@@ -113,21 +115,21 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
     let has_joining_validators = LazyCell::new(|| {
         group
             .active()
-            .any(|member| member.is_waiting() || is_starting(group, member))
+            .any(|participant| participant.is_waiting() || is_starting(group, participant))
     });
 
-    for member in group.local() {
-        let Some(set) = member.validator.quorum_set.as_deref() else {
+    for participant in group.local() {
+        let Some(set) = participant.validator.quorum_set.as_deref() else {
             continue;
         };
 
-        if member.is_follower() {
+        if participant.is_follower() {
             // A follower keeps following if its own quorum set could split the network into two separate quorums.
-            if let Some(message) = split::explain(group, member) {
-                recovery.keeps_following.insert(member.id().clone(), message);
-            } else if !can_stop_following(member, set, &voters) {
+            if let Some(message) = split::explain(group, participant) {
+                recovery.keeps_following.insert(participant.id().clone(), message);
+            } else if !can_stop_following(participant, set, &voters) {
                 let message = "too few validators in this validator's quorum set are voting".to_owned();
-                recovery.keeps_following.insert(member.id().clone(), message);
+                recovery.keeps_following.insert(participant.id().clone(), message);
             }
             continue;
         }
@@ -135,9 +137,9 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
         // For example, the user adds B and C to the set of A, which votes alone. A must keep voting with its old set
         // while B and C join, because the new set cannot be satisfied without them.
         let votes_with_old_set =
-            member.has_written_set() && member.validator.is_voting() && member.has_older_quorum_set();
+            participant.has_written_set() && participant.validator.is_voting() && participant.has_older_quorum_set();
         if votes_with_old_set && *has_joining_validators && !is_satisfied(set, |key| voters.is_ready(key)) {
-            recovery.keeps_voting.insert(member.id().clone());
+            recovery.keeps_voting.insert(participant.id().clone());
         }
     }
 }
@@ -145,12 +147,12 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
 /// Returns `true` if enough other validators are Ready for the follower to restart with `set`.
 ///
 /// Restarting too early would make the next pod a follower again, and the restarts would never end.
-fn can_stop_following(member: &Participant<'_>, set: &QuorumSet, voters: &Voters<'_>) -> bool {
-    let is_other_and_ready = |key: &str| voters.is_ready(key) && member.key() != Some(key);
+fn can_stop_following(participant: &Participant<'_>, set: &QuorumSet, voters: &Voters<'_>) -> bool {
+    let is_other_and_ready = |key: &str| voters.is_ready(key) && participant.key() != Some(key);
 
     // A follower that joined a running network keeps an unverified volume, so its next pod waits for a start permit.
     // That pod does not vote while it waits, so the other validators must satisfy the set by themselves.
-    if member.follows_a_voter() {
+    if participant.follows_a_voter() {
         return is_satisfied(set, is_other_and_ready);
     }
 
@@ -162,25 +164,16 @@ fn can_stop_following(member: &Participant<'_>, set: &QuorumSet, voters: &Voters
 }
 
 /// Returns the restart that gives a follower its own quorum set back.
-fn follower_need(input: Input<'_>, member: &Participant<'_>, recovery: &Recovery) -> Option<Need> {
-    if !member.is_follower() {
+fn follower_need(input: Input<'_>, participant: &Participant<'_>, recovery: &Recovery) -> Option<Need> {
+    if !participant.is_follower() {
         return None;
     }
-    let validator = member.validator;
+    let validator = participant.validator;
     let (_, pod) = restartable(validator)?;
 
-    let mut wait = wait_if_paused(input.snapshot, validator).or_else(|| wait_if_manual_strategy(validator));
-    if wait.is_none() {
-        if !validator.is_voting() {
-            wait = Some(Wait::For(
-                "the validator is still catching up from another validator, and will restart with its own quorum set \
-                 afterwards"
-                    .into(),
-            ));
-        } else if let Some(message) = recovery.keeps_following.get(&validator.id) {
-            wait = Some(Wait::For(message.clone().into()));
-        }
-    }
+    let wait = wait_if_paused(input.snapshot, validator)
+        .or_else(|| wait_if_manual_strategy(validator))
+        .or_else(|| wait_if_source_is_needed(validator, recovery));
 
     Some(Need {
         // Followers have no cause of their own. As with a change of peers, the pod template stays the same.
@@ -188,6 +181,19 @@ fn follower_need(input: Input<'_>, member: &Participant<'_>, recovery: &Recovery
         hash: pending_hash("follower", &pod.uid),
         wait,
     })
+}
+
+fn wait_if_source_is_needed(follower: &Validator, recovery: &Recovery) -> Option<Wait> {
+    if !follower.is_voting() {
+        return Some(Wait::For(
+            "the validator is still catching up from another validator, and will restart with its own quorum set \
+             afterwards"
+                .into(),
+        ));
+    }
+
+    let message = recovery.keeps_following.get(&follower.id)?;
+    Some(Wait::For(message.clone().into()))
 }
 
 /// Returns `true` if the network is private, and the other active validators cannot satisfy this validator's quorum set.

@@ -29,39 +29,47 @@ pub(super) fn independent_quorum<'a, 'b>(
         _ => return Vec::new(),
     };
 
-    // The candidates are the validators in this namespace that `participant` trusts and whose quorum set may differ
-    // from its own.
     let trusted_keys: BTreeSet<&str> = set.keys().into_iter().collect();
     let candidates = group
         .local()
-        .filter(|other| other.is_active() && !other.is_follower())
-        .filter(|other| {
-            let other_set = other.validator.quorum_set.as_ref();
-            let has_different_set = other_set.is_some_and(|other_set| other_set != set);
-            has_different_set || is_source_with_unknown_set(other, participant)
-        })
-        .filter(|other| other.key().is_some_and(|key| trusted_keys.contains(key)))
+        .filter_map(|other| as_candidate(other, participant))
+        .filter(|candidate| trusted_keys.contains(candidate.key))
         .take(MAX_GENERATED_VALIDATORS)
-        .map(|other| Candidate {
-            validator: other,
-            key: other.key().unwrap_or_default(),
-            set: if is_source_with_unknown_set(other, participant) {
-                None
-            } else {
-                other.validator.quorum_set.as_deref()
-            },
-        })
         .collect();
 
     let quorum = find_quorum_apart_from(set, candidates);
     quorum.into_iter().map(|candidate| candidate.validator).collect()
 }
 
+/// A possible member of the independent quorum.
 struct Candidate<'a, T> {
     validator: T,
     key: &'a str,
     /// `None` if the set is unknown, in which case the validator may be a quorum by itself.
     set: Option<&'a QuorumSet>,
+}
+
+/// Returns `other` as a candidate if it is meant to vote with a quorum set that may differ from that of `participant`.
+fn as_candidate<'a, 'b>(
+    other: &'b Participant<'a>,
+    participant: &Participant<'_>,
+) -> Option<Candidate<'a, &'b Participant<'a>>> {
+    if !other.is_active() || other.is_follower() {
+        return None;
+    }
+
+    let set = if is_source_with_unknown_set(other, participant) {
+        None
+    } else if other.validator.quorum_set == participant.validator.quorum_set {
+        return None;
+    } else {
+        Some(other.validator.quorum_set.as_deref()?)
+    };
+    Some(Candidate {
+        validator: other,
+        key: other.key()?,
+        set,
+    })
 }
 
 /// Returns the largest quorum among `candidates`, provided that `set` can be satisfied without that quorum.

@@ -16,8 +16,8 @@
 //! ledger 101 a second time. [`Voters`] therefore distinguishes validators that are merely Ready from those that are
 //! *proven* to be voting now, without the waiting validators.
 //!
-//! The rule has two exceptions: the first start of a new network, and a recovery plan that either loses no ledger or has
-//! been confirmed by the user.
+//! The rule has three exceptions: the first start of a new network, a recovery plan that either loses no ledger or has
+//! been confirmed by the user, and a volume that is unverified only because an older release did not mark it.
 //!
 //! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
@@ -28,6 +28,7 @@ use super::participant::Participant;
 use super::plan::Plan;
 use super::voters::Voters;
 use super::{IssuedPermit, Recovery, archives, split};
+use crate::core_config::QuorumSet;
 use crate::crd::RecoveryRole;
 use crate::ledger::Ledger;
 use crate::ledger::backup::BackupContents;
@@ -122,18 +123,7 @@ fn role_for_join<'a>(
         }
     }
 
-    // A new validator has no votes to forget, so it may count itself as Ready. This matters if the set cannot be
-    // satisfied without it, as when B joins A under a set that needs both. Only one validator at a time may do this,
-    // because two quorums that overlap only in new validators could fork.
-    let counts_itself = is_new_validator(participant) && (!another_is_joining || !Clause::OneNewcomer.applies());
-    let ready_pods_satisfy_set = is_satisfied(set, |key| {
-        voters.is_ready(key) || (counts_itself && participant.key() == Some(key))
-    });
-
-    // Ready pods count as voters if they satisfy the set, because they then need none of the other waiting validators.
-    let has_voter_in_every_slice = every_slice_has(set, |key| {
-        voters.is_proven(key) || (ready_pods_satisfy_set && voters.is_ready(key))
-    });
+    let has_voter_in_every_slice = every_slice_has_voter(set, participant, voters, another_is_joining);
 
     // The network could split if some validators form a quorum alone, while this validator's set does not need them.
     let independent_quorum = split::independent_quorum(group, participant);
@@ -155,6 +145,27 @@ fn role_for_join<'a>(
                 .is_some_and(|key| voters.is_proven(key) && trusted_keys.contains(&key))
         })?;
     follow(source, None)
+}
+
+/// Checks the rule at the top of this file for a waiting `participant` and its quorum set.
+fn every_slice_has_voter(
+    set: &QuorumSet,
+    participant: &Participant<'_>,
+    voters: &Voters<'_>,
+    another_is_joining: bool,
+) -> bool {
+    // A new validator has no votes to forget, so it may count itself as Ready. This matters if the set cannot be
+    // satisfied without it, as when B joins A under a set that needs both. Only one validator at a time may do this,
+    // because two quorums that overlap only in new validators could fork.
+    let counts_itself = is_new_validator(participant) && (!another_is_joining || !Clause::OneNewcomer.applies());
+    let ready_pods_satisfy_set = is_satisfied(set, |key| {
+        voters.is_ready(key) || (counts_itself && participant.key() == Some(key))
+    });
+
+    // Ready pods count as voters if they satisfy the set, because they then need none of the other waiting validators.
+    every_slice_has(set, |key| {
+        voters.is_proven(key) || (ready_pods_satisfy_set && voters.is_ready(key))
+    })
 }
 
 /// Returns the role in which `plan` starts the validator, or `None` if it has to wait.

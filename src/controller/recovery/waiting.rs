@@ -37,27 +37,21 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     }
 }
 
+struct WaitingPods<'a, 'b> {
+    /// The validators whose pods could get a start permit now.
+    candidates: Vec<&'b Participant<'a>>,
+    /// Whether any pod, candidate or not, has waited for `PEER_TIMEOUT`.
+    any_timed_out: bool,
+}
+
 fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     let has_ready_pod = group.has_ready_pod();
     let must_compare = must_compare_on_request(group);
 
-    // Collect the pods that could get a permit.
-    let mut candidates = Vec::new();
-    let mut any_timed_out = false;
-    for participant in group.waiting() {
-        // stellar-core is not running in a waiting pod, so replacing the pod needs no restart slot.
-        recovery.without_slot.insert(participant.id().clone());
-
-        let timed_out = has_waited(group, participant, PEER_TIMEOUT, recovery);
-        any_timed_out |= timed_out;
-        if participant.is_outdated() {
-            // The new pod will have the current spec, and will wait for a permit too.
-            group.stop_for_inspection(participant, recovery);
-        } else if participant.volume.is_some() || participant.is_ephemeral() || timed_out {
-            // A permit names the pod's PVC, if it has one. Wait for the operator to read that PVC, up to the timeout.
-            candidates.push(participant);
-        }
-    }
+    let WaitingPods {
+        candidates,
+        any_timed_out,
+    } = replace_outdated_and_collect(group, recovery);
 
     // If the network is down, start all pods together, so that each permit can list the others' addresses. A group that
     // is too large for such a list gains nothing by waiting.
@@ -90,12 +84,46 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
         return;
     }
 
-    // No pod can join. A comparison stops every validator, so avoid it while the network may still be working.
     if must_compare {
         comparison::plan(group, recovery);
-    } else if has_ready_pod && any_timed_out {
+    } else {
+        wait_or_compare(group, &voters, any_timed_out, recovery);
+    }
+}
+
+/// Replaces the waiting pods that are outdated, and collects the candidates for a permit among the rest.
+fn replace_outdated_and_collect<'a, 'b>(group: &'b RecoveryGroup<'a>, recovery: &mut Recovery) -> WaitingPods<'a, 'b> {
+    let mut candidates = Vec::new();
+    let mut any_timed_out = false;
+    for participant in group.waiting() {
+        // stellar-core is not running in a waiting pod, so replacing the pod needs no restart slot.
+        recovery.without_slot.insert(participant.id().clone());
+
+        let timed_out = has_waited_or_requeue(group, participant, PEER_TIMEOUT, recovery);
+        any_timed_out |= timed_out;
+        if participant.is_outdated() {
+            // The new pod will have the current spec, and will wait for a permit too.
+            group.stop_for_inspection(participant, recovery);
+        } else if participant.volume.is_some() || participant.is_ephemeral() || timed_out {
+            // A permit names the pod's PVC, if it has one. Wait for the operator to read that PVC, up to the timeout.
+            candidates.push(participant);
+        }
+    }
+
+    WaitingPods {
+        candidates,
+        any_timed_out,
+    }
+}
+
+/// Chooses between the last two options when no pod can join and no request requires a comparison.
+///
+/// A comparison stops every validator, so the pods keep waiting while the network may still be working.
+fn wait_or_compare(group: &RecoveryGroup<'_>, voters: &Voters<'_>, any_timed_out: bool, recovery: &mut Recovery) {
+    let has_ready_pod = group.has_ready_pod();
+    if has_ready_pod && any_timed_out {
         // A validator whose quorum set names none of the voters is told to fix that set, instead of the message below.
-        conditions::report_unrelated_sets(group, &voters, recovery);
+        conditions::report_unrelated_sets(group, voters, recovery);
         let message = format!(
             "some pods are Ready, but too few validators in the quorum set are known to be closing ledgers. To stop \
              all validators and resume from the newest ledger on their volumes, run: {recover_command}",
@@ -108,7 +136,7 @@ fn plan_waiting_pods(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             "waiting for enough validators in the quorum set to vote",
             recovery,
         );
-    } else if !any_timed_out && may_vote_soon(group, &voters) {
+    } else if !any_timed_out && may_vote_soon(group, voters) {
         show_status_after_delay(group, "waiting for the other validators to vote", recovery);
     } else {
         comparison::plan(group, recovery);
@@ -150,7 +178,7 @@ fn send_reminders(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
 }
 
 /// Returns `true` if the pod has been waiting for `delay`. Otherwise, requeues the group for that time.
-fn has_waited(
+fn has_waited_or_requeue(
     group: &RecoveryGroup<'_>,
     participant: &Participant<'_>,
     delay: Duration,
@@ -164,7 +192,7 @@ fn has_waited(
 fn show_status_after_delay(group: &RecoveryGroup<'_>, message: &str, recovery: &mut Recovery) {
     if group
         .waiting()
-        .any(|participant| has_waited(group, participant, REPORT_DELAY, recovery))
+        .any(|participant| has_waited_or_requeue(group, participant, REPORT_DELAY, recovery))
     {
         show_status(group, LedgerReason::Comparing, message, recovery);
     }
