@@ -100,7 +100,7 @@ impl World {
     }
 
     /// Saves each voter's vote, and returns the quorums that can close a ledger. Disjoint quorums act independently.
-    fn quorums(&mut self) -> Vec<Vec<Voter>> {
+    fn cast_votes(&mut self) -> Vec<Vec<Voter>> {
         // A validator is bound to the quorum set with which it first voted on this ledger, even after a restart.
         let mut voters = self.voters();
         for voter in &mut voters {
@@ -131,7 +131,7 @@ impl World {
     /// Runs one round of consensus. Quorums act before anyone catches up, as nothing makes them wait for a newer ledger.
     pub(super) fn close_ledgers(&mut self) {
         let mut closed = Vec::new();
-        for quorum in self.quorums() {
+        for quorum in self.cast_votes() {
             let ledger = self.decide(&quorum);
             for voter in &quorum {
                 self.apply_just_closed(voter.index, ledger);
@@ -147,7 +147,7 @@ impl World {
 
     /// Lets a quorum decide a ledger that only one validator applies. Returns `false` if that validator has no quorum.
     pub(super) fn close_only_on(&mut self, index: usize) -> bool {
-        let mut quorums = self.quorums().into_iter();
+        let mut quorums = self.cast_votes().into_iter();
         let Some(quorum) = quorums.find(|quorum| quorum.iter().any(|voter| voter.index == index)) else {
             return false;
         };
@@ -190,18 +190,7 @@ impl World {
 
     /// Decides whether the operator could have prevented `quorum` from closing a ledger number again.
     fn classify_fork(&self, quorum: &[Voter]) -> Fork {
-        // The operator can detect a rollback if any status records a ledger that is at least two ahead of this quorum.
-        // A difference of one is normal, because saved votes can reproduce that ledger.
-        let rollback_is_visible = self
-            .instances
-            .iter()
-            .filter_map(|instance| instance.node.as_ref()?.recovery.as_ref()?.last_reported.as_ref())
-            .any(|ledger| ledger.number > self.oracle.number(quorum[0].tip) + 1);
-        // A disturbance that the operator may be unable to detect marks the volume as `unseen` until it has caught up.
-        let invisible_restore = (0..self.instances.len())
-            .filter_map(|index| self.data(index)?.unseen)
-            .find(|&unseen| unseen == Unseen::TemplateKept || (unseen == Unseen::RolledBack && !rollback_is_visible));
-        if let Some(unseen) = invisible_restore {
+        if let Some(unseen) = self.find_undetectable_restore(quorum[0].tip) {
             return Fork::Unseen(unseen);
         }
 
@@ -216,6 +205,26 @@ impl World {
         } else {
             Fork::Violation
         }
+    }
+
+    /// Finds a restore that the operator could not detect, and that therefore excuses a fork after ledger `parent`.
+    fn find_undetectable_restore(&self, parent: LedgerId) -> Option<Unseen> {
+        // The operator can detect a rollback if any status records a ledger that is at least two ahead of `parent`.
+        // A difference of one is normal, because saved votes can reproduce that ledger.
+        let rollback_is_visible = self
+            .instances
+            .iter()
+            .filter_map(|instance| instance.node.as_ref()?.recovery.as_ref()?.last_reported.as_ref())
+            .any(|ledger| ledger.number > self.oracle.number(parent) + 1);
+
+        // A disturbance that the operator may be unable to detect marks the volume as `unseen` until it has caught up.
+        (0..self.instances.len())
+            .filter_map(|index| self.data(index)?.unseen)
+            .find(|unseen| match unseen {
+                Unseen::TemplateKept => true,
+                Unseen::RolledBack => !rollback_is_visible,
+                Unseen::LeftOut | Unseen::AllGone => false,
+            })
     }
 
     /// Returns `true` if the written sets, as they appear in the pod templates, allow two disjoint quorums.

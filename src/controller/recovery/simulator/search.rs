@@ -4,8 +4,11 @@
 //! applies the *remedy* that the status suggests, and this repeats until all validators vote. Such a run is a [`Trace`].
 //! No state of a trace may contain a fork (rule R13), and every trace must end with a healthy network (rule R14).
 //!
-//! Each disturbance branches off a new trace. A trace ends early if it reaches a state that has already been explored,
-//! which is recognised by its *fingerprint*: a hash of the world that ignores times and UIDs.
+//! A *branch* is a state in which every disturbance is tried, each starting a new trace. Most states are *midway*: the
+//! world is still changing. To keep the search small, a sequence may contain only a few disturbances in such states.
+//!
+//! A trace ends early if it reaches a state that has already been explored, which is recognised by its *fingerprint*: a
+//! hash of the world that ignores times and UIDs.
 
 use std::collections::HashMap;
 use std::fmt::{self, Write as _};
@@ -327,6 +330,16 @@ impl Search {
         self.explored.extend(states.into_iter().map(|state| (state, midway)));
     }
 
+    /// Returns `true` if the state is new, or if exploring it again can add branches.
+    fn is_worth_exploring(&self, fingerprint: u64, midway: usize, at_max_depth: bool) -> bool {
+        let Some(&earlier_midway) = self.explored.get(&fingerprint) else {
+            return true;
+        };
+
+        // A trace that has used fewer midway disturbances can branch where the earlier trace had none left.
+        !at_max_depth && midway < earlier_midway
+    }
+
     /// Runs a trace until it ends, breaks a rule or reaches an explored state.
     fn run(&mut self, mut trace: Trace, midway: usize, at_max_depth: bool) -> RunResult {
         let mut states = Vec::new();
@@ -347,10 +360,7 @@ impl Search {
                 }
             }
 
-            // A known state is worth exploring again only for new branches. For that, this trace must be below the
-            // maximum depth, and must have used fewer midway disturbances than the earlier trace.
-            let previous_midway = self.explored.get(&trace.fingerprint);
-            if previous_midway.is_some_and(|previous| at_max_depth || *previous <= midway) {
+            if !self.is_worth_exploring(trace.fingerprint, midway, at_max_depth) {
                 break None;
             }
             states.push(trace.fingerprint);
