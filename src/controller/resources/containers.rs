@@ -35,13 +35,13 @@ pub(super) const CORE_IMAGE: &str = "stellar/stellar-core";
 pub(super) fn init_containers(validator: &ValidatorInput<'_>) -> Vec<Value> {
     let mut containers = vec![render_config(validator)];
     if awaits_quorum_set(validator) {
-        containers.push(await_ledger(validator, labels::QUORUM_CONTAINER, "hold"));
+        containers.push(await_ledger(validator, AwaitStep::QuorumSet));
     }
 
     containers.push(new_db(validator));
     if validator.network().is_private() {
-        containers.push(await_ledger(validator, labels::REPORT_CONTAINER, "report"));
-        containers.push(await_ledger(validator, labels::AWAIT_CONTAINER, "wait"));
+        containers.push(await_ledger(validator, AwaitStep::Report));
+        containers.push(await_ledger(validator, AwaitStep::Permit));
     }
 
     containers.push(health(validator));
@@ -160,24 +160,32 @@ fn new_db(validator: &ValidatorInput<'_>) -> Value {
     }))
 }
 
-/// Builds a container that runs one `step` of the `await-ledger` subcommand.
-///
-/// The steps are `hold` (wait for the quorum set), `report` (report the ledger) and `wait` (wait for the start permit).
-/// The last may restore a backup, in which case it gets stellar-core's resources and serves its progress over HTTP.
-fn await_ledger(validator: &ValidatorInput<'_>, name: &str, step: &str) -> Value {
+/// A step of the `await-ledger` subcommand. Each step runs in its own container.
+#[derive(Clone, Copy, PartialEq)]
+enum AwaitStep {
+    /// Waits for the first generated quorum set.
+    QuorumSet,
+    /// Reports the ledger on the volume and in the backup.
+    Report,
+    /// Waits for the start permit, and restores the backup if the permit says so.
+    Permit,
+}
+
+/// Builds the container for `step`. If it may restore a backup, it gets stellar-core's resources and serves its
+/// progress over HTTP.
+fn await_ledger(validator: &ValidatorInput<'_>, step: AwaitStep) -> Value {
+    let (name, step_arg, backup) = match step {
+        AwaitStep::QuorumSet => (labels::QUORUM_CONTAINER, "hold", None),
+        AwaitStep::Report => (labels::REPORT_CONTAINER, "report", backup(validator)),
+        AwaitStep::Permit => (labels::AWAIT_CONTAINER, "wait", backup(validator)),
+    };
     let peers_as = match validator.config.peers_as() {
         PeersAs::Known => "Known",
         PeersAs::Preferred => "Preferred",
     };
-    let backup = if name == labels::QUORUM_CONTAINER {
-        None
-    } else {
-        backup(validator)
-    };
-    let may_restore = backup.is_some() && name == labels::AWAIT_CONTAINER;
+    let may_restore = backup.is_some() && step == AwaitStep::Permit;
     // The pod must not override a `MAX_SLOTS_TO_REMEMBER` that the user has set in `coreConfig`.
-    let keeps_remembered_ledgers =
-        name == labels::AWAIT_CONTAINER && remembered_ledgers::is_user_supplied(validator.config);
+    let keeps_remembered_ledgers = step == AwaitStep::Permit && remembered_ledgers::is_user_supplied(validator.config);
 
     without_empty(json!({
         "name": name,
@@ -185,7 +193,7 @@ fn await_ledger(validator: &ValidatorInput<'_>, name: &str, step: &str) -> Value
         "command": [pod_paths::PROGRAM],
         "args": [
             "await-ledger",
-            "--step", step,
+            "--step", step_arg,
             "--node", validator.node_id(),
             "--marker", pod_paths::LEDGER_MARKER,
             "--handover", pod_paths::HANDOVER,

@@ -1,10 +1,11 @@
 //! Builds a Horizon or RPC node that follows the validators in its namespace, which are called its *upstream*.
 //!
 //! A private network has no well-known validators or history archives, so whatever the spec omits is filled in from the
-//! upstream. The pod also gets two sidecars:
+//! upstream. The pod also gets up to two sidecars:
 //!
 //! - `health` makes the captive core dial the validators by name, and is ready while the captive core is in sync.
-//! - `history` stands in for the validators' archives, and delays the main container until the first checkpoint.
+//! - `history` stands in for the validators' archives, and delays the main container until the first checkpoint. It is
+//!   added only if the spec names no archive and a validator serves one.
 //!
 //! Both sidecars follow the peer list in the node's ConfigMap while they run, so new addresses need no restart. A new
 //! quorum set does replace the pods, except as described in [`quorum_set_to_keep`].
@@ -66,22 +67,8 @@ pub(crate) fn build(
     }
 
     let template = &mut objects.deployment["spec"]["template"];
-    let annotations = &mut template["metadata"]["annotations"];
-    // Use the hash of the user's spec. The hash of the completed spec would change with every new peer.
-    annotations[labels::SPEC_HASH] = json!(node.spec_hash());
-    annotations[labels::UPSTREAM] = json!(upstream_hash(&upstream));
-    // Record the quorum set as JSON text, from which `quorum_set_to_keep` reads it back.
-    annotations[labels::TRUSTED] = json!(json!(upstream.quorum_set).to_string());
-
-    let health = sidecar(HEALTH_CONTAINER, CONSUMER_HEALTH_PORT, node, settings);
-    let mut sidecars = vec![with_probe(health, "readinessProbe", VOTING_PATH, 3)];
-    if has_history_sidecar {
-        // Stellar RPC exits if no archive responds, and neither it nor Horizon can serve before the first checkpoint.
-        // The startup probe therefore holds back the main container for as long as it takes.
-        let history = sidecar(HISTORY_CONTAINER, HISTORY_PORT, node, settings);
-        sidecars.push(with_probe(history, "startupProbe", CHECKPOINT_PATH, i32::MAX));
-    }
-    template["spec"]["initContainers"] = Value::Array(sidecars);
+    annotate_template(template, node, &upstream);
+    template["spec"]["initContainers"] = Value::Array(build_sidecars(node, has_history_sidecar, settings));
 
     let user_probes = node.base.spec.pod.probes.as_ref();
     if user_probes.is_none_or(|probes| probes.readiness.is_none()) {
@@ -92,6 +79,28 @@ pub(crate) fn build(
     }
 
     Ok(objects)
+}
+
+/// Records the spec and the upstream from which the pod template was built.
+fn annotate_template(template: &mut Value, node: Node<'_>, upstream: &Upstream) {
+    let annotations = &mut template["metadata"]["annotations"];
+    // Use the hash of the user's spec. The hash of the completed spec would change with every new peer.
+    annotations[labels::SPEC_HASH] = json!(node.spec_hash());
+    annotations[labels::UPSTREAM] = json!(upstream_hash(upstream));
+    // Record the quorum set as JSON text, from which `quorum_set_to_keep` reads it back.
+    annotations[labels::TRUSTED] = json!(json!(upstream.quorum_set).to_string());
+}
+
+fn build_sidecars(node: Node<'_>, has_history_sidecar: bool, settings: &BuildSettings) -> Vec<Value> {
+    let health = sidecar(HEALTH_CONTAINER, CONSUMER_HEALTH_PORT, node, settings);
+    let mut sidecars = vec![with_probe(health, "readinessProbe", VOTING_PATH, 3)];
+    if has_history_sidecar {
+        // Stellar RPC exits if no archive responds, and neither it nor Horizon can serve before the first checkpoint.
+        // The startup probe therefore holds back the main container for as long as it takes.
+        let history = sidecar(HISTORY_CONTAINER, HISTORY_PORT, node, settings);
+        sidecars.push(with_probe(history, "startupProbe", CHECKPOINT_PATH, i32::MAX));
+    }
+    sidecars
 }
 
 /// Hashes the upstream settings that a pod reads only at startup.
