@@ -157,11 +157,16 @@ pub fn decide(node: &StellarNode, built: &Built, stored: &Stored, settings: &Set
     // Kubernetes deletes a PVC together with its owner, and that cannot be undone. So a PVC that must be retained
     // loses its owner reference before anything else happens, even if the node is being deleted.
     let remove_owner = retention.as_ref().and_then(|retention| retention.release(pvc, &uid));
-    let is_deleting = node.metadata.deletion_timestamp.is_some();
-    if remove_owner.is_some() || is_deleting {
+    if node.metadata.deletion_timestamp.is_some() {
         return Decision {
-            again: !is_deleting,
             writes: remove_owner.into_iter().collect(),
+            ..Decision::nothing()
+        };
+    }
+    if let Some(remove_owner) = remove_owner {
+        return Decision {
+            writes: vec![remove_owner],
+            again: true,
             ..Decision::nothing()
         };
     }
@@ -334,19 +339,29 @@ fn add_validator_writes(
         return Ok(());
     }
 
-    // Until a validator has its first generated quorum set, a pod would run only to report the public key. That pod is
-    // unnecessary if the user has declared the key. Once the quorum set is in the status, `declared_key` returns
-    // `None`, and the StatefulSet is created.
-    let can_await_quorum_set_without_pod = declared_key(node).is_some();
-    if stateful_set.is_none() && can_await_quorum_set_without_pod {
+    // The first quorum set is generated from public keys, which pods normally start early to report. If the user has
+    // declared the key instead, the StatefulSet is not needed until that set exists (`declared_key` is then `None`).
+    if stateful_set.is_none() && declared_key(node).is_some() {
         return Ok(());
     }
 
     let acquires_seed_or_database = !stored.contest.kinds.is_empty();
     decision.starts = acquires_seed_or_database;
-    let Some(stateful_set) = stateful_set else {
-        return create_stateful_set(node, objects, stored, decision);
-    };
+    match stateful_set {
+        Some(stateful_set) => add_updates(node, objects, stored, stateful_set, settings, &mut decision.writes),
+        None => create_stateful_set(node, objects, stored, decision),
+    }
+}
+
+/// Adds the writes for the ConfigMap, StatefulSet and PVC of a validator whose StatefulSet exists.
+fn add_updates(
+    node: &StellarNode,
+    objects: &ValidatorObjects,
+    stored: &Stored,
+    stateful_set: &StatefulSet,
+    settings: &Settings,
+    writes: &mut Vec<Write>,
+) -> Result<(), Obstacle> {
     resources::check_ours(stateful_set)?;
 
     let desired = DesiredWorkload {
@@ -356,7 +371,6 @@ fn add_validator_writes(
         operator_image: &settings.operator_image,
     };
     let step = WorkloadStep::new(stateful_set, desired);
-    let writes = &mut decision.writes;
     if step.may_update_config {
         writes.extend(ensure(stored.config_map.as_ref(), &objects.config_map)?);
     }
@@ -432,8 +446,8 @@ fn update_pvc(
         return Ok(update);
     }
 
-    // The storage class may reject an expansion forever. So first write the annotation that records that the validator
-    // has voted with this volume.
+    // The ledger record notes on the PVC that the validator has voted. The record goes before an expansion, which the
+    // storage class may reject forever.
     let ledger_record = pvc.and_then(|pvc| ledger::record(node, &objects.spec_hash, stateful_set, pvc));
     Ok(ledger_record.or(update))
 }

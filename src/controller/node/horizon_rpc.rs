@@ -83,25 +83,30 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
 
 /// Adjusts the status of a node whose objects cannot be built because it has no validators to follow.
 ///
-/// On entry, `report` says that the spec is invalid. `cause` is appended to those messages, unless the node only has to
-/// wait for its validators. In that case, ordinary conditions replace the messages.
+/// On entry, `report` says that the spec is invalid, which is misleading if the node only has to wait.
 pub(crate) fn report_missing_upstream(node: Node<'_>, cause: &NoUpstream, stored: &Stored, report: &mut NodeReport) {
     // `NotYet` means that the validators exist, but are still starting or are all suspended.
-    let awaits_validators = *cause == NoUpstream::NotYet;
-    let is_spec_at_fault = !awaits_validators || resources::check_node(node).is_err();
-    if is_spec_at_fault {
-        for finding in &mut report.conditions {
-            if finding.condition() != ConditionType::Progressing {
-                finding.message = format!(
-                    "{}; the operator cannot choose validators for this node to follow, because {cause}",
-                    finding.message
-                )
-                .into();
-            }
-        }
-        return;
+    if *cause == NoUpstream::NotYet && resources::check_node(node).is_ok() {
+        replace_with_waiting_conditions(node, cause, stored, report);
+    } else {
+        append_cause(cause, report);
     }
+}
 
+fn append_cause(cause: &NoUpstream, report: &mut NodeReport) {
+    for finding in &mut report.conditions {
+        if finding.condition() != ConditionType::Progressing {
+            finding.message = format!(
+                "{}; the operator cannot choose validators for this node to follow, because {cause}",
+                finding.message
+            )
+            .into();
+        }
+    }
+}
+
+/// Reports the state of the node's Deployment, or that the Deployment's creation is waiting for the validators.
+fn replace_with_waiting_conditions(node: Node<'_>, cause: &NoUpstream, stored: &Stored, report: &mut NodeReport) {
     let deployment = stored.managed_deployment();
     let serving = Serving {
         suspended: node.base.spec.suspended,

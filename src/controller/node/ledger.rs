@@ -47,24 +47,7 @@ pub(super) fn record(
         return None;
     }
 
-    let public_key = node.status.as_ref()?.peers.as_ref()?.public_key.clone()?;
-    let (generated_set, written_set) = match MadeQuorum::of(node) {
-        Some(generated) => {
-            // The spec requests a generated quorum set, so there is nothing to record until that set exists.
-            let generated_set = generated.present?;
-            (Some(generated_set), None)
-        }
-        None => (None, QuorumSet::of_validator(&node.spec, &public_key)),
-    };
-    let record = LedgerRecord {
-        network: network.short_hash().to_owned(),
-        list: node.spec.validator_config.as_ref()?.known_peers_config_map().to_owned(),
-        public_key,
-        quorum: generated_set,
-        written: written_set.as_ref().map(quorum_set_digest),
-        claim: pvc.uid(),
-    };
-
+    let record = build_record(node, &network, pvc)?;
     let annotation = json!(record).to_string();
     if pvc.annotations().get(labels::LEDGER) == Some(&annotation) {
         return None;
@@ -72,6 +55,27 @@ pub(super) fn record(
 
     let metadata = json!({ "annotations": { labels::LEDGER: annotation } });
     Some(Write::metadata(metadata, labels::MANAGER_ROLLOUT, pvc))
+}
+
+/// Returns `None` while the status lacks the public key, or the generated quorum set that the spec requests.
+fn build_record(node: &StellarNode, network: &Network, pvc: &PersistentVolumeClaim) -> Option<LedgerRecord> {
+    let mut record = LedgerRecord {
+        network: network.short_hash().to_owned(),
+        list: node.spec.validator_config.as_ref()?.known_peers_config_map().to_owned(),
+        public_key: node.status.as_ref()?.peers.as_ref()?.public_key.clone()?,
+        quorum: None,
+        written: None,
+        claim: pvc.uid(),
+    };
+
+    if let Some(generated) = MadeQuorum::of(node) {
+        let generated_set = generated.present?;
+        record.quorum = Some(generated_set);
+    } else {
+        let written_set = QuorumSet::of_validator(&node.spec, &record.public_key);
+        record.written = written_set.as_ref().map(quorum_set_digest);
+    }
+    Some(record)
 }
 
 /// Returns `true` if `spec.storage.annotations` sets the ledger annotation itself. Every reconcile restores that value,

@@ -157,8 +157,8 @@ pub(super) fn ensure(
     node_uid: &str,
     creator: PvcCreator,
 ) -> Result<Option<Write>, Obstacle> {
-    let write = match existing {
-        Some(current) if is_ours(current.labels()) => match ClaimStep::of(current, desired, node_uid) {
+    let write = match (existing, creator) {
+        (Some(current), _) if is_ours(current.labels()) => match ClaimStep::of(current, desired, node_uid) {
             ClaimStep::None => return Ok(None),
             ClaimStep::Update(updated) => Write::apply(updated, labels::MANAGER, existing),
             // The storage class may not allow expansion, and that must not block the node's other writes.
@@ -167,13 +167,13 @@ pub(super) fn ensure(
                 ..Write::apply(expanded, labels::MANAGER, existing)
             },
         },
-        // Kubernetes creates a missing PVC, and a PVC without the operator's label is left alone.
-        _ if creator == PvcCreator::StatefulSet => return Ok(None),
-        None => Write::apply(desired.clone(), labels::MANAGER, existing),
-        Some(_) => {
+        (None, PvcCreator::Operator) => Write::apply(desired.clone(), labels::MANAGER, existing),
+        (Some(_), PvcCreator::Operator) => {
             let name = desired["metadata"]["name"].as_str().unwrap_or_default();
             return Err(Obstacle::NotOurs(format!("PersistentVolumeClaim {name}")));
         }
+        // Kubernetes creates a missing PVC, and a PVC without the operator's label is left alone.
+        (_, PvcCreator::StatefulSet) => return Ok(None),
     };
 
     Ok(Some(write.with_log("PVC created or updated to match the spec")))
