@@ -74,28 +74,32 @@ impl Objects {
         let mut unreadable = BTreeSet::new();
         let mut keys_without_node = BTreeSet::new();
         for (id, instance) in cache.instances.iter() {
-            if let Some(converted) = &instance.derived {
-                let mut validator = roster.insert(converted.record.clone());
-                let Sources { workload, pod, .. } = &converted.sources;
-                add_event_details(&mut validator, workload.as_deref(), pod.as_deref(), &events);
+            match (&instance.derived, &instance.node) {
+                (Some(converted), _) => {
+                    let mut validator = roster.insert(converted.record.clone());
+                    let Sources { workload, pod, .. } = &converted.sources;
+                    add_event_details(&mut validator, workload.as_deref(), pod.as_deref(), &events);
 
-                // A seed is *awaited* if the spec names it, but neither the pod nor its template uses it yet. Another
-                // pod may still be signing with that seed.
-                if let Some(seed) = converted.awaited_seed.clone()
-                    && let Some(holder) = self.seed_holder(seed, &converted.sources, &seed_users)
-                {
-                    validator.seed_held_by = Some(holder);
+                    // A seed is *awaited* if the spec names it, but neither the pod nor its template uses it yet.
+                    // Another pod may still be signing with that seed.
+                    if let Some(seed) = converted.awaited_seed.clone()
+                        && let Some(holder) = self.seed_holder(seed, &converted.sources, &seed_users)
+                    {
+                        validator.seed_held_by = Some(holder);
+                    }
+                    validators.push(validator);
                 }
-                validators.push(validator);
-            } else if let Some(node) = &instance.node {
-                let failed_to_parse = node.0.is_err();
-                if failed_to_parse {
+                // The StellarNode cannot be parsed.
+                (None, Some(node)) if node.0.is_err() => {
                     unreadable.insert(id.clone());
                 }
-            } else {
+                // A Horizon or RPC node.
+                (None, Some(_)) => {}
                 // The StellarNode is gone, but its pods may still be running.
-                for key in instance.pods.iter().filter_map(|pod| reported_key(pod)) {
-                    keys_without_node.insert((id.namespace.clone(), key.to_owned()));
+                (None, None) => {
+                    for key in instance.pods.iter().filter_map(|pod| reported_key(pod)) {
+                        keys_without_node.insert((id.namespace.clone(), key.to_owned()));
+                    }
                 }
             }
         }

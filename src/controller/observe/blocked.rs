@@ -236,6 +236,15 @@ fn container_blocker(status: &ContainerStatus) -> Option<Blocked> {
         });
     }
 
+    container_failure(name, state, termination)
+}
+
+/// Explains why the kubelet cannot start a container, or else why the container's last run failed.
+fn container_failure(
+    name: &str,
+    state: &ContainerState,
+    termination: Option<&ContainerStateTerminated>,
+) -> Option<Blocked> {
     let kubelet_reason = waiting_reason(state).unwrap_or_default();
     let detail = match state.waiting.as_ref().and_then(|waiting| waiting.message.as_deref()) {
         None | Some("") => sanitise(kubelet_reason),
@@ -279,22 +288,23 @@ fn failed_termination(status: &ContainerStatus) -> Option<&ContainerStateTermina
     let state = status.state.as_ref()?;
     let previous_run = status.last_state.as_ref().and_then(|state| state.terminated.as_ref());
 
-    // A container that keeps restarting counts as failing until it becomes ready. The `health` sidecar is exempt,
-    // because it is not ready whenever stellar-core is not voting, regardless of its own history.
-    let is_between_crashes = state.running.is_some()
-        && status.restart_count >= REPEATED_FAILURE_THRESHOLD
-        && status.name != labels::HEALTH_CONTAINER;
-
-    let termination = if state.terminated.is_some() {
-        state.terminated.as_ref()
+    let run = if let Some(current_run) = &state.terminated {
+        current_run
     } else if waiting_reason(state) == Some("CrashLoopBackOff") {
-        previous_run
-    } else if is_between_crashes {
-        previous_run.filter(|run| run.exit_code != LOST_CONTAINER_EXIT_CODE)
+        previous_run?
+    } else if state.running.is_some() && keeps_restarting(status) {
+        previous_run.filter(|run| run.exit_code != LOST_CONTAINER_EXIT_CODE)?
     } else {
-        None
+        return None;
     };
-    termination.filter(|run| run.exit_code != 0)
+    (run.exit_code != 0).then_some(run)
+}
+
+/// Returns `true` if an unready container has restarted so often that it counts as failing even while it runs.
+///
+/// The `health` sidecar is exempt, because a working sidecar is also unready until stellar-core votes.
+fn keeps_restarting(status: &ContainerStatus) -> bool {
+    status.restart_count >= REPEATED_FAILURE_THRESHOLD && status.name != labels::HEALTH_CONTAINER
 }
 
 fn describe_failure(name: &str, termination: &ContainerStateTerminated) -> String {

@@ -54,7 +54,7 @@ impl LostMachines {
         let unlisted = observed.roster.unlisted.iter().map(|record| &record.validator);
         for validator in observed.snapshot.validators.iter().chain(unlisted) {
             if let Some(pod) = validator.pod.as_ref().and_then(|pod| suspects.get(pod.uid.as_str())) {
-                lost.check(&validator.id, pod, now);
+                lost.record_suspect(&validator.id, pod, now);
             }
         }
         lost.check_consumers(objects, now);
@@ -77,34 +77,36 @@ impl LostMachines {
             let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
             let mut pods = pods_by_node.remove(&id).unwrap_or_default();
             let should_run = !node.spec.suspended && node.spec.replicas > 0;
-            if should_run && !lacks_ready_pods(node, pods.iter().copied()) {
+            let has_all_replicas = should_run && !lacks_ready_pods(node, pods.iter().copied());
+            if has_all_replicas {
                 continue;
             }
 
             // The message names one pod, which must not depend on the order of the cache (rule R6).
             pods.sort_by_key(|pod| &pod.metadata.name);
             for pod in pods.into_iter().filter(|pod| is_suspect(pod)) {
-                self.check(&id, pod, now);
+                self.record_suspect(&id, pod, now);
             }
         }
     }
 
     /// Records the symptom of a pod that passed `is_suspect`, or else the time at which to check it again.
-    fn check(&mut self, node: &NodeId, suspect: &Pod, now: Timestamp) {
+    fn record_suspect(&mut self, node: &NodeId, suspect: &Pod, now: Timestamp) {
         let Some(machine) = extra_fields::machine_name(suspect) else {
             return;
         };
 
         // The deletion timestamp is the end of the grace period, not its start.
         let deadline = suspect.metadata.deletion_timestamp.as_ref();
-        let symptom = match deadline.map(|time| later(time.0, TERMINATION_REPORT_TIMEOUT)) {
-            Some(overdue_at) if overdue_at <= now => "is still terminating after its grace period",
-            Some(overdue_at) if !was_marked_unready(suspect) => {
-                self.next_check = Some(self.next_check.unwrap_or(overdue_at).min(overdue_at));
-                return;
-            }
-            // Every remaining suspect was marked unready, whether or not it is terminating.
-            _ => "was marked not Ready by Kubernetes, although its containers were last reported ready",
+        let overdue_at = deadline.map(|time| later(time.0, TERMINATION_REPORT_TIMEOUT));
+        let symptom = if overdue_at.is_some_and(|overdue_at| overdue_at <= now) {
+            "is still terminating after its grace period"
+        } else if was_marked_unready(suspect) {
+            "was marked not Ready by Kubernetes, although its containers were last reported ready"
+        } else {
+            // The pod is terminating, and may yet stop in time.
+            self.next_check = self.next_check.into_iter().chain(overdue_at).min();
+            return;
         };
 
         let message = format!(

@@ -239,8 +239,7 @@ fn stateful_set_state(
         .admission_record()
         .filter(|record| record.list == peer_list && is_subdomain(peer_list) && record.peer_port != 0);
 
-    let has_join_label = set.join_label().is_some();
-    let requests_protection = has_join_label && is_true(user_setting(set, labels::PROTECT));
+    let requests_protection = set.join_label().is_some() && is_true(user_setting(set, labels::PROTECT));
     // The hold record counts only while the update strategy really stops Kubernetes from replacing the pods.
     let hold = if leaves_updates_to_a_person(set) {
         set.hold_record()
@@ -248,11 +247,10 @@ fn stateful_set_state(
         None
     };
 
-    // The StatefulSet may have been stored while the webhook was down, and then lacks the webhook's changes.
-    // The webhook ensures that the template has an admission record exactly when the join label is set.
-    let template_matches_label = has_join_label == set.template_annotation(labels::ADDED).is_some();
-    let is_missing_hold = requests_protection && hold.is_none();
-    let is_admitted = injected.is_some() && template_matches_label && !is_missing_hold;
+    // *Admitted* means that the StatefulSet has all of the webhook's changes. An update that was stored while the
+    // webhook was down lacks them.
+    let has_required_hold = hold.is_some() || !requests_protection;
+    let is_admitted = injected.is_some() && template_matches_join_label(set) && has_required_hold;
 
     // Without the admission record, `ordinals` may be incomplete, so no per-pod annotation counts as stale (rule R5).
     let stale_records = if injected.is_some() {
@@ -285,6 +283,12 @@ fn stateful_set_state(
         stale_records,
         injected,
     }
+}
+
+/// Returns `true` if the join label and the template's admission record are both present or both absent, which is how
+/// the webhook leaves them.
+fn template_matches_join_label(set: &StatefulSet) -> bool {
+    set.join_label().is_some() == set.template_annotation(labels::ADDED).is_some()
 }
 
 /// Returns the digest of the user's `stellar.org/restart` annotation, unless the operator has already acted on it.
@@ -320,7 +324,7 @@ fn node_state(
     let pod_admission = pod_annotation(pod, labels::ADDED).and_then(|text| AdmissionRecord::parse(text));
     let pod_lacks_sidecar = pod.is_some() && pod_admission.is_none();
     let is_sidecar_running =
-        !pod_lacks_sidecar && pod.is_some_and(|pod| container_started_at(pod, labels::HEALTH_CONTAINER).is_some());
+        pod_admission.is_some() && pod.is_some_and(|pod| container_started_at(pod, labels::HEALTH_CONTAINER).is_some());
 
     let ledger_retention = match &set_state.injected {
         Some(template_admission) => ledger_retention(set, template_admission, pod, pod_admission.as_ref()),
@@ -418,35 +422,7 @@ fn to_validator(
     node: &UserManagedNode,
 ) -> Validator {
     let set_state = &node.stateful_set;
-    let applied_restart = set.template_annotation(labels::RESTART).map(String::as_str);
-
-    let set_workload = convert_workload(set, &id);
-    let slot_returned_at = pod_annotation(pod, labels::SLOT_GIVEN_BACK).and_then(|time| time.parse().ok());
-    let workload = Workload {
-        // The operator may write to the StatefulSet once the webhook has admitted it.
-        ours: set_state.injected.is_some(),
-        // Each node appears to have its own StatefulSet, which is scaled to zero if the node's ordinal is scaled away.
-        replicas: i32::from(node.ordinal < set_state.replicas),
-        member: member_record(set.annotations(), &record_name(labels::MEMBER, node.ordinal), &id),
-        given_back: set_workload.given_back.max(slot_returned_at),
-        spec_hash: Some(template::identity(PLACEHOLDER_SPEC_HASH, applied_restart)),
-        // The next four fields apply only to StatefulSets that the operator builds. `convert_workload` may have set
-        // them by mistake, if a user's container is called `render-config` or `history`, or if a former StellarNode has
-        // left annotations behind.
-        reports: false,
-        history: None,
-        drift: None,
-        assumed: None,
-        ..set_workload
-    };
-
-    // The restart slot stores this value, which says whether to delete the pod or to write a new template.
-    let desired_template = if node.restarts_by_pod_deletion() {
-        DELETE_POD_SPEC_HASH.to_owned()
-    } else {
-        let restart = set_state.requested_restart.as_deref().or(applied_restart);
-        template::identity(PLACEHOLDER_SPEC_HASH, restart)
-    };
+    let workload = to_workload(&id, set, pod, node);
 
     Validator {
         network: Network::parse(node.identity().map_or("", |identity| &identity.network)),
@@ -460,12 +436,49 @@ fn to_validator(
         deleting: set.metadata.deletion_timestamp.is_some(),
         paused: pauses_restarts(user_setting(set, labels::PAUSE_RESTARTS)),
         approved: set.annotations().get(labels::APPROVE_RESTART).cloned(),
-        spec_hash: Some(desired_template),
+        spec_hash: Some(desired_template_id(set, node)),
         public_key: node.identity().map(|identity| identity.public_key.clone()),
         workload: Some(workload),
         pod: pod.map(|pod| to_snapshot_pod(pod, node)),
         ..blank_validator(id, peer_list, &set.metadata)
     }
+}
+
+/// Presents the user's StatefulSet as the workload of one of its nodes.
+fn to_workload(id: &NodeId, set: &StatefulSet, pod: Option<&Pod>, node: &UserManagedNode) -> Workload {
+    let set_state = &node.stateful_set;
+    let applied_restart = set.template_annotation(labels::RESTART).map(String::as_str);
+
+    let set_workload = convert_workload(set, id);
+    let slot_returned_at = pod_annotation(pod, labels::SLOT_GIVEN_BACK).and_then(|time| time.parse().ok());
+    Workload {
+        // The operator may write to the StatefulSet once the webhook has admitted it.
+        ours: set_state.injected.is_some(),
+        // Each node appears to have its own StatefulSet, which is scaled to zero if the node's ordinal is scaled away.
+        replicas: i32::from(node.ordinal < set_state.replicas),
+        member: member_record(set.annotations(), &record_name(labels::MEMBER, node.ordinal), id),
+        given_back: set_workload.given_back.max(slot_returned_at),
+        spec_hash: Some(template::identity(PLACEHOLDER_SPEC_HASH, applied_restart)),
+        // The next four fields apply only to StatefulSets that the operator builds. `convert_workload` may have set
+        // them by mistake, if a user's container is called `render-config` or `history`, or if a former StellarNode has
+        // left annotations behind.
+        reports: false,
+        history: None,
+        drift: None,
+        assumed: None,
+        ..set_workload
+    }
+}
+
+/// Returns the target that a restart slot stores: the ID of the template to write, or the marker for deleting the pod.
+fn desired_template_id(set: &StatefulSet, node: &UserManagedNode) -> String {
+    if node.restarts_by_pod_deletion() {
+        return DELETE_POD_SPEC_HASH.to_owned();
+    }
+
+    let requested_restart = node.stateful_set.requested_restart.as_deref();
+    let applied_restart = set.template_annotation(labels::RESTART).map(String::as_str);
+    template::identity(PLACEHOLDER_SPEC_HASH, requested_restart.or(applied_restart))
 }
 
 /// Returns a validator that has only a name and a peer list.
@@ -558,16 +571,13 @@ fn to_snapshot_pod(object: &Pod, node: &UserManagedNode) -> snapshot::Pod {
     let availability = node.availability(Some(&pod));
     // A node is *up* while it votes or, as a watcher, follows the ledger. `ready` only requires an open peer port.
     pod.ready = availability.is_up() || recorded_status.is_some_and(|status| status.state.is_serving());
-    pod.voting_since = if node.is_watcher() {
-        None
+    if availability.is_up() && !node.is_watcher() {
+        pod.voting_since = availability.up_since();
+        pod.silent_since = None;
     } else {
-        availability.up_since()
-    };
-    let not_voting_since = match pod.voting_since {
-        Some(_) => None,
-        None => recorded_status.map(|status| status.since),
-    };
-    pod.silent_since = not_voting_since;
+        pod.voting_since = None;
+        pod.silent_since = recorded_status.map(|status| status.since);
+    }
 
     pod
 }

@@ -124,13 +124,7 @@ impl Watches {
                 let nodes_to_reconcile = reconcile_digests.update(&event, K::reconcile_digest);
                 let event = trimmed(event, &known_nodes);
 
-                // If an object has just left its peer list, only its previous version shows that the change matters.
-                let previous = match &event {
-                    Event::Apply(object) if K::CAN_BECOME_IRRELEVANT => {
-                        task_cache.store.get(&ObjectRef::from_obj(object))
-                    }
-                    _ => None,
-                };
+                let previous = previous_version(&event, &task_cache);
 
                 // Update both halves of the cache under one lock, because the object may be moving between them.
                 let mut packed_store = task_cache.lock();
@@ -178,6 +172,16 @@ fn trimmed<K: Cached>(mut event: Event<K>, known_nodes: &KnownNodes) -> Event<K>
         object.trim_for_nodes(known_nodes);
     }
     event
+}
+
+/// Returns the cached version that `event` replaces, for the kinds in which an update can make an object irrelevant.
+///
+/// For example, once a StatefulSet has left its peer list, only its previous version shows that the change matters.
+fn previous_version<K: Cached + Clone + 'static>(event: &Event<K>, cache: &SplitStore<K>) -> Option<Arc<K>> {
+    match event {
+        Event::Apply(object) if K::CAN_BECOME_IRRELEVANT => cache.store.get(&ObjectRef::from_obj(object)),
+        _ => None,
+    }
 }
 
 /// Filters out the events that cannot affect peer discovery.
