@@ -77,10 +77,10 @@ impl OrgMember<'_> {
         // The pod's status and the report can each be unavailable. If there are both, both must show the member voting.
         let by_pod = self.node().map(|node| node.is_wanted() && node.is_voting());
         let by_report = self.reported.map(|presence| presence != Presence::Missing);
-        if by_pod == Some(false) || by_report == Some(false) {
-            return Some(false);
+        match (by_pod, by_report) {
+            (Some(by_pod), Some(by_report)) => Some(by_pod && by_report),
+            _ => by_pod.or(by_report),
         }
-        by_pod.or(by_report)
     }
 }
 
@@ -169,11 +169,9 @@ impl<'a> Directory<'a> {
 
         // If several StellarNodes have the key, prefer local, then active, then voting nodes.
         let candidates = nodes.get(&(network, key)).into_iter().flatten().copied();
-        let best = candidates
-            .map(|node| (self.is_local(validator, node), node))
-            .max_by_key(|(is_local, node)| (*is_local, node.is_wanted(), node.is_voting()));
+        let best = candidates.max_by_key(|node| (self.is_local(validator, node), node.is_wanted(), node.is_voting()));
 
-        let Some((is_local, node)) = best else {
+        let Some(node) = best else {
             let was_deleted_here = hosted.contains(&(network, validator.id.namespace.as_str(), key));
             if network.is_private() && was_deleted_here {
                 return Location::Retired;
@@ -181,7 +179,7 @@ impl<'a> Directory<'a> {
             return Location::Remote(None);
         };
 
-        if !is_local {
+        if !self.is_local(validator, node) {
             Location::Remote(Some(node))
         } else if network.is_private() && !node.is_wanted() {
             Location::Retired

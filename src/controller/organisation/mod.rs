@@ -4,16 +4,19 @@
 //! These validators often run in different clusters, under operators that cannot talk to each other. Each operator
 //! therefore polls its own pods for a maintenance report, which says which of the other members are in consensus.
 //!
-//! Here, a *member* is a validator of the organisation, whether or not it is on a peer list.
-//! A member is *local* if it is a StellarNode in the validator's namespace or group, and otherwise *remote*. On a
-//! private network, a local member that was suspended or deleted is *retired*, and nothing waits for it.
-//! A remote member is either a StellarNode that this operator sees in another namespace, or known only from reports.
+//! Here, a *member* is a validator of the organisation, whether or not it is on a peer list. A member is one of:
 //!
-//! The *spacing* (`--rollout-spacing`) is the number of ledgers to wait before a spec change goes to the next member.
+//! - *Local*: a StellarNode in the validator's namespace or group. Both its pod and the report show whether it votes.
+//! - *Remote*: a member anywhere else. The report shows whether it votes. If the report omits the member, but a
+//!   StellarNode in another namespace has its key, that node's pod is used instead.
+//! - *Retired*: a local member of a private network that was suspended or deleted. Nothing waits for it.
+//!
+//! So that two operators never act at once, each member may begin a restart only in its own range of ledgers, its
+//! *window*. A spec change also waits for the *spacing* (`--rollout-spacing`) before it goes to the next member.
 //!
 //! - [`members`] finds the other validators of a home domain, wherever they run.
-//! - [`window`] gives each member its own range of ledgers in which to begin a restart.
-//! - [`timing`] waits for that window, and until the previously restarted member has voted for long enough.
+//! - [`window`] assigns the windows.
+//! - [`timing`] waits for the window, and until the previously restarted member has voted for long enough.
 //! - [`interrupted`] handles a validator that stops voting while its change is waiting.
 //!
 //! [`OrganisationGuard`] combines these for the gate and the status. Nothing here does I/O.
@@ -95,13 +98,7 @@ impl<'a> OrganisationGuard<'a> {
         let org = self.organisation(validator)?;
 
         if !org.is_validator_voting() {
-            // This restart costs no vote, so it may go ahead unless `--rollout-spacing` applies.
-            if !interrupted::is_rollout_spaced(validator, &org.members, self.spacing_for(cause)) {
-                return None;
-            }
-            // Block a change that was already pending when the validator stopped. Another member may already have
-            // received the same change and crashed, costing this validator its quorum.
-            return interrupted::check(validator, org.membership, self.snapshot.now);
+            return self.check_non_voter(&org, cause);
         }
 
         let mut blocker = org
@@ -115,6 +112,17 @@ impl<'a> OrganisationGuard<'a> {
             blocker.may_be_overridden = false;
         }
         Some(blocker)
+    }
+
+    /// Checks the restart of a validator that is not voting. Such a restart costs no vote, but can spread a bad spec.
+    ///
+    /// For example, member A gets a new version and crashes, so B loses its quorum and stops voting. Where spacing
+    /// applies, B's pending update to the same version must keep waiting.
+    fn check_non_voter(&self, org: &Organisation<'_>, cause: Cause) -> Option<Blocker> {
+        if !interrupted::is_rollout_spaced(org.validator, &org.members, self.spacing_for(cause)) {
+            return None;
+        }
+        interrupted::check(org.validator, org.membership, self.snapshot.now)
     }
 
     /// Checks that the other members have voted for long enough, and that the validator's window is open.
@@ -265,8 +273,8 @@ impl Organisation<'_> {
     /// Windows are assigned by position in the member list, so two clusters with different lists could use the same
     /// window. For example, the first window belongs to B in the list [B, C], but to A in the list [A, B, C].
     fn check_membership_change(&self) -> Option<Blocker> {
-        // Windows matter only if another operator may restart a member. That applies to a remote member unless this
-        // operator tracks it through a StellarNode in another namespace (`node()`).
+        // Windows matter only if another operator may restart a member. That is assumed for each remote member, unless
+        // the member is judged by its pod in this cluster (`node()`).
         let needs_window = self
             .members
             .iter()
@@ -366,17 +374,19 @@ impl Organisation<'_> {
             .collect()
     }
 
-    /// Returns `true` if the pod is running, unless both its status and its report show that it is not voting.
+    /// Returns `true` if the pod is running and may be voting.
     fn eviction_may_cost_a_vote(&self) -> bool {
         let is_running = self
             .validator
             .pod
             .as_ref()
             .is_some_and(|pod| pod.running && !pod.deleting);
-        // A report has a ledger only while the validator is voting.
-        let reports_not_voting = self.poll.report().is_some_and(|report| report.ledger.is_none());
-        let is_known_not_to_vote = !self.validator.is_voting() && reports_not_voting;
-        is_running && !is_known_not_to_vote
+        if !is_running {
+            return false;
+        }
+
+        // A report has a ledger only while the validator is voting. Without a report, a vote cannot be ruled out.
+        self.validator.is_voting() || self.poll.report().is_none_or(|report| report.ledger.is_some())
     }
 
     fn is_counted_by_budget(&self, member: &OrgMember<'_>) -> bool {

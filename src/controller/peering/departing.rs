@@ -3,6 +3,9 @@
 //! Such a *departing* validator is first removed from the set, and stopped only once the others vote with the new set.
 //! Stopping it first would halt the network, and shrinking the set afterwards would not help: on startup, stellar-core
 //! restores its vote for the ledger in progress, and that vote refers to the old set.
+//!
+//! A *candidate* is a suspended validator that has not been stopped yet, and counts as departing while it is needed. A
+//! *staying* validator is neither suspended nor being deleted.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,6 +14,7 @@ use super::tally::{is_built_with, is_in_set, is_quorum, is_staying, newest_set, 
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::core_config::QuorumSet;
+use crate::crd::QuorumStatus;
 use crate::peers::NodeId;
 
 /// The suspended validators that must keep running.
@@ -104,9 +108,7 @@ fn is_candidate(validator: &Validator) -> bool {
     is_member && !has_lasting_problem && recorded_set(validator).is_some_and(|set| is_in_set(validator, set))
 }
 
-/// Returns the group's suspended validators that are still needed.
-///
-/// A *staying* validator is one that is neither suspended nor being deleted.
+/// Returns the group's candidates that are still needed.
 fn find_in_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stage)> {
     let Some(set) = newest_set(group) else {
         return Vec::new();
@@ -120,46 +122,66 @@ fn find_in_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stag
         .filter(|validator| is_in_set(validator, set))
         .collect();
 
-    // A quorum is voting now, but would be lost without the suspended validators.
-    let has_voting_quorum = is_quorum(group, set, Validator::is_voting);
-    let needed_for_quorum =
-        has_voting_quorum && !is_quorum(group, set, |validator| is_staying(validator) && validator.is_voting());
-
-    // A restart can briefly halt the network, so that no quorum is voting. If the staying validators are too few for a
-    // quorum, that halt ends only if the suspended validators are still running.
-    let is_restarting = set_members
-        .iter()
-        .any(|member| !runs_with(member, set) || has_slot(snapshot, member));
-    let needed_after_restart = is_restarting && !is_quorum(group, set, is_staying);
-
-    // Loading the smaller set takes restarts, which should not halt the network. For example, if four of five
-    // validators stay, the old set needs all four and the new set only three. The fifth votes while the four restart.
-    let remaining = set_members.iter().filter(|member| is_staying(member)).count();
-    let needed_as_spare = remaining == threshold(set) && QuorumSet::can_spare_one(remaining, set.threshold_percent);
-
+    let needed_for_quorum = quorum_needs_candidates(snapshot, group, set, &set_members);
+    let needed_as_spare = shrinking_needs_spare(set, &set_members);
+    let set_is_in_effect =
+        is_quorum(group, set, Validator::is_voting) && set_members.iter().all(|member| is_built_with(member, set));
     // A follower, or a pod with an earlier set, may need any voting validator, because earlier sets are not recorded.
     let older_set_in_use = set_members
         .iter()
         .any(|member| member.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set));
 
-    // A validator that is no longer in the set runs until all pods are configured with that set and a quorum votes.
-    let set_is_in_effect = has_voting_quorum && set_members.iter().all(|member| is_built_with(member, set));
-
     let mut departing = Vec::new();
-    for validator in group.iter().filter(|validator| is_candidate(validator)) {
-        let supports_older_set = older_set_in_use && validator.is_voting();
-        let serves_as_spare = needed_as_spare && validator.is_voting();
+    for candidate in group.iter().filter(|validator| is_candidate(validator)) {
+        let stage = if is_in_set(candidate, set) {
+            Stage::InTheSet
+        } else {
+            Stage::Removed
+        };
+        let needed_by_newest_set = match stage {
+            Stage::InTheSet => needed_for_quorum || (needed_as_spare && candidate.is_voting()),
+            Stage::Removed => !set_is_in_effect,
+        };
+        let needed_by_older_set = older_set_in_use && candidate.is_voting();
 
-        if is_in_set(validator, set) {
-            if needed_for_quorum || needed_after_restart || supports_older_set || serves_as_spare {
-                departing.push((validator.id.clone(), Stage::InTheSet));
-            }
-        } else if !set_is_in_effect || supports_older_set {
-            departing.push((validator.id.clone(), Stage::Removed));
+        if needed_by_newest_set || needed_by_older_set {
+            departing.push((candidate.id.clone(), stage));
         }
     }
 
     departing
+}
+
+/// Returns `true` if stopping the candidates would halt the network, or make a temporary halt permanent.
+fn quorum_needs_candidates(
+    snapshot: &Snapshot,
+    group: &[&Validator],
+    set: &QuorumStatus,
+    set_members: &[&Validator],
+) -> bool {
+    let staying_voters_suffice = is_quorum(group, set, |validator| is_staying(validator) && validator.is_voting());
+    if staying_voters_suffice {
+        return false;
+    }
+    if is_quorum(group, set, Validator::is_voting) {
+        return true;
+    }
+
+    // The network is halted, perhaps only for a restart. If the staying validators are too few for a quorum even when
+    // all of them are back, the halt can end only with the candidates' votes.
+    let is_restarting = set_members
+        .iter()
+        .any(|member| !runs_with(member, set) || has_slot(snapshot, member));
+    is_restarting && !is_quorum(group, set, is_staying)
+}
+
+/// Returns `true` if one extra voter lets the staying validators restart with the smaller set without a halt.
+///
+/// For example, if four of five validators stay, the old set needs all four and the new set only three. The fifth
+/// validator votes while the four restart in turn.
+fn shrinking_needs_spare(set: &QuorumStatus, set_members: &[&Validator]) -> bool {
+    let staying = set_members.iter().filter(|member| is_staying(member)).count();
+    staying == threshold(set) && QuorumSet::can_spare_one(staying, set.threshold_percent)
 }
 
 fn has_slot(snapshot: &Snapshot, validator: &Validator) -> bool {

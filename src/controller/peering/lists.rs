@@ -3,6 +3,9 @@
 //! The same input always produces the same bytes, so an unchanged group causes no write (rule R6). A StellarNode that
 //! cannot be parsed keeps its published entry (rule R5). Tenants can edit the ConfigMap, so this module also detects
 //! when it needs repair.
+//!
+//! The *published* list is the list in the ConfigMap now. A list's *version* is the time of its last change. A
+//! ConfigMap is *intact* if it is exactly what the operator would write for the list in it, even an outdated list.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -59,6 +62,19 @@ pub(crate) fn desired_list<'a>(
         return Cow::Borrowed(list);
     }
 
+    let records = desired_records(snapshot, members, previous);
+    let mut list = PeerList::new(next_version(previous_with_valid_version, snapshot.now), records);
+    list.network = Some(network.passphrase().to_owned());
+    if let Some(previous) = previous_with_valid_version
+        && previous.members == list.members
+    {
+        list.version = previous.version;
+    }
+
+    Cow::Owned(list)
+}
+
+fn desired_records(snapshot: &Snapshot, members: &[Member<'_>], previous: Option<&PeerList>) -> Vec<PeerRecord> {
     let previous_records: AHashMap<&NodeId, &PeerRecord> = previous
         .iter()
         .flat_map(|list| &list.members)
@@ -82,15 +98,7 @@ pub(crate) fn desired_list<'a>(
         }
     }
 
-    let mut list = PeerList::new(next_version(previous_with_valid_version, snapshot.now), records);
-    list.network = Some(network.passphrase().to_owned());
-    if let Some(previous) = previous_with_valid_version
-        && previous.members == list.members
-    {
-        list.version = previous.version;
-    }
-
-    Cow::Owned(list)
+    records
 }
 
 /// Returns the member's entry in the peer list. An unchanged entry keeps its timestamp.
@@ -143,7 +151,7 @@ fn record_matches(record: &PeerRecord, member: &Member<'_>, now: Timestamp) -> b
         && is_credible(record.since, now)
 }
 
-/// Returns `true` if someone has edited the list's version, which is the time of its last change.
+/// Returns `true` if someone has edited the list's version.
 ///
 /// The ConfigMap stores the version twice: in the list itself, and as `discovered_at` in the metadata key.
 fn has_edited_version(published: &PublishedList) -> bool {
@@ -230,23 +238,35 @@ pub(crate) fn required_action(list: &PeerList, network: &Network, published: Opt
         return ListAction::Keep;
     }
 
-    let repair = match &published.list {
-        // The stored list is missing or cannot be parsed.
-        None => true,
-        // The list is right, so another key or the network label was edited.
-        Some(previous) if previous == list => true,
-        // The group has changed its network, which is an ordinary update.
-        Some(_) if !is_same_network => false,
-        // The label names the right network, so the passphrase in the list was edited.
-        Some(previous) if previous.other_network(network.passphrase()).is_some() => true,
-        // The members have changed, and the ConfigMap may have been edited as well.
-        Some(previous) => {
-            // `intact` is always false for a list from an older release, which names no network. So check whether the
-            // data differs from what the operator would write for that list.
-            !intact && data_of(previous, network) != published.data
-        }
-    };
+    let repair = was_edited(published, list, network);
     ListAction::Write { data, repair }
+}
+
+/// Tells why a ConfigMap needs a write: `true` if someone edited it, and `false` if only the group has changed.
+fn was_edited(published: &SharedList, desired: &PeerList, network: &Network) -> bool {
+    let Some(published_list) = &published.list else {
+        // The list was removed or cannot be parsed.
+        return true;
+    };
+    if published_list == desired {
+        // The list is right, so another key or the network label was edited.
+        return true;
+    }
+    if published.network.as_deref() != Some(network.short_hash()) {
+        // The group has changed its network.
+        return false;
+    }
+    if published_list.other_network(network.passphrase()).is_some() {
+        // The label names the right network, so the passphrase in the list was edited.
+        return true;
+    }
+    if published.derived(analyse).intact {
+        return false;
+    }
+
+    // A list from an older release names no network, and so never counts as intact. Repeat the comparison with the
+    // group's network.
+    data_of(published_list, network) != published.data
 }
 
 /// Formats the `KNOWN_PEERS` setting as a TOML array, the only form that stellar-core accepts (`Config.cpp`).
