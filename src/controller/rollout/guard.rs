@@ -105,13 +105,13 @@ impl<'a> Guard<'a> {
         let holder = group.validators.iter().find(|holder| holder.uid == slot.uid)?;
         let other_slots: Vec<&Slot> = all_slots.iter().filter(|other| other.uid != slot.uid).collect();
 
-        // While a new quorum set is rolling out, either the new sets or those that the pods still run can cause a halt.
         let is_changing_sets = group
             .validators
             .iter()
             .any(|validator| has_older_set(self.snapshot, self.options, validator));
         let warning = if is_changing_sets {
-            // `self.quorums` has no result during such a change. `from_specs` assumes that the change is complete.
+            // `self.quorums` has no result while the pods run a mix of old and new sets. Check both the sets in the
+            // specs and the sets that the pods have loaded, because either can cause a halt.
             let groups = std::slice::from_ref(group);
             let new_sets = Quorums::from_specs(self.snapshot, self.options, groups, &group.network, &other_slots)?;
             new_sets

@@ -117,13 +117,7 @@ impl<'a> Context<'a> {
     fn new(snapshot: &'a Snapshot, options: &'a Options, group: &'a Group<'a>) -> Self {
         let pods = group.members.iter().map(|member| member.validator.pod.as_ref());
 
-        // Container restarts do not count, because a pod reads the peer list only once, when it renders its config.
-        let list_read_times = pods.clone().filter_map(|pod| pod?.rendered);
         let list_changed_at = group.list.version;
-        let last_list_activity = list_read_times
-            .chain([list_changed_at])
-            .filter(|time| is_credible(*time, snapshot.now))
-            .fold(Timestamp::MIN, Timestamp::max);
         let connects_live = options.restart == RestartMode::Live && pods.clone().flatten().any(|pod| pod.dials_peers);
         let being_replaced = group.members.iter().find(|member| is_being_replaced(member));
 
@@ -131,7 +125,7 @@ impl<'a> Context<'a> {
             snapshot,
             options,
             group,
-            last_list_activity,
+            last_list_activity: last_list_activity(group, snapshot.now),
             newcomer_wait: wait_for_new_validators(snapshot, options, group),
             all_peer_ports_open: pods.clone().all(|pod| pod.is_some_and(|pod| pod.ready)),
             has_stale_read: pods.flatten().any(|pod| loaded_stale_list(pod, list_changed_at)),
@@ -442,6 +436,20 @@ impl<'a> Context<'a> {
         let end = pending_until(start, duration, self.snapshot.now)?;
         Some(Wait::Until(end, Cow::Borrowed(message)))
     }
+}
+
+/// Returns when the peer list last changed, or a member's pod last read it.
+fn last_list_activity(group: &Group<'_>, now: Timestamp) -> Timestamp {
+    // Container restarts do not count, because a pod reads the peer list only once, when it renders its config.
+    let read_times = group
+        .members
+        .iter()
+        .filter_map(|member| member.validator.pod.as_ref()?.rendered);
+    let changed_at = group.list.version;
+    read_times
+        .chain([changed_at])
+        .filter(|time| is_credible(*time, now))
+        .fold(Timestamp::MIN, Timestamp::max)
 }
 
 /// Waits for new validators to join the group, for up to `--join-wait` after the newest was created.

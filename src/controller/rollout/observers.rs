@@ -1,14 +1,15 @@
 //! Uses live reports to decide whether the nodes of a peer list can spare one more validator (rule R17).
 //!
-//! A *quorum observer* is a validator or watcher that is in sync. Its sidecar reports its quorum set, and the keys in
-//! that set from which it receives no votes. If a StellarNode's sidecar does not report, the set in its spec is used,
-//! but only while some validator is gone.
+//! The gate describes a stop as a [`Proposal`]. An observer that would lose its quorum vetoes the proposal, provided
+//! that waiting for an *absent* key would help. A key is absent for any of three reasons:
 //!
-//! A key is *missing* if a report says so, and *down* if the operator knows that it is not voting. A down key is *gone*
-//! if it will not return without the user's help. *Absent* covers all of these, and the keys that hold a slot.
+//! - It is *missing*: the observer reports that it receives no votes from the key.
+//! - It is *down*: the cluster's objects show that its validator is not voting, or is being removed. If the validator
+//!   will not return without the user's help, the key is also *gone*.
+//! - It is *stopping*: its validator holds a slot.
 //!
-//! The gate describes a stop as a [`Proposal`]. Any observer that would lose its quorum can veto the proposal, provided
-//! that waiting for an absent validator would help.
+//! An observer is a validator or watcher that is in sync. Its sidecar reports its quorum set and the missing keys. A
+//! StellarNode without a report is an observer only while some key is gone, and the set in its spec is then used.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -104,27 +105,11 @@ impl<'a> Observers<'a> {
         let validators = group
             .into_iter()
             .flat_map(|group| group.validators.iter().chain(&group.remote_members).copied());
-        let mut observers = Self::default();
-
-        observers.down.extend(deleted.iter().map(|key| (*key, Down::Deleted)));
-        for validator in validators.clone().filter(|validator| !stays_voting(validator)) {
-            if let (Some(key), Some(group)) = (&validator.public_key, group) {
-                let down = if is_gone(snapshot, options, validator, group) {
-                    Down::Gone(validator)
-                } else {
-                    Down::Returns(validator)
-                };
-                observers.down.insert(key, down);
-            }
-        }
-
         let voters = validators.filter(|validator| stays_voting(validator));
-        if !observers.down.is_empty() {
-            // A seed can move from a suspended validator to another.
-            for key in voters.clone().filter_map(|validator| validator.public_key.as_deref()) {
-                observers.down.remove(key);
-            }
-        }
+        let mut observers = Self {
+            down: down_keys(snapshot, options, group, deleted),
+            ..Self::default()
+        };
 
         for node in voters.clone().take(MAX_OBSERVERS) {
             let has_sidecar = observed.roster.get(&node.id).runs_sidecar();
@@ -146,7 +131,7 @@ impl<'a> Observers<'a> {
         observers
     }
 
-    /// Adds `node` as an observer, using its quorum report or, failing that, its spec.
+    /// Adds `node` as an observer, using its report or else its spec. Also schedules its sidecar to be polled.
     fn add(&mut self, observed: &'a Observed, node: &'a Validator, has_sidecar: bool) {
         let Some(pod) = &node.pod else { return };
 
@@ -186,7 +171,7 @@ impl<'a> Observers<'a> {
         self.all.iter().any(|observer| observer.report.is_some())
     }
 
-    /// Returns `true` if there is at least one observer, and a key is known to be absent.
+    /// Returns `true` if there is at least one observer, and some key is down or missing.
     pub(super) fn know_of_absence(&self) -> bool {
         if self.all.is_empty() {
             return false;
@@ -208,7 +193,8 @@ impl<'a> Observers<'a> {
 
     /// Returns whether any observer receives votes from `key`.
     ///
-    /// A single untrusted report is enough, so use this only to confirm what the key's own pod reports.
+    /// One observer that lies can make the votes appear to be received. Use the result only to confirm what the key's
+    /// own pod reports.
     pub(super) fn vote_status(&self, key: &str) -> VoteStatus {
         let mut times = self.reception_times(key).peekable();
         if times.peek().is_none() {
@@ -242,54 +228,14 @@ impl<'a> Observers<'a> {
     pub(super) fn veto(&self, proposal: &Proposal<'_>, name: impl Fn(&str) -> String) -> Option<Veto> {
         self.all.iter().find_map(|observer| {
             let key = self.key_to_wait_for(observer, proposal)?;
-            if self.objects_only_for_itself(observer, proposal) {
+            if !self.may_veto(observer, proposal) {
                 return None;
             }
-
-            let state = self.describe_absence(observer, proposal, key);
-            let has_written_set = observer.node.made_quorum.is_none();
-            let removal = if has_written_set {
-                "remove it from the quorum sets"
-            } else if self.is_gone(key) {
-                "revert any pending change until the operator has removed it from the generated quorum set"
-            } else {
-                "suspend or delete it, so that the operator removes it from the generated quorum set"
-            };
-            let message = format!(
-                "waiting for {absent}, which {state}: the quorum set of {owner} needs {threshold} of its {size} \
-                 members. Bring that validator back, or {removal}",
-                absent = name(key),
-                owner = observer.node.id,
-                threshold = observer.set.threshold,
-                size = observer.set.entry_count()
-            );
             Some(Veto {
-                why: message,
+                why: self.describe_veto(observer, proposal, key, &name(key)),
                 needs_person: self.is_gone(key),
             })
         })
-    }
-
-    /// Returns `true` if the observer is the validator to be stopped, and no other node is likely to share its objection.
-    ///
-    /// A stopped validator needs no quorum. Its objection counts only as a hint that nodes which cannot be polled have
-    /// the same set.
-    fn objects_only_for_itself(&self, observer: &Observer<'_>, proposal: &Proposal<'_>) -> bool {
-        let Some(key) = proposal
-            .key
-            .filter(|key| observer.node.public_key.as_deref() == Some(key))
-        else {
-            return false;
-        };
-
-        // With no other observer to ask, assume that the set is this validator's alone, unless the network is private.
-        if self.all.len() == 1 {
-            return !observer.node.network.is_private();
-        }
-
-        // If no other observer trusts the validator, the nodes that cannot be polled probably do not either.
-        let mut others = self.all.iter().filter(|other| other.node.uid != observer.node.uid);
-        others.all(|other| !other.set.keys().contains(&key))
     }
 
     /// Returns an absent key that must vote again before `observer` accepts `proposal`.
@@ -301,6 +247,46 @@ impl<'a> Observers<'a> {
         // Prefer a key that may return by itself, so that the user is not alerted unnecessarily.
         let key = awaited.iter().copied().min_by_key(|key| self.is_gone(key))?;
         observer.objects_to_stop(proposal.key, &absent, &excused).then_some(key)
+    }
+
+    /// Returns `true` if the observer's objection counts, which is in doubt only when it objects to its own stop.
+    ///
+    /// Suppose that A is to be stopped, and that A's own set has no quorum without A. That does not harm A, which needs
+    /// no quorum while stopped. But nodes that the operator cannot poll may have the same set, and would halt.
+    fn may_veto(&self, observer: &Observer<'_>, proposal: &Proposal<'_>) -> bool {
+        let Some(key) = proposal.key else { return true };
+        if observer.node.public_key.as_deref() != Some(key) {
+            return true;
+        }
+
+        // With no other observer to ask, assume that nodes share a set only on a private network.
+        if self.all.len() == 1 {
+            return observer.node.network.is_private();
+        }
+
+        // If another observer trusts the validator, the nodes that cannot be polled probably trust it too.
+        let mut others = self.all.iter().filter(|other| other.node.uid != observer.node.uid);
+        others.any(|other| other.set.keys().contains(&key))
+    }
+
+    /// Explains that the stop waits for the absent `key`, whose display name is `absent`, and what the user can do.
+    fn describe_veto(&self, observer: &Observer<'_>, proposal: &Proposal<'_>, key: &str, absent: &str) -> String {
+        let state = self.describe_absence(observer, proposal, key);
+        let has_written_set = observer.node.made_quorum.is_none();
+        let removal = if has_written_set {
+            "remove it from the quorum sets"
+        } else if self.is_gone(key) {
+            "revert any pending change until the operator has removed it from the generated quorum set"
+        } else {
+            "suspend or delete it, so that the operator removes it from the generated quorum set"
+        };
+        format!(
+            "waiting for {absent}, which {state}: the quorum set of {owner} needs {threshold} of its {size} \
+             members. Bring that validator back, or {removal}",
+            owner = observer.node.id,
+            threshold = observer.set.threshold,
+            size = observer.set.entry_count()
+        )
     }
 
     /// Returns the clause that completes "waiting for NAME, which ...".
@@ -379,6 +365,38 @@ impl Observer<'_> {
             }
         }
     }
+}
+
+/// Returns the `deleted` keys, and the keys of the group's validators that are not voting or are being removed.
+fn down_keys<'a>(
+    snapshot: &Snapshot,
+    options: &Options,
+    group: Option<&'a Group<'a>>,
+    deleted: &[&'a str],
+) -> BTreeMap<&'a str, Down<'a>> {
+    let mut down: BTreeMap<&'a str, Down<'a>> = deleted.iter().map(|key| (*key, Down::Deleted)).collect();
+    let Some(group) = group else { return down };
+
+    let validators = group.validators.iter().chain(&group.remote_members).copied();
+    for validator in validators.clone().filter(|validator| !stays_voting(validator)) {
+        if let Some(key) = validator.public_key.as_deref() {
+            let state = if is_gone(snapshot, options, validator, group) {
+                Down::Gone(validator)
+            } else {
+                Down::Returns(validator)
+            };
+            down.insert(key, state);
+        }
+    }
+
+    // The user may have moved the seed of a suspended or deleted validator to another validator, which now votes.
+    if !down.is_empty() {
+        let voters = validators.filter(|validator| stays_voting(validator));
+        for key in voters.filter_map(|voter| voter.public_key.as_deref()) {
+            down.remove(key);
+        }
+    }
+    down
 }
 
 /// Returns the keys that the group's voters used previously, and that none of its validators uses now.

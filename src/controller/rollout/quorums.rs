@@ -3,9 +3,8 @@
 //! Each set is evaluated twice: as things are now, and as they will be once temporarily absent validators are back.
 //! Comparing the two shows whether a restart would halt the network, and whether waiting would avoid that.
 //!
-//! A key that no StellarNode has is *external*: its validator runs outside the cluster, or was deleted. The operator
-//! cannot see whether such a validator runs, and assumes that it is down. The exception is a set that local voters
-//! alone cannot meet: its owner can only be voting with the help of external validators, so these count as voting.
+//! A key is *external* if none of the analysed validators has it, for example because its validator runs outside the
+//! cluster or was deleted. The operator cannot see whether such a validator runs, so `external_presence` has to guess.
 //!
 //! A pod loads the quorum set in its spec only when it starts. While a voter still has an older set, the analysis is
 //! unavailable and callers count voting members instead.
@@ -150,10 +149,13 @@ impl<'a> KeyIndex<'a> {
         let down_without_external_votes = self.down_now(keys, Presence::Gone);
         let needs_external_votes = set.is_blocked_by(&down_without_external_votes);
         if needs_external_votes {
+            // A validator with this set can only be voting if external validators vote too.
             Presence::Voting
         } else if self.without_key.is_some() {
+            // The key may belong to the validator that is still starting.
             Presence::Returning
         } else {
+            // Nothing suggests that the external validators vote, so do not rely on them.
             Presence::Gone
         }
     }
@@ -420,10 +422,10 @@ fn lacks_key_or_set(member: &Member<'_>) -> bool {
     validator.public_key.is_none() || (validator.is_voting() && validator.quorum_set.is_none())
 }
 
-/// Returns `true` if the validator is voting with a quorum set that differs from its spec.
+/// Returns `true` if a voter has yet to load a quorum set that changed less than `--rollout-deadline` ago.
 ///
-/// The result is `false` again once `--rollout-deadline` has passed since the change. Until then, callers wait for
-/// every member to vote, which would never end if the purpose of the new set is to drop a broken validator.
+/// While this is `true`, callers wait for every member to vote. Without the time limit, a new set that is meant to drop
+/// a broken validator would wait for that validator for ever.
 pub(super) fn has_older_set(snapshot: &Snapshot, options: &Options, validator: &Validator) -> bool {
     let is_older = validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
     let changed_at = validator.asked();

@@ -166,18 +166,22 @@ pub(super) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
     let active: Vec<&Validator> = nodes_of_entry(gate, changed)
         .filter(|validator| validator.is_wanted() && !has_uncheckable_key(gate, changed, validator))
         .collect();
-    if !active.is_empty() {
-        let since = active
-            .iter()
-            .filter_map(|validator| voting_since(gate, changed, validator))
-            .min();
-        return since.map_or(Outcome::NotVoting, |since| outcome_for_voter(gate, since));
+    if active.is_empty() {
+        return outcome_from_observers(gate, changed);
     }
 
-    // The operator no longer sees the validator, but its key may be voting somewhere else.
+    let since = active
+        .iter()
+        .filter_map(|validator| voting_since(gate, changed, validator))
+        .min();
+    since.map_or(Outcome::NotVoting, |since| outcome_for_voter(gate, since))
+}
+
+/// Determines the outcome when there is no local pod to judge by. The validator's key may be voting somewhere else.
+fn outcome_from_observers(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
     let key = changed.key.as_deref();
     if changed.has_left {
-        // The validator was voting when it left, so assume that it still votes unless the observers disagree.
+        // The validator was voting when the operator stopped managing it, so only a report can show otherwise.
         return match gate.vote_status(&changed.group, key) {
             VoteStatus::Missing => Outcome::NotVoting,
             VoteStatus::ReceivedSince(_) | VoteStatus::Unknown => Outcome::Voting,
@@ -273,6 +277,25 @@ pub(super) fn deleted_keys<'a>(observed: &'a Observed, list: &ListId) -> Vec<&'a
 
 /// Builds the record to store in the Lease together with the planned `slots`.
 pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMap<NodeId, Vec<Need>>) -> RolloutRecord {
+    RolloutRecord {
+        changed: next_changed(gate, lease, slots, needs),
+        deleted: next_deleted(gate, lease),
+        held: next_held(gate, lease),
+        slots: slots.iter().map(Slot::began).collect(),
+        software: slots
+            .iter()
+            .filter_map(|slot| Some((slot.uid.clone(), software_before_restart(gate, lease, slot)?)))
+            .collect(),
+    }
+}
+
+/// Builds the record's list of changed validators.
+fn next_changed(
+    gate: &Gate<'_>,
+    lease: &str,
+    slots: &[Slot],
+    needs: &BTreeMap<NodeId, Vec<Need>>,
+) -> Vec<ChangedValidator> {
     let mut changed: Vec<ChangedValidator> = changed_validators_in(gate, lease)
         .into_iter()
         .map(Cow::into_owned)
@@ -282,7 +305,8 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
         if ended_unused(gate, slot) {
             changed.retain(|entry| !was_changed_in(entry, &[slot]));
         } else if changed.iter().any(|entry| was_changed_in(entry, &[slot])) {
-            // Approving a new key or role can end the slot in this cycle, and the entry must still be updated.
+            // The user's approval of a new key or role can end the slot in this cycle. The loop over the planned slots
+            // would then miss that key or role.
             update_entry(gate, slot, &mut changed);
         }
     }
@@ -301,17 +325,7 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
         is_restarting || may_be_incomplete(gate, &entry.group) || !is_resolved(gate, entry, needs)
     });
     enforce_entry_limit(gate, &mut changed);
-
-    RolloutRecord {
-        changed,
-        deleted: next_deleted(gate, lease),
-        held: next_held(gate, lease),
-        slots: slots.iter().map(|slot| slot.began()).collect(),
-        software: slots
-            .iter()
-            .filter_map(|slot| Some((slot.uid.clone(), software_before_restart(gate, lease, slot)?)))
-            .collect(),
-    }
+    changed
 }
 
 /// Returns the software hash that the holder had before its restart, if the slot is for a generated quorum set.
@@ -353,13 +367,17 @@ fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
     let is_still_managed = nodes_of_entry(gate, entry).any(|validator| match gate.user_managed.get(validator) {
         // A user-managed node that the operator restarts by deleting its pod.
         Some(pod) => !matches!(pod.node.stateful_set.protection, Some(Protection::Ending(_))),
-        // Any other user-managed node. A node whose protection has ended is still active, so `has_left` must persist.
+        // Any other user-managed node. A node keeps running after its protection has ended, which must not be mistaken
+        // for a return to the operator's care.
         None if gate.details(validator).user_managed.is_some() => validator.is_wanted() && !entry.has_left,
         // A StellarNode, which is managed for as long as it should run.
         None => validator.is_wanted(),
     });
 
-    !is_still_managed && (entry.has_left || outcome(gate, entry) == Outcome::Voting)
+    if is_still_managed {
+        return false;
+    }
+    entry.has_left || outcome(gate, entry) == Outcome::Voting
 }
 
 /// Returns `true` if the holder gave the slot back without ever having restarted in it.

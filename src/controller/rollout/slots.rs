@@ -33,7 +33,7 @@ use super::progress::{
 };
 use super::record;
 use crate::controller::model::options::Options;
-use crate::controller::model::snapshot::{Cause, ListId, Slot, SlotLease, Snapshot, Validator, Workload};
+use crate::controller::model::snapshot::{Cause, ListId, Pod, Slot, SlotLease, Snapshot, Validator, Workload};
 use crate::controller::model::times::{is_past, later};
 use crate::controller::model::user_managed::Availability;
 use crate::controller::observe::observed::Observed;
@@ -99,30 +99,13 @@ pub(crate) fn plan_with_gate(
         rollout,
     };
 
-    let mut slots: Vec<Slot> = Vec::new();
-    for stored in &lease.slots {
-        let Some(slot) = planner.advance(stored, &lease.slots) else {
-            planner.move_to_back_of_queue(&stored.node);
-            continue;
-        };
-        if let Some(warning) = gate.halt_warning(&slot, &lease.slots) {
-            planner.plan.halting.insert(slot.node.clone(), warning);
-        }
-        slots.push(slot);
-    }
+    let mut slots = planner.advance_stored_slots(lease);
     planner.grant_slots(&mut slots);
 
     let record_changed = planner.update_record(&slots);
     let joined = joined_lists(network, groups);
 
-    // If Kubernetes is about to replace a voter's pod and there is no Lease, the pod's slot may have been lost with the
-    // Lease. That pod blocks all namespaces until a new Lease is `--rollout-deadline` old, so create the Lease now.
-    let must_create_lease = lease.resource_version.is_none()
-        && !planner.plan.waiting.is_empty()
-        && snapshot
-            .validators
-            .iter()
-            .any(|validator| validator.network.short_hash() == network && validator.is_about_to_go());
+    let must_create_lease = planner.must_create_lease(lease);
     if let Some(created) = lease.created {
         planner.wake_at(later(created, options.rollout_deadline));
     }
@@ -164,6 +147,36 @@ struct Planner<'a, 'b> {
 }
 
 impl<'a> Planner<'a, '_> {
+    /// Advances each slot in the Lease, and returns the slots that are still held.
+    fn advance_stored_slots(&mut self, lease: &SlotLease) -> Vec<Slot> {
+        let mut slots: Vec<Slot> = Vec::new();
+        for stored in &lease.slots {
+            let Some(slot) = self.advance(stored, &lease.slots) else {
+                self.move_to_back_of_queue(&stored.node);
+                continue;
+            };
+            if let Some(warning) = self.gate.halt_warning(&slot, &lease.slots) {
+                self.plan.halting.insert(slot.node.clone(), warning);
+            }
+            slots.push(slot);
+        }
+        slots
+    }
+
+    /// Returns `true` if a missing Lease must be created even though there may be no slot to store.
+    ///
+    /// If Kubernetes is about to replace a voter's pod, that pod's slot may have been lost with the Lease. The pod then
+    /// blocks all namespaces until a new Lease is `--rollout-deadline` old. Creating the Lease starts that period.
+    fn must_create_lease(&self, lease: &SlotLease) -> bool {
+        let exists = lease.resource_version.is_some();
+        if exists || self.plan.waiting.is_empty() {
+            return false;
+        }
+
+        let mut validators = self.snapshot.validators.iter();
+        validators.any(|validator| validator.network.short_hash() == self.network && validator.is_about_to_go())
+    }
+
     /// Records that the node's namespace has just had a slot, so that other namespaces go first.
     fn move_to_back_of_queue(&mut self, node: &NodeId) {
         self.served.insert(node.namespace.clone(), self.snapshot.now);
@@ -266,6 +279,20 @@ impl<'a> Planner<'a, '_> {
             return None;
         }
 
+        if let Some(need) = self.need_for_renewal(slot, validator, workload) {
+            return Some(self.renewed(slot, validator, need));
+        }
+
+        if let Some(pod) = validator.pod.as_ref() {
+            self.delete_pod_if_stuck(validator, workload, pod);
+            self.wake_after_voting_for(pod, self.options.min_ready);
+        }
+        self.watch_deadline(slot);
+        Some(slot.clone())
+    }
+
+    /// Returns a need that may fix the holder's broken pod, and for which the slot should be renewed.
+    fn need_for_renewal(&mut self, slot: &Slot, validator: &Validator, workload: &Workload) -> Option<&'a Need> {
         let pod = validator.pod.as_ref();
         let voting_since = pod.and_then(|pod| pod.voting_since);
 
@@ -274,7 +301,7 @@ impl<'a> Planner<'a, '_> {
             && let Some(need) = self.ready_need(validator, Cause::SpecChanged)
             && self.may_renew_for_template(slot, validator, need)
         {
-            return Some(self.renewed(slot, validator, need));
+            return Some(need);
         }
 
         // A new pod that neither votes nor is linked to its peers reuses the slot to reconnect. Its peer port need not
@@ -283,29 +310,23 @@ impl<'a> Planner<'a, '_> {
             && pod.is_some_and(|pod| is_replaced(slot, workload, pod))
             && let Some(need) = self.ready_need(validator, Cause::NotLinked)
         {
-            return Some(self.renewed(slot, validator, need));
+            return Some(need);
         }
 
-        // Kubernetes may never replace an outdated pod that is not Ready.
+        None
+    }
+
+    /// Plans the deletion of an outdated pod that is not Ready, which Kubernetes might otherwise never replace.
+    fn delete_pod_if_stuck(&mut self, holder: &Validator, workload: &Workload, pod: &Pod) {
         let has_manual_update_strategy = workload.waits_for_person;
-        if let Some(pod) = pod
-            && voting_since.is_none()
-            && !has_manual_update_strategy
-            && workload.is_outdated(pod)
-        {
+        if pod.voting_since.is_none() && !has_manual_update_strategy && workload.is_outdated(pod) {
             self.plan.steps.push(Step::DeletePod {
-                node: validator.id.clone(),
+                node: holder.id.clone(),
                 name: pod.name.clone(),
                 uid: pod.uid.clone(),
                 resource_version: pod.resource_version.clone(),
             });
         }
-
-        if let Some(pod) = pod {
-            self.wake_after_voting_for(pod, self.options.min_ready);
-        }
-        self.watch_deadline(slot);
-        Some(slot.clone())
     }
 
     /// Returns `true` if the slot may be renewed to apply a changed template.
@@ -373,36 +394,7 @@ impl<'a> Planner<'a, '_> {
             return false;
         }
 
-        // If this slot is the holder's first attempt at a change, that change is the likely cause of the halt.
-        let is_first_attempt = slot.began.is_none();
-        let holder_is_suspect = is_first_attempt
-            && record::changed_validators(self.gate).any(|changed| record::was_changed_in(&changed, &[slot]));
-        // The rollout record omits templates applied during a suspension, so after the deadline any validator may be
-        // the cause.
-        let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
-
-        let another_needs_slot = validators.any(|other| {
-            if other.uid == holder.uid {
-                return false;
-            }
-            if self.gate.details(other).loads_quorum_set_first()
-                && self.ready_need(other, Cause::PeersChanged).is_some()
-            {
-                return true;
-            }
-
-            let Some(need) = self.ready_need(other, Cause::SpecChanged) else {
-                return false;
-            };
-            if self.gate.check_held_change(other, need, self.network).is_some() {
-                return false;
-            }
-
-            let has_older_set = other.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
-            let was_changed = record::changed_validators(self.gate).any(|changed| changed.node == other.id);
-            let may_have_failed = !holder_is_suspect && (was_changed || is_overdue);
-            has_older_set || may_have_failed
-        });
+        let another_needs_slot = validators.any(|other| other.uid != holder.uid && self.may_end_halt(other, slot));
         if !another_needs_slot {
             return false;
         }
@@ -413,6 +405,40 @@ impl<'a> Planner<'a, '_> {
         };
         self.wake_at(later(started, self.options.propagation));
         is_past(started, self.options.propagation, self.snapshot.now)
+    }
+
+    /// Returns `true` if the pending restart of `other` may end the halt in which the holder of `slot` is stuck.
+    fn may_end_halt(&self, other: &Validator, slot: &Slot) -> bool {
+        // A generated quorum set that goes ahead of a spec change is loaded by a restart for peers.
+        if self.gate.details(other).loads_quorum_set_first() && self.ready_need(other, Cause::PeersChanged).is_some() {
+            return true;
+        }
+
+        let Some(need) = self.ready_need(other, Cause::SpecChanged) else {
+            return false;
+        };
+        if self.gate.check_held_change(other, need, self.network).is_some() {
+            return false;
+        }
+
+        let gets_new_quorum_set = other.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
+        gets_new_quorum_set || self.may_have_caused_halt(other, slot)
+    }
+
+    /// Returns `true` if the halt may be due to an earlier change of `other`, rather than to the restart in `slot`.
+    fn may_have_caused_halt(&self, other: &Validator, slot: &Slot) -> bool {
+        // If this slot is the holder's first attempt at a change, that change is the likelier cause.
+        let is_first_attempt = slot.began.is_none();
+        if is_first_attempt
+            && record::changed_validators(self.gate).any(|changed| record::was_changed_in(&changed, &[slot]))
+        {
+            return false;
+        }
+
+        let was_changed = record::changed_validators(self.gate).any(|changed| changed.node == other.id);
+        // The record omits templates applied during a suspension, so after the deadline any validator is a suspect.
+        let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
+        was_changed || is_overdue
     }
 
     /// Returns the validator's need with this cause, unless that need has to wait.

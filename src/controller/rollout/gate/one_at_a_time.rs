@@ -70,16 +70,8 @@ pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
         _ => return None,
     };
 
-    // A peer list has a Lease of its own until a sidecar reports its network. A restart that began before then still
-    // has its slot in that other Lease.
-    let other_leases = stop.gate.snapshot.slots.iter().filter(|(key, _)| *key != lease);
-    let slots_elsewhere = other_leases.flat_map(|(_, lease)| &lease.slots);
-    for slot in slots_elsewhere.filter(|slot| has_user_managed_holder(slot)) {
-        let is_own_slot = slot.uid == stop.validator.uid;
-        let yields_to_repair = stop.is_repair() && stop.is_overdue(slot);
-        if is_own_slot || (slot.group == *stop.list.id && !yields_to_repair) {
-            return Some(wait_for_slot(stop, slot));
-        }
+    if let Some(slot) = blocking_slot_in_other_lease(stop, lease) {
+        return Some(wait_for_slot(stop, slot));
     }
 
     let may_cost_a_vote = stop.waits_for_user_managed_pods();
@@ -94,6 +86,29 @@ pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
         .find(|slot| slot.group == *stop.list.id && (stop.user_managed.is_some() || has_user_managed_holder(slot)))?;
     let message = format!("waiting for {}, which is restarting", slot.node);
     Some(Refusal::waiting(message, Remedy::Wait))
+}
+
+/// Finds a user-managed pod's slot that blocks the restart, although the slot is not stored in `current_lease`.
+///
+/// A peer list has a Lease of its own until a sidecar reports its network. A restart that began before then keeps its
+/// slot in that earlier Lease, and so is not among `stop.slots`.
+fn blocking_slot_in_other_lease<'a>(stop: &Stop<'_, 'a>, current_lease: &str) -> Option<&'a Slot> {
+    let leases = stop.gate.snapshot.slots.iter();
+    leases
+        .filter(|(key, _)| *key != current_lease)
+        .flat_map(|(_, lease)| &lease.slots)
+        .filter(|slot| has_user_managed_holder(slot))
+        .find(|slot| {
+            // A validator must never hold two slots.
+            if slot.uid == stop.validator.uid {
+                return true;
+            }
+            // A stalled restart may be waiting for this very repair.
+            if stop.is_repair() && stop.is_overdue(slot) {
+                return false;
+            }
+            slot.group == *stop.list.id
+        })
 }
 
 /// Only a user-managed node is restarted by deleting its pod. A StellarNode is restarted through its pod template.

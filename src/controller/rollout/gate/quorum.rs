@@ -7,10 +7,11 @@
 //! - [`observers`] uses live reports of the votes that each node receives.
 //!
 //! A [`Stop`] is either a restart by the operator or an eviction by a drain. For an eviction, a refusal *closes* the
-//! peer list's PodDisruptionBudget (its *budget*), which then allows no eviction. A user-managed pod is *up* while it
-//! votes or, as a watcher, follows the ledger. A *repair* replaces a broken user-managed pod whose template has been
-//! corrected. If the previous pod had no sidecar, a pod's key is *unconfirmed* until the user confirms that the key is
-//! unchanged. The operator does not count on that pod's vote, but the network may need it.
+//! peer list's PodDisruptionBudget (its *budget*), which then allows no eviction.
+//!
+//! A user-managed pod is *up* while it votes or, as a watcher, follows the ledger. If the previous pod had no sidecar,
+//! the new pod's key is *unconfirmed* until the user confirms that the key is unchanged. Until then the pod counts as
+//! broken rather than up, although it may be voting. Replacing such a pod is a *repair of a voter*.
 
 use std::collections::BTreeSet;
 
@@ -34,9 +35,6 @@ use crate::core_config::QuorumSet;
 use crate::util::text::plain;
 
 /// Refuses a restart that the quorum sets in the specs cannot spare.
-///
-/// If those sets are not all known, the restart waits for a member that is not voting, but only while at least
-/// `--max-unavailable` validators are unavailable in total.
 pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
     // A validator that is not voting has no vote to lose, and is exempt unless it restarts only for changed peers.
     if stop.may_restore_voting() {
@@ -46,12 +44,17 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let gate = stop.gate;
     let group = stop.validator_group()?;
     match gate.quorums.check_restart(stop.validator, stop.cause()?, stop.slots) {
-        Verdict::Allow if !has_unconfirmed_voter(stop, group) => return None,
-        Verdict::Wait(message) => return Some(Refusal::waiting(message, Remedy::Override)),
-        Verdict::Allow | Verdict::Unknown => {}
+        Verdict::Wait(message) => Some(Refusal::waiting(message, Remedy::Override)),
+        Verdict::Allow if !has_uncertain_voter(stop, group) => None,
+        Verdict::Allow | Verdict::Unknown => limit_unavailable_members(stop, group),
     }
+}
 
-    // The quorum sets gave no reliable answer, so count the unavailable validators instead.
+/// Counts validators when the quorum sets give no reliable answer.
+///
+/// The restart waits if another member is not voting, and at least `--max-unavailable` validators are down in total.
+fn limit_unavailable_members(stop: &Stop<'_, '_>, group: &Group<'_>) -> Option<Refusal> {
+    let gate = stop.gate;
     let active_slots = stop.active_slots();
     let not_voting = members_not_voting(gate.snapshot, gate.options, group, stop.validator, &active_slots);
     let first = not_voting.first()?;
@@ -68,7 +71,7 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
 /// Returns `true` if a user-managed member may be voting although its sidecar does not confirm it.
 ///
 /// Such a member has no spec, so the validators that it depends on are unknown.
-fn has_unconfirmed_voter(stop: &Stop<'_, '_>, group: &Group<'_>) -> bool {
+fn has_uncertain_voter(stop: &Stop<'_, '_>, group: &Group<'_>) -> bool {
     let members = group.members.iter().map(|member| member.validator);
     members.filter(|validator| !validator.is_voting()).any(|validator| {
         let Some(node) = &stop.gate.details(validator).user_managed else {
@@ -155,8 +158,9 @@ pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if !is_enforced {
         return None;
     }
-    // Observers object only while some validator is absent. An observer that has not been polled may yet report that.
-    if stop.is_eviction() && !observers.know_of_absence() && observers.unpolled.is_none() {
+    // Observers can object to an eviction only while some validator is absent.
+    let may_have_absence = observers.know_of_absence() || observers.unpolled.is_some();
+    if stop.is_eviction() && !may_have_absence {
         return None;
     }
     if !costs_a_vote(stop, observers) {
@@ -164,48 +168,57 @@ pub(super) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
     }
 
     if let Some(veto) = find_veto(stop, observers).or_else(|| stored_veto(stop)) {
-        let message = plain(&veto.why).into();
-        let wait = if veto.needs_person {
-            Wait::ForPerson(message)
-        } else {
-            Wait::For(message)
-        };
-        return Some(Refusal {
-            wait,
-            remedy: Remedy::Override,
-            veto: Some(veto),
-        });
+        return Some(refusal_for_veto(veto));
+    }
+    wait_for_first_poll(stop, observers).or_else(|| wait_after_list_change(stop, observers))
+}
+
+fn refusal_for_veto(veto: Veto) -> Refusal {
+    let message = plain(&veto.why).into();
+    let wait = if veto.needs_person {
+        Wait::ForPerson(message)
+    } else {
+        Wait::For(message)
+    };
+    Refusal {
+        wait,
+        remedy: Remedy::Override,
+        veto: Some(veto),
+    }
+}
+
+/// Delays a stop until this leader has polled every observer.
+fn wait_for_first_poll(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Option<Refusal> {
+    let observer = observers.unpolled?;
+    // The lack of a report keeps a closed budget closed, but is no reason to close an open budget.
+    if stop.is_eviction() && !stop.gate.is_budget_closed(stop.list.id) {
+        return None;
     }
 
-    // Until this leader has polled every observer, restarts wait. A closed budget stays closed, and an open budget
-    // stays open.
-    if let Some(observer) = observers.unpolled
-        && (!stop.is_eviction() || gate.is_budget_closed(stop.list.id))
-    {
-        let message = format!("waiting for the operator to check which votes {} receives", observer.id);
-        return Some(Refusal::waiting(message, Remedy::WaitBriefly));
+    let message = format!("waiting for the operator to check which votes {} receives", observer.id);
+    Some(Refusal::waiting(message, Remedy::WaitBriefly))
+}
+
+/// Delays a new template until a peer list with user-managed pods has been unchanged for `--quiet`.
+///
+/// The list may have changed because the user deleted a StatefulSet, and with it the record of its key. Only the
+/// observers can then show that a vote is missing, and they take time to notice.
+fn wait_after_list_change(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Option<Refusal> {
+    let applies =
+        stop.list.user_managed.is_some() && stop.change() == Some(Change::Template) && observers.have_reported();
+    if !applies {
+        return None;
     }
 
-    // Deleting a user's StatefulSet also deletes the record of its key. Only the observers can notice that the
-    // validator is gone, so give them time after each change to the peer list.
-    if stop.list.user_managed.is_some() && stop.change() == Some(Change::Template) && observers.have_reported() {
-        let end = gate.unsettled_until(stop.list.id, gate.options.quiet)?;
-        return Some(Refusal::new(
-            Wait::Until(
-                end,
-                "the peer list has just changed; waiting for the validators to report any missing votes".into(),
-            ),
-            Remedy::WaitBriefly,
-        ));
-    }
-
-    None
+    let end = stop.gate.unsettled_until(stop.list.id, stop.gate.options.quiet)?;
+    let message = "the peer list has just changed; waiting for the validators to report any missing votes";
+    Some(Refusal::new(Wait::Until(end, message.into()), Remedy::WaitBriefly))
 }
 
 /// Returns `true` if stopping the pod may remove a vote. The observers' reports take precedence over the pod's status.
 fn costs_a_vote(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> bool {
-    // Reconnections and repairs stop a pod that is not voting, unless a repaired pod votes with an unconfirmed key.
-    if (stop.is_repair() && !stop.is_repair_of_a_voter()) || stop.is_reconnecting() {
+    let repairs_non_voter = stop.is_repair() && !stop.is_repair_of_a_voter();
+    if repairs_non_voter || stop.is_reconnecting() {
         return false;
     }
 
