@@ -210,26 +210,10 @@ pub(super) struct Consensus {
 }
 
 impl World {
-    /// Determines which pods close ledgers: those that are healthy and connected to a quorum.
+    /// Closes a ledger in each pod that is healthy and connected to a quorum, and records which keys have voted.
     pub(super) fn close_ledgers(&mut self) {
         let components = self.connect();
-        let processes: Vec<&Process> = self.processes.values().collect();
-
-        // Each set of connected pods reaches consensus separately. `root` is the pod whose index identifies the set.
-        let mut follows = vec![false; processes.len()];
-        for root in (0..processes.len()).filter(|index| components[*index] == *index) {
-            let indices = (0..processes.len()).filter(|index| components[*index] == root);
-            let connected: Vec<&Process> = indices.clone().map(|index| processes[index]).collect();
-            let voters = self.voters(&connected);
-
-            for index in indices.filter(|index| processes[*index].is_healthy) {
-                follows[index] = if self.consensus.needs_majority {
-                    self.has_majority(processes[index], &connected)
-                } else {
-                    processes[index].quorum_set.as_ref().unwrap().is_met_by(voters)
-                };
-            }
-        }
+        let follows = self.pods_with_quorum(&components);
 
         for ((name, process), follows) in self.processes.iter_mut().zip(follows) {
             process.follows = follows;
@@ -253,6 +237,28 @@ impl World {
             process.ledger = ledger;
             process.heard = heard;
         }
+    }
+
+    /// Returns, in the order of `self.processes`, whether each pod is healthy and has a quorum in its component.
+    fn pods_with_quorum(&self, components: &[usize]) -> Vec<bool> {
+        let processes: Vec<&Process> = self.processes.values().collect();
+
+        // Each component reaches consensus separately. `root` is the pod whose index identifies the component.
+        let mut follows = vec![false; processes.len()];
+        for root in (0..processes.len()).filter(|index| components[*index] == *index) {
+            let indices = (0..processes.len()).filter(|index| components[*index] == root);
+            let connected: Vec<&Process> = indices.clone().map(|index| processes[index]).collect();
+            let voters = self.voters(&connected);
+
+            for index in indices.filter(|index| processes[*index].is_healthy) {
+                follows[index] = if self.consensus.needs_majority {
+                    self.has_majority(processes[index], &connected)
+                } else {
+                    processes[index].quorum_set.as_ref().unwrap().is_met_by(voters)
+                };
+            }
+        }
+        follows
     }
 
     /// Returns the largest quorum that these pods can form together with the validators outside the cluster.

@@ -237,8 +237,11 @@ impl World {
         if self.operator.last_triggers != triggers {
             self.operator.last_triggers = triggers;
             self.changed = self.now;
-        } else if self.operator.wake > time(self.now) && !self.poll_holders() {
-            return;
+        } else if self.operator.wake > time(self.now) {
+            let has_ledger_changed = self.poll_holders();
+            if !has_ledger_changed {
+                return;
+            }
         }
 
         self.cycle(&self.api.clone());
@@ -268,27 +271,7 @@ impl World {
         observed.quorum_reports = Some(self.operator.quorum_reports.clone());
         observed.holder_ledgers = Some(self.operator.holder_ledgers.clone());
 
-        // A test can disable the check for a missing PVC, to prove that the check is needed.
-        if is_disabled(OWN_VOLUMES) {
-            for record in &mut observed.roster.unlisted {
-                if let Some(node) = &mut record.details.user_managed
-                    && node.lacks_sidecar
-                {
-                    node.ledger_retention = LedgerRetention::Kept;
-                }
-            }
-        }
-
-        // A test can also stop a generated quorum set from shrinking ahead of a spec change. That needs `from`, the
-        // spec hash of the current template.
-        if is_disabled("shrink first") {
-            for validator in &observed.snapshot.validators {
-                if let Some(update) = &mut observed.roster.get_mut(&validator.id).pending_update {
-                    Arc::make_mut(update).from = None;
-                }
-            }
-        }
-
+        hide_inputs_of_disabled_checks(&mut observed);
         if !self.operator.is_new {
             self.poll_sidecars(&mut observed);
         }
@@ -659,6 +642,29 @@ impl World {
 
         let plan = make_plan(&observed, &self.operator.options);
         plan.slots.values().any(|slots| slots.steps.contains(step))
+    }
+}
+
+/// Turns off two safeguards by falsifying their inputs, if a test has disabled them to prove that they are needed.
+fn hide_inputs_of_disabled_checks(observed: &mut Observed) {
+    // Pretend that every pod without a sidecar keeps its ledger, even if the pod has no PVC.
+    if is_disabled(OWN_VOLUMES) {
+        for record in &mut observed.roster.unlisted {
+            if let Some(node) = &mut record.details.user_managed
+                && node.lacks_sidecar
+            {
+                node.ledger_retention = LedgerRetention::Kept;
+            }
+        }
+    }
+
+    // Without `from`, the current template's spec hash, a generated quorum set cannot shrink ahead of a spec change.
+    if is_disabled("shrink first") {
+        for validator in &observed.snapshot.validators {
+            if let Some(update) = &mut observed.roster.get_mut(&validator.id).pending_update {
+                Arc::make_mut(update).from = None;
+            }
+        }
     }
 }
 

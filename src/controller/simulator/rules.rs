@@ -236,17 +236,7 @@ impl World {
             pod,
         );
 
-        // Deleting an up-to-date pod uses up one of the user's restart requests.
-        let revision = &self.api.sets.all[&process.set]["status"]["updateRevision"];
-        if slot.deletes_pod() && self.api.pods.all[pod].label(labels::REVISION) == revision.as_str() {
-            self.require(
-                self.tally.requests.get(pod) > Some(&0),
-                "R2: a restart has no cause",
-                pod,
-            );
-            *self.tally.requests.get_mut(pod).unwrap() -= 1;
-        }
-
+        self.use_up_restart_request(pod, &process, slot);
         if next.version != process.program.version {
             self.check_failed_changes(pod, &process, next.version);
         }
@@ -260,13 +250,7 @@ impl World {
             assert_that_the_others_vote(self, slot);
         }
 
-        self.tally.down.insert(pod.clone(), process.clone());
-        let down = self
-            .tally
-            .down
-            .values()
-            .filter(|other| other.program.network == process.program.network);
-        self.tally.max_down = self.tally.max_down.max(down.count());
+        self.record_stopped_voter(pod, &process);
 
         if is_overridden {
             self.tally.excused.insert(Excuse::Approved);
@@ -281,6 +265,29 @@ impl World {
         self.check_spared(pod, &process, excused, 0);
 
         self.record_held_version(pod, &process, next.version);
+    }
+
+    /// R2: the operator deletes an up-to-date pod only once for each of the user's restart requests.
+    fn use_up_restart_request(&mut self, pod: &NodeId, process: &Process, slot: &Slot) {
+        let revision = &self.api.sets.all[&process.set]["status"]["updateRevision"];
+        if slot.deletes_pod() && self.api.pods.all[pod].label(labels::REVISION) == revision.as_str() {
+            self.require(
+                self.tally.requests.get(pod) > Some(&0),
+                "R2: a restart has no cause",
+                pod,
+            );
+            *self.tally.requests.get_mut(pod).unwrap() -= 1;
+        }
+    }
+
+    fn record_stopped_voter(&mut self, pod: &NodeId, process: &Process) {
+        self.tally.down.insert(pod.clone(), process.clone());
+        let down = self
+            .tally
+            .down
+            .values()
+            .filter(|other| other.program.network == process.program.network);
+        self.tally.max_down = self.tally.max_down.max(down.count());
     }
 
     /// Records the version that the user applied, if this restart omits that version and halts the network.
@@ -504,30 +511,38 @@ impl World {
                 continue;
             }
 
-            let looks_healthy = new_pod.is_some_and(|new| new.reports_in_sync(self.now));
-            let failed_during_slot = new_pod.is_some_and(|new| new.program.version == Version::FailsEarly);
-            let is_unwatched = self
-                .api
-                .pods
-                .get(other)
-                .is_some_and(|new| new.label(labels::JOINED).or(new.label(labels::INSTANCE)).is_none());
-            let excuse = if trial.is_forgotten {
-                Some(Excuse::NotOnRecord)
-            } else if trial.outlived_rollout {
-                Some(Excuse::AfterRollout)
-            } else if (looks_healthy && !failed_during_slot) || is_unwatched {
-                // The failed pod still looks healthy, or lacks the labels by which the operator finds pods. A failure
-                // during the slot is not excused by a healthy look, because `--min-ready` should have revealed it.
-                self.excuse_for_overlooking(expected_key, 0)
-            } else {
-                None
-            };
-
+            let excuse = self.excuse_for_failed_trial(other, trial, expected_key);
             let violation = format!("R18: a change has failed at {other}, and another gets one");
             self.require(excuse.is_some(), &violation, pod);
             excuses.extend(excuse);
         }
 
         self.tally.excused.extend(excuses);
+    }
+
+    /// Returns why the rollout may continue although `pod` cannot vote with `key` since its update.
+    fn excuse_for_failed_trial(&self, pod: &NodeId, trial: &Trial, key: Key) -> Option<Excuse> {
+        if trial.is_forgotten {
+            return Some(Excuse::NotOnRecord);
+        }
+        if trial.outlived_rollout {
+            return Some(Excuse::AfterRollout);
+        }
+
+        // The operator watches only pods that have one of these labels.
+        let is_unwatched = self
+            .api
+            .pods
+            .get(pod)
+            .is_some_and(|new| new.label(labels::JOINED).or(new.label(labels::INSTANCE)).is_none());
+        // `FailsEarly` hangs before `--min-ready` has passed, which the operator must notice however the pod looks.
+        let hides_failure = self
+            .processes
+            .get(pod)
+            .is_some_and(|new| new.reports_in_sync(self.now) && new.program.version != Version::FailsEarly);
+        if is_unwatched || hides_failure {
+            return self.excuse_for_overlooking(key, 0);
+        }
+        None
     }
 }
