@@ -85,20 +85,38 @@ pub(super) fn validator_condition(
         return progress_condition(controller_progress);
     }
 
-    // A blocker that `warns` is not expected to clear by itself, so it stalls the validator after a grace period.
     let is_pod_current = pod_matches_spec(validator, findings);
-    if let Some(blocked) = find(findings, ConditionType::PodBlocked)
-        && blocked.warns
-        && is_pod_current
-    {
-        // There is no grace period if its start is unknown, for example because there is no pod.
-        let not_voting_since = validator.pod.as_ref().and_then(|pod| pod.silent_since);
-        if not_voting_since.is_none_or(|since| is_past(since, BLOCKED_POD_TIMEOUT, now)) {
-            return Some(stalled(Stalled::PodBlocked, blocked));
-        }
-        return Some(reconciling(Reconciling::Progressing, blocked));
+    if is_pod_current && let Some(condition) = blocked_pod_condition(now, validator, findings) {
+        return Some(condition);
+    }
+    if let Some(condition) = restart_condition(findings, needs, has_slot) {
+        return Some(condition);
     }
 
+    let is_being_replaced = has_slot || !is_pod_current;
+    if matches!(controller_progress, Progress::Done) && is_being_replaced {
+        let message = "the pod is being replaced, and the restart has not finished";
+        return Some(Finding::new(Reconciling::Progressing, true, message));
+    }
+    progress_condition(controller_progress)
+}
+
+/// Reports a pod whose blocker is not expected to clear by itself: `Reconciling` for a grace period, then `Stalled`.
+fn blocked_pod_condition(now: Timestamp, validator: &Validator, findings: &[Finding]) -> Option<Finding> {
+    // A transient blocker is not marked as a warning.
+    let blocked = find(findings, ConditionType::PodBlocked).filter(|blocked| blocked.warns)?;
+
+    // There is no grace period if its start is unknown, for example because there is no pod.
+    let not_voting_since = validator.pod.as_ref().and_then(|pod| pod.silent_since);
+    if not_voting_since.is_none_or(|since| is_past(since, BLOCKED_POD_TIMEOUT, now)) {
+        return Some(stalled(Stalled::PodBlocked, blocked));
+    }
+    Some(reconciling(Reconciling::Progressing, blocked))
+}
+
+/// Reports a restart for a new template or for peers. The restart is `Stalled` if it needs the user, or if the group's
+/// rollout is stuck.
+fn restart_condition(findings: &[Finding], needs: &[Need], has_slot: bool) -> Option<Finding> {
     let pending_update = find(findings, ConditionType::UpdatePending).filter(|update| update.status);
     let pending_restart =
         find(findings, ConditionType::PeersReady).filter(|peers| peers.reason == PeersReady::RestartPending.into());
@@ -121,16 +139,7 @@ pub(super) fn validator_condition(
     if let Some(update) = pending_update {
         return Some(reconciling(Reconciling::UpdatePending, update));
     }
-    if let Some(restart) = pending_restart {
-        return Some(reconciling(Reconciling::PeersReady, restart));
-    }
-
-    let is_being_replaced = has_slot || !is_pod_current;
-    if matches!(controller_progress, Progress::Done) && is_being_replaced {
-        let message = "the pod is being replaced, and the restart has not finished";
-        return Some(Finding::new(Reconciling::Progressing, true, message));
-    }
-    progress_condition(controller_progress)
+    pending_restart.map(|restart| reconciling(Reconciling::PeersReady, restart))
 }
 
 fn find(findings: &[Finding], condition_type: ConditionType) -> Option<&Finding> {

@@ -3,6 +3,9 @@
 //! Conditions come from several sources: peering and rollouts, ledger recovery, network upgrades and diagnostics. This
 //! module merges them, and summarises them in one *progress condition*, either `Reconciling` or `Stalled`. GitOps tools
 //! read that condition (following the kstatus convention) to tell whether a rollout is still under way or has failed.
+//!
+//! The *cause* of a progress condition is the condition with the details. The cause's type serves as the reason: for
+//! example, `Stalled` with the reason `PodBlocked` points to the `PodBlocked` condition.
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -10,7 +13,7 @@ use serde_json::{Value, json};
 use super::conditions::{are_stored, to_json};
 use super::peers::PeersReport;
 use super::stored_status;
-use crate::controller::model::conditions::{ConditionType, Owner};
+use crate::controller::model::conditions::{ConditionType, Finding, Owner};
 use crate::controller::model::diagnosis;
 use crate::controller::model::ledger_condition::{self, LedgerCondition};
 use crate::controller::model::problems::{self, Problem};
@@ -18,7 +21,7 @@ use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::upgrade_votes::{self, UpgradedCondition};
 use crate::crd::{AddedStatus, NodeType, PeersStatus, RecoveryStatus, StellarNode};
 
-/// The types of the progress condition. Its reason names the condition that has the details.
+/// The types of the progress condition.
 const PROGRESS_TYPES: [ConditionType; 2] = [ConditionType::Reconciling, ConditionType::Stalled];
 
 /// Conditions that stall a validator only in some cases. [`readiness`](super::readiness) decides that when it builds
@@ -62,18 +65,11 @@ impl From<PeersReport> for Report {
 impl Report {
     /// Returns all conditions, with the progress condition last.
     pub(crate) fn conditions(&self) -> Vec<Condition<'_>> {
-        // Set the rollout's progress condition aside, because another source may have a more severe one.
+        // Set the rollout's progress condition aside, because another source may have a more severe cause.
         let mut conditions = Vec::new();
         let mut rollout_progress = None;
         for finding in &self.base.conditions {
-            let mut condition = Condition::from(finding);
-            // Report `Voting=True` as `Unknown` if the pod's probe does not prove it.
-            if self.has_foreign_probe
-                && let Some(unverified) = condition.as_unverified_voting()
-            {
-                condition = unverified;
-            }
-
+            let condition = self.condition_from(finding);
             if !is_one_of(condition.r#type, &PROGRESS_TYPES) {
                 conditions.push(condition);
             } else if rollout_progress.is_none() {
@@ -81,14 +77,8 @@ impl Report {
             }
         }
 
-        // Raise the severity of the condition that the progress condition names. For example, `PeersReady` has the
-        // reason `RestartPending` whether or not the restart needs the user, and only `Stalled` shows the difference.
         if let Some(progress) = rollout_progress {
-            for condition in &mut conditions {
-                if condition.r#type == progress.reason {
-                    condition.severity = condition.severity.max(progress.severity);
-                }
-            }
+            raise_severity_of_cause(progress, &mut conditions);
         }
 
         conditions.extend(self.ledger.iter().map(Condition::from));
@@ -99,6 +89,15 @@ impl Report {
         }
 
         conditions
+    }
+
+    /// Converts a finding. `Voting=True` becomes `Unknown` if the pod's probe does not prove that the validator votes.
+    fn condition_from<'a>(&self, finding: &'a Finding) -> Condition<'a> {
+        let condition = Condition::from(finding);
+        if self.has_foreign_probe {
+            return condition.as_unverified_voting().unwrap_or(condition);
+        }
+        condition
     }
 
     /// Returns `true` if peer discovery writes this node's progress condition. For a Horizon or RPC node, or a node
@@ -134,10 +133,14 @@ impl Report {
     }
 
     fn stalls_node(&self, condition: &Condition<'_>) -> bool {
-        // A new pod may fix most problems, but a pod on a lost machine cannot be replaced.
-        let may_be_fixed = self.is_pod_being_replaced && condition.r#type != problems::MACHINE;
-
-        condition.severity == Severity::NeedsUser && !may_be_fixed && !is_one_of(condition.r#type, &JUDGED_BY_READINESS)
+        if condition.severity != Severity::NeedsUser || is_one_of(condition.r#type, &JUDGED_BY_READINESS) {
+            return false;
+        }
+        if self.is_pod_being_replaced {
+            // The new pod may fix any other fault, but a pod on a lost machine cannot be replaced.
+            return condition.r#type == problems::MACHINE;
+        }
+        true
     }
 
     /// Returns the value for `status.peers`, which only validators have.
@@ -204,7 +207,19 @@ impl Report {
     }
 }
 
-/// Returns the condition that `progress` summarises, with the severity of `progress`.
+/// Makes the cause of `progress` at least as severe as `progress` itself.
+///
+/// For example, `PeersReady` has the reason `RestartPending` whether or not the restart needs the user. Only the
+/// accompanying `Stalled` condition shows that the user has to act.
+fn raise_severity_of_cause(progress: Condition<'_>, conditions: &mut [Condition<'_>]) {
+    for condition in conditions {
+        if condition.r#type == progress.reason {
+            condition.severity = condition.severity.max(progress.severity);
+        }
+    }
+}
+
+/// Returns the cause of `progress`, with the severity of `progress`.
 fn cause_of<'a>(progress: Condition<'a>, conditions: &[Condition<'a>]) -> Condition<'a> {
     // The conditions of the StellarNode controller are not part of the report, so their reason is unknown.
     let cause = conditions.iter().find(|condition| condition.r#type == progress.reason);

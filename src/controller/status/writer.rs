@@ -1,9 +1,11 @@
 //! Writes peer discovery's part of each StellarNode's status, and publishes Events for new warnings.
 //!
 //! The writer runs in its own task, so that a thousand status writes never delay the next peer list. It works in
-//! *rounds*, each of which writes the reports of the latest plan. If a newer plan arrives during a round, the
-//! remaining reports are skipped. *Count-only writes*, which change nothing but the number of known peers, are subject
-//! to a quota.
+//! *rounds*, each of which writes the reports of the latest *decision*, the result of a discovery cycle. If a newer
+//! decision arrives during a round, the remaining reports are skipped.
+//!
+//! *Count-only writes* change nothing but the number of known peers, and are subject to a quota. *Former managers* are
+//! field managers of an earlier release that still own part of a status.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -211,8 +213,7 @@ impl StatusWriter {
         let stored_added = self.status_cache.freshest_added(&cached);
         let report = with_newest_state(node, &stored_added, report);
 
-        // If field managers of an earlier release still own part of the status, write even if nothing has changed, so
-        // that the current manager takes their fields over.
+        // While there are former managers, write even an unchanged status in order to take their fields over.
         if cached.former_managers.is_empty() {
             if report.is_stored(node, &stored_added) {
                 return Outcome::Unchanged;
@@ -222,32 +223,9 @@ impl StatusWriter {
             }
         }
 
-        // Later decisions depend on the generated quorum set and the recovery state. A former leader may still be
-        // working from a stale cache, so such a write requires the resource version to be unchanged.
-        let has_durable_state =
-            uses_generated_quorum(node) || report.added.recovery.is_some() || stored_added.recovery.is_some();
-        let expected_version = if has_durable_state {
-            node.metadata.resource_version.as_deref()
-        } else {
-            None
-        };
-
-        let patch = report.to_patch(node, clock::now());
-        let response = self
-            .patcher
-            .patch_discovery_status(&node.metadata, &patch, expected_version)
-            .await;
-        let result = match response {
-            Ok((status, added)) => {
-                self.status_cache.record(status, added);
-                self.events.warn(node, report.conditions());
-                Ok(())
-            }
-            Err(error) => Err(error),
-        };
-
+        let expected_version = version_precondition(node, &stored_added, &report);
         match self
-            .release_former_managers(node, &cached.former_managers, result)
+            .apply(node, &report, expected_version, &cached.former_managers)
             .await
         {
             Ok(()) => Outcome::Written,
@@ -258,26 +236,55 @@ impl StatusWriter {
         }
     }
 
-    /// Releases the fields that an older operator's field managers own, and then passes `write_result` on.
+    /// Patches the status, publishes its new warnings, and releases the fields of the former managers.
     ///
-    /// This comes after the status write, because releasing a condition first would briefly remove it. It also runs if
-    /// the write was rejected as invalid. That can happen when the write removes a condition that a former manager
-    /// partly owns, and the retry can then succeed only once those fields are released.
-    async fn release_former_managers(
+    /// The release comes last, because releasing a condition first would briefly remove that condition.
+    async fn apply(
         &self,
         node: &StellarNode,
-        managers: &[&str],
-        write_result: Result<(), ApplyError>,
+        report: &Report,
+        expected_version: Option<&str>,
+        former_managers: &[&str],
     ) -> Result<(), ApplyError> {
-        let was_invalid = matches!(&write_result, Err(ApplyError::Api(error)) if error.code() == Some(422));
-        if write_result.is_ok() || was_invalid {
-            for manager in managers {
-                self.patcher.release_fields(&node.metadata, manager).await?;
-            }
-        }
+        let patch = report.to_patch(node, clock::now());
+        let response = self
+            .patcher
+            .patch_discovery_status(&node.metadata, &patch, expected_version)
+            .await;
 
-        write_result
+        match response {
+            Ok((status, added)) => {
+                self.status_cache.record(status, added);
+                self.events.warn(node, report.conditions());
+                self.release_fields(node, former_managers).await
+            }
+            // The status can be rejected as invalid if the patch removes a condition that a former manager partly owns.
+            // The retry succeeds only once that manager's fields are released.
+            Err(ApplyError::Api(error)) if error.code() == Some(422) => {
+                self.release_fields(node, former_managers).await?;
+                Err(ApplyError::Api(error))
+            }
+            Err(error) => Err(error),
+        }
     }
+
+    async fn release_fields(&self, node: &StellarNode, managers: &[&str]) -> Result<(), ApplyError> {
+        for manager in managers {
+            self.patcher.release_fields(&node.metadata, manager).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the resource version that the node must still have, or `None` if the write can be unconditional.
+///
+/// Later decisions depend on the generated quorum set and the recovery state, so a former leader with a stale cache
+/// must not overwrite them.
+fn version_precondition<'a>(node: &'a StellarNode, stored: &AddedStatus, report: &Report) -> Option<&'a str> {
+    if uses_generated_quorum(node) || report.added.recovery.is_some() || stored.recovery.is_some() {
+        return node.metadata.resource_version.as_deref();
+    }
+    None
 }
 
 /// Takes one unit from `quota`. Returns `false` if none is left.

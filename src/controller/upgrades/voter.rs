@@ -142,15 +142,11 @@ impl Voter<'_> {
         if self.has_expired(upgrades) {
             return self.describe_expired_vote(upgrades, ledger_protocol);
         }
-        if let Some(error) = self.validation_error(upgrades) {
-            return (UpgradedReason::Refused, error);
-        }
-        if let Some(Protocol::Number(desired)) = upgrades.protocol_version
-            && let Some(current) = ledger_protocol
-            && desired < current
+        if let Some(error) = self
+            .validation_error(upgrades)
+            .or_else(|| downgrade_error(upgrades, ledger_protocol))
         {
-            let error = Upgrades::downgrade_message(desired, current);
-            return (UpgradedReason::Refused, format!("upgrades.protocolVersion: {error}"));
+            return (UpgradedReason::Refused, error);
         }
         if self.lacks_sidecar {
             let message =
@@ -163,14 +159,7 @@ impl Voter<'_> {
             .protocol_version
             .and_then(|desired| self.support.describe_wait(desired, ledger_protocol));
 
-        // Do not go back from `NotReported` to `Waiting` while the ledger's protocol is unknown. For example, a lone
-        // validator votes for a protocol while its sidecar is unreachable. A restart then erases the pod's annotation,
-        // the operator's only record of that vote. The protocol is withheld again, although the vote may have passed.
-        let may_have_passed =
-            self.support.is_ledger_protocol_unknown() && self.stored_condition(UpgradedReason::NotReported).is_some();
-        let omits_protocol = parameters.protocol_version.is_none();
-        if omits_protocol
-            && !may_have_passed
+        if self.is_protocol_withheld(&parameters)
             && let Some(message) = protocol_wait
         {
             return (UpgradedReason::Waiting, message);
@@ -193,6 +182,18 @@ impl Voter<'_> {
             }
             Progress::Applied => self.describe_applied_vote(upgrades, protocol_wait),
         }
+    }
+
+    /// Returns `true` if `parameters` have no protocol, unless an earlier vote for the protocol may have passed unseen.
+    ///
+    /// For example, a lone validator votes while its sidecar is unreachable, so the reason is `NotReported`. A restart
+    /// erases the pod's annotation, the operator's only record of that vote, and the new parameters have no protocol.
+    /// `Waiting` would claim that the vote is still to come, so the reason stays until the ledger's protocol is known.
+    fn is_protocol_withheld(&self, parameters: &Parameters) -> bool {
+        if self.support.is_ledger_protocol_unknown() && self.stored_condition(UpgradedReason::NotReported).is_some() {
+            return false;
+        }
+        parameters.protocol_version.is_none()
     }
 
     fn describe_applied_vote(&self, upgrades: &Upgrades, protocol_wait: Option<String>) -> (UpgradedReason, String) {
@@ -239,6 +240,16 @@ impl Voter<'_> {
             .condition
             .as_ref()
             .filter(|stored| stored.reason == reason && stored.generation == self.validator.verdict.generation)
+    }
+}
+
+fn downgrade_error(upgrades: &Upgrades, ledger_protocol: Option<u32>) -> Option<String> {
+    match (upgrades.protocol_version?, ledger_protocol?) {
+        (Protocol::Number(desired), current) if desired < current => {
+            let error = Upgrades::downgrade_message(desired, current);
+            Some(format!("upgrades.protocolVersion: {error}"))
+        }
+        _ => None,
     }
 }
 
