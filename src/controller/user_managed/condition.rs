@@ -2,6 +2,9 @@
 //!
 //! A node can have several problems at once, in its StatefulSet, its pod, its peer list or a pending restart. It has
 //! only this one condition, which reports the most severe. `docs/own-statefulsets.md` lists the reasons.
+//!
+//! stellar-core passes through unhealthy states during every normal start. Such a state has the severity `Waiting` at
+//! first, and *escalates* to `NeedsUser` after a timeout.
 
 use std::cmp::Reverse;
 
@@ -58,7 +61,7 @@ impl ConnectedCondition {
     }
 }
 
-/// Returns the node's condition, and the time at which a temporary state will start to need the user's attention.
+/// Returns the node's condition, and the time at which stellar-core's state will escalate, if that is still to come.
 ///
 /// `report` contains peer discovery's findings, and exists only for validators.
 pub(super) fn evaluate(
@@ -88,23 +91,17 @@ pub(super) fn evaluate(
         return (restart.condition.clone(), None);
     }
 
-    // If the StatefulSet is protected or has distinct seeds, the operator restarts a node by deleting its pod.
-    // `restart` already describes those restarts, so only discovery's finding about reachability is needed.
-    let findings = report
-        .iter()
-        .flat_map(|report| &report.conditions)
-        .filter(|finding| !node.restarts_by_pod_deletion() || finding.condition() == ConditionType::Reachable);
-
+    let findings = relevant_findings(node, report);
     let (mut core_state, escalates_at) = describe_core_state(snapshot, options, validator, node);
     if restart.is_none()
         && let Some(hint) = describe_blocked_drain(observed, validator, node, &decisions.drains)
     {
         core_state.message += &format!("; {hint}");
     }
-    // Mention a pending restart for peers, unless stellar-core is still within the time allowed for a normal start.
-    if escalates_at.is_none()
+    let may_be_starting = escalates_at.is_some();
+    if !may_be_starting
         && let Some(pending) = findings
-            .clone()
+            .iter()
             .find(|finding| finding.reason == PeersReady::RestartPending.into())
     {
         core_state.message += &format!("; {}", pending.message);
@@ -121,7 +118,7 @@ pub(super) fn evaluate(
     let mut most_severe = candidates
         .into_iter()
         .flatten()
-        .chain(findings.filter_map(from_finding))
+        .chain(findings.into_iter().filter_map(from_finding))
         .chain(check_requested_restart(snapshot, options, validator, node))
         .min_by_key(|condition| Reverse(condition.severity))
         .unwrap_or(core_state);
@@ -135,6 +132,19 @@ pub(super) fn evaluate(
     }
 
     (most_severe, escalates_at)
+}
+
+/// Returns the findings of peer discovery that apply to the node.
+///
+/// If the node restarts by pod deletion, `restart_status` describes its restarts, so only `Reachable` applies.
+fn relevant_findings<'a>(node: &UserManagedNode, report: Option<&'a PeersReport>) -> Vec<&'a Finding> {
+    let findings = report.into_iter().flat_map(|report| &report.conditions);
+    if node.restarts_by_pod_deletion() {
+        return findings
+            .filter(|finding| finding.condition() == ConditionType::Reachable)
+            .collect();
+    }
+    findings.collect()
 }
 
 /// Reports a node whose key is also in use in another pod.
@@ -185,9 +195,10 @@ fn describe_blocked_drain(
 
     let stored_min_available = observed.user_managed_budgets.get(&validator.list);
     let allows_no_eviction = stored_min_available.is_some_and(|min_available| *min_available >= budget.pods);
-    // `awaited` is the validator that has to recover first. Name it, unless it is this validator and already votes.
+    // `awaited` has to recover before a drain continues. Do not tell a voting validator that its own vote is missing.
+    let awaits_own_vote = budget.awaited.as_ref() == Some(&validator.id) && validator.is_voting();
     let until = match &budget.awaited {
-        Some(awaited) if *awaited != validator.id || !validator.is_voting() => format!("{awaited} votes and is Ready"),
+        Some(awaited) if !awaits_own_vote => format!("{awaited} votes and is Ready"),
         _ if allows_no_eviction => "the quorum is safe without this validator".to_owned(),
         _ => return None,
     };
@@ -214,7 +225,7 @@ fn check_requested_restart(
     Some(ConnectedCondition::new(NeedsUser, "WaitsForPerson", &message))
 }
 
-/// Reports a StatefulSet that is leaving, misconfigured or not running the node. This overrides all other conditions.
+/// Reports a StatefulSet that is leaving, misconfigured or not running the node.
 fn check_stateful_set(validator: &Validator, node: &UserManagedNode) -> Option<ConnectedCondition> {
     let workload = match &validator.workload {
         Some(workload) if !validator.deleting => workload,
@@ -343,10 +354,7 @@ fn from_finding(finding: &Finding) -> Option<ConnectedCondition> {
     }
 }
 
-/// Describes the state of stellar-core that the sidecar last reported.
-///
-/// Every unhealthy state also occurs during a normal start, so it needs the user's attention only after a timeout.
-/// While that timeout is running, its end is returned too.
+/// Describes the state of stellar-core that the sidecar last reported, with the time at which that state will escalate.
 fn describe_core_state(
     snapshot: &Snapshot,
     options: &Options,

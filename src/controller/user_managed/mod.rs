@@ -7,6 +7,9 @@
 //! - [`restarts`]: the reasons to restart a node.
 //! - [`drains`]: the PodDisruptionBudgets for protected nodes.
 //! - [`condition`] and [`restart_status`]: each node's health and restart progress, as shown to the user.
+//!
+//! Two values describe each node, even a watcher: `validator` has the state that all kinds of node share, and `node`
+//! has the state that only user-managed nodes have.
 
 pub(crate) mod condition;
 pub(crate) mod drains;
@@ -153,6 +156,7 @@ pub(crate) fn plan(
         }
 
         let label_write = label_unwatched_pod(validator, node);
+        // Plan again soon to retry the label, or to touch the pod again so that its kubelet mounts the peer list.
         let retry_at = if label_write.is_some() || is_prompting_kubelet(node) {
             Some(later(snapshot.now, REMINDER_INTERVAL))
         } else {
@@ -259,8 +263,7 @@ fn plan_pod_write(
         }
     }
 
-    // This covers label edits too, because each of them also edits the `LABELLED` annotation.
-    if annotations.is_empty() {
+    if label_edits.is_empty() && annotations.is_empty() {
         return None;
     }
     Some(UserManagedWrite {
@@ -348,7 +351,9 @@ fn list_version_annotation(report: Option<&IdentityReport>, peer_list: &PeerList
     let version = peer_list.version;
     let is_undelivered = report.is_some_and(|report| report.state.is_serving() && report.delivered != Some(version));
 
-    if is_undelivered && is_credible(version, now) && !is_past(version, KUBELET_SYNC, now) {
+    // After `KUBELET_SYNC`, the kubelet has refreshed the mount by itself, so further prompts would not help.
+    let is_recent = is_credible(version, now) && !is_past(version, KUBELET_SYNC, now);
+    if is_undelivered && is_recent {
         let counter = now.as_second().unsigned_abs() / REMINDER_INTERVAL.as_secs();
         return format!("{version} {counter}");
     }

@@ -52,19 +52,29 @@ pub(super) fn update(
         edits.insert(record_name(labels::PROVEN, node.ordinal), proven.as_ref().map(to_text));
     }
 
-    // A restart request covers the whole StatefulSet, so the pods are marked only once the operator sees all of them.
-    if let Some(request) = &node.stateful_set.requested_restart
-        && node.restarts_by_pod_deletion()
-        && !node.stateful_set.has_unseen_pods
-    {
-        let pod_uid = pod.map(|pod| pod.uid.clone());
-        edits.insert(record_name(labels::REPLACE, node.ordinal), pod_uid);
-        // Mark the request as handled, so that it does not also restart the new pods.
-        edits.insert(labels::RESTART_SEEN.to_owned(), Some(request.clone()));
-    }
+    mark_for_requested_restart(node, pod, edits);
 
     // Remove the records of replicas that no longer exist.
     edits.extend(node.stateful_set.stale_records.iter().map(|name| (name.clone(), None)));
+}
+
+/// Marks the node's current pod for deletion if the user has requested a restart of the StatefulSet.
+fn mark_for_requested_restart(node: &UserManagedNode, pod: Option<&Pod>, edits: &mut Edits) {
+    let Some(request) = &node.stateful_set.requested_restart else {
+        return;
+    };
+    if !node.restarts_by_pod_deletion() {
+        return;
+    }
+    // A request is handled only once, so a pod that the operator cannot see yet would miss its restart.
+    if node.stateful_set.has_unseen_pods {
+        return;
+    }
+
+    let pod_uid = pod.map(|pod| pod.uid.clone());
+    edits.insert(record_name(labels::REPLACE, node.ordinal), pod_uid);
+    // Mark the request as handled, so that it does not also restart the new pods.
+    edits.insert(labels::RESTART_SEEN.to_owned(), Some(request.clone()));
 }
 
 /// Returns the hash with which the user approves a node's new key, network or role.
@@ -89,8 +99,8 @@ fn next_proven_state(validator: &Validator, node: &UserManagedNode, is_status_cu
         proven.role = Some(role);
     }
 
-    // The first reported role needs no approval, unless it may hide a change. For example, one update both adds the
-    // sidecar and edits the config: the old pod never reported its key, so the edit may have replaced that key.
+    // The first reported role normally needs no approval. The exception is an update that both adds the sidecar and
+    // edits the template: the old pod never reported its key, so the edit may have replaced that key unnoticed.
     let may_hide_change = node.had_unknown_role();
     if proven.role.is_none() && !may_hide_change {
         proven.role = node.role();

@@ -76,12 +76,14 @@ struct Restart<'a> {
 
 impl Restart<'_> {
     /// Returns `true` if the pod is not up and is due for replacement.
-    ///
-    /// A *repair*, which replaces a broken pod after the user has reverted or corrected its template, counts even while
-    /// the gate blocks it.
     fn may_fix_pod(&self) -> bool {
-        let is_due = self.need.is_some_and(|need| need.wait.is_none());
-        is_due && !self.pod.availability.is_up() && (self.pod.needs_repair() || self.hold.is_none())
+        let Some(need) = self.need else { return false };
+        if need.wait.is_some() || self.pod.availability.is_up() {
+            return false;
+        }
+
+        // A broken pod whose template has been corrected counts as due even while the gate blocks its replacement.
+        self.pod.needs_repair() || self.hold.is_none()
     }
 
     /// Returns the most important fact about the restart, starting with problems that need the user's attention.
@@ -231,6 +233,7 @@ fn describe_slot(
             "the pod was not replaced and the operator is retrying; check the StatefulSet's Events for the API error",
         );
     }
+    // Either the old pod is still there, or the new pod is not up and is due for replacement in turn.
     if !is_deleted || may_fix_pod {
         return rolling(&format!(
             "{}, and the pod is being replaced",
@@ -248,16 +251,16 @@ fn describe_slot(
     // alerted only once the latest attempt has also taken too long.
     let is_slot_overdue = deadline(slot, snapshot, options) <= now;
     let is_attempt_overdue = is_past(slot.since, options.rollout_deadline, now);
-    if !is_slot_overdue || !is_attempt_overdue {
-        return rolling(&format!(
-            "the new pod does not follow the ledger yet, so the rollout is waiting. If this persists, {REVERT_ADVICE}"
-        ));
+    if is_slot_overdue && is_attempt_overdue {
+        let message = format!(
+            "the new pod did not sync with the network within the deadline, so the rollout is blocked: {REVERT_ADVICE}"
+        );
+        return ConnectedCondition::new(NeedsUser, RolloutStalled::DeadlineExceeded.into(), &message);
     }
 
-    let message = format!(
-        "the new pod did not sync with the network within the deadline, so the rollout is blocked: {REVERT_ADVICE}"
-    );
-    ConnectedCondition::new(NeedsUser, RolloutStalled::DeadlineExceeded.into(), &message)
+    rolling(&format!(
+        "the new pod does not follow the ledger yet, so the rollout is waiting. If this persists, {REVERT_ADVICE}"
+    ))
 }
 
 fn rolling(message: &str) -> ConnectedCondition {

@@ -204,12 +204,7 @@ fn wait_for_min_ready_seconds(
         return None;
     }
 
-    // Across StatefulSets, validators wait for validators and watchers for watchers.
-    let others = list.pods.iter().filter(|other| {
-        let is_alike = other.node.stateful_set.uid == pod.node.stateful_set.uid
-            || other.node.is_expected_to_vote() == pod.node.is_expected_to_vote();
-        is_alike && other.validator.uid != pod.validator.uid && !other.node.stateful_set.min_ready.is_zero()
-    });
+    let others = list.pods.iter().filter(|other| is_delayed_by(pod, other));
     let ends = others.filter_map(|other| {
         let since = other
             .availability
@@ -229,6 +224,18 @@ fn wait_for_min_ready_seconds(
     Some(Wait::Until(end, message.into()))
 }
 
+/// Returns `true` if the restart of `pod` has to respect the `minReadySeconds` of `other`.
+fn is_delayed_by(pod: &UserManagedPod<'_>, other: &UserManagedPod<'_>) -> bool {
+    if other.validator.uid == pod.validator.uid || other.node.stateful_set.min_ready.is_zero() {
+        return false;
+    }
+    if other.node.stateful_set.uid == pod.node.stateful_set.uid {
+        return true;
+    }
+    // Across StatefulSets, validators wait for validators and watchers for watchers.
+    other.node.is_expected_to_vote() == pod.node.is_expected_to_vote()
+}
+
 /// Returns a pending restart if the sidecar has failed to deliver the peer list to stellar-core.
 ///
 /// A new pod mounts the list afresh and receives it in `KNOWN_PEERS`. This is tried once per set of members (rule R2).
@@ -244,15 +251,14 @@ fn undelivered_list_need(
         return None;
     }
 
-    // An automatic restart must not lose the node's ledger. It is also limited to private networks: on a public
-    // network, the operator cannot tell whether the node's organisation can spare it, as the members are unknown.
-    let is_allowed = options.restart != RestartMode::Never
-        && node.ledger_retention == LedgerRetention::Kept
-        && validator.network.is_private();
+    if !allows_automatic_restart(options, validator, node) || !group.is_published() {
+        return None;
+    }
+
     let view = group.views.get(&validator.id)?;
     let last_restart = validator.workload.as_ref()?.last_restart.as_ref();
     let was_tried = last_restart.is_some_and(|restart| restart.view == *view);
-    if !is_allowed || !group.is_published() || was_tried {
+    if was_tried {
         return None;
     }
 
@@ -274,6 +280,16 @@ fn undelivered_list_need(
         hash,
         wait,
     })
+}
+
+/// Returns `true` if the operator may restart the node without a request from the user.
+///
+/// On a public network, the members of the node's organisation are unknown, so the operator cannot tell whether they
+/// can spare the node.
+fn allows_automatic_restart(options: &Options, validator: &Validator, node: &UserManagedNode) -> bool {
+    options.restart != RestartMode::Never
+        && node.ledger_retention == LedgerRetention::Kept
+        && validator.network.is_private()
 }
 
 /// Checks for the conditions that block every kind of restart until the user acts.
