@@ -157,7 +157,7 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
         }
     }
 
-    problems.extend(validator_list_problems(&table));
+    problems.extend(quorum_errors(&table));
     if !has_validators(&table) && !network.is_private() {
         problems.push(
             "captiveCoreConfig has neither [QUORUM_SET] nor [[VALIDATORS]]: name the validators to trust".to_owned(),
@@ -189,7 +189,7 @@ pub(crate) fn captive_peer_port(text: &str) -> u16 {
 /// Returns the quorum problems that make a config invalid.
 ///
 /// If the config has a `QUORUM_SET` but no `VALIDATORS`, that set's problems are only [warnings](captive_warnings).
-fn validator_list_problems(config: &Table) -> Vec<String> {
+fn quorum_errors(config: &Table) -> Vec<String> {
     let mut config = config.clone();
     if !config.contains_key("VALIDATORS") {
         config.remove("QUORUM_SET");
@@ -197,16 +197,25 @@ fn validator_list_problems(config: &Table) -> Vec<String> {
     watcher_problems(&config).into_vec()
 }
 
+/// Returns the problems that `quorum_errors` leaves out: those of a `QUORUM_SET` in a config without `VALIDATORS`.
+fn explicit_set_problems(config: &Table) -> Vec<String> {
+    if config.contains_key("VALIDATORS") {
+        return Vec::new();
+    }
+    // The config is refused anyway, and `watcher_problems` would repeat the errors.
+    if !quorum_errors(config).is_empty() {
+        return Vec::new();
+    }
+    watcher_problems(config).into_vec()
+}
+
 /// Returns warnings about a config with which the captive core may never get in sync.
 pub(crate) fn captive_warnings(text: &str, operator_adds_peers: bool) -> Vec<String> {
     let config = document::parse_untrusted("captiveCoreConfig", text).unwrap_or_default();
     let mut warnings = Vec::new();
 
-    // The problems of a `QUORUM_SET` without `VALIDATORS` are only warnings. `watcher_problems` also returns the errors
-    // that make a config invalid, so it runs only if there are none.
-    if !config.contains_key("VALIDATORS") && validator_list_problems(&config).is_empty() {
-        let problems = watcher_problems(&config).into_vec().into_iter();
-        warnings.extend(problems.map(|problem| format!("the captive core will not start: {problem}")));
+    for problem in explicit_set_problems(&config) {
+        warnings.push(format!("the captive core will not start: {problem}"));
     }
 
     let has_address = tables(&config, "VALIDATORS")

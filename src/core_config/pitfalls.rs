@@ -154,16 +154,26 @@ fn placeholder_warning(key: &str, command: &str) -> Option<String> {
     ))
 }
 
-/// Warns about a command that expects a shell, or that writes to a path that is read-only or lost with the pod.
 fn program_warning(command: &str, mounts: &[&str]) -> Option<String> {
-    // stellar-core splits the command in the same way (`split` in `ProcessManagerImpl.cpp`).
-    let words: Vec<&str> = command.split_ascii_whitespace().collect();
-    let program = words.first()?.rsplit('/').next()?;
+    shell_warning(command).or_else(|| destination_warning(command, mounts))
+}
 
-    // Starting a shell explicitly works, unless its script is quoted and so gets split apart.
-    let is_script = matches!(program, "sh" | "bash") && !command.contains(" -c '") && !command.contains(" -c \"");
-    let has_shell_syntax = command.contains(['"', '\'', '`', '$']) || words.iter().any(|word| is_shell_operator(word));
-    if has_shell_syntax && !is_script {
+/// Returns the file name of the command's program.
+///
+/// stellar-core splits a command at whitespace and ignores quotes (`split` in `ProcessManagerImpl.cpp`).
+fn program_name(command: &str) -> Option<&str> {
+    command.split_ascii_whitespace().next()?.rsplit('/').next()
+}
+
+/// Warns about a command that expects a shell.
+fn shell_warning(command: &str) -> Option<String> {
+    // Starting a shell explicitly works, but a quoted script such as `sh -c 'a b'` gets split apart.
+    let has_quoted_script = command.contains(" -c '") || command.contains(" -c \"");
+    if matches!(program_name(command)?, "sh" | "bash") && !has_quoted_script {
+        return None;
+    }
+
+    if command.contains(['"', '\'', '`', '$']) || command.split_ascii_whitespace().any(is_shell_operator) {
         return Some(
             "stellar-core splits the command at spaces and runs no shell, so quotes, $, |, > and && are passed on \
              literally: put the command into a script in the image"
@@ -171,7 +181,13 @@ fn program_warning(command: &str, mounts: &[&str]) -> Option<String> {
         );
     }
 
-    let destination = Path::new(words.last()?);
+    None
+}
+
+/// Warns about a command that writes to a path that is read-only or lost with the pod.
+fn destination_warning(command: &str, mounts: &[&str]) -> Option<String> {
+    let program = program_name(command)?;
+    let destination = Path::new(command.split_ascii_whitespace().next_back()?);
     if !FILE_WRITING_PROGRAMS.contains(&program) || !destination.has_root() {
         return None;
     }

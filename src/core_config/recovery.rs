@@ -133,34 +133,31 @@ impl RenderedConfig {
         let local = permit.ledger?;
         let replay_all = document::is_enabled(&self.0, "CATCHUP_COMPLETE");
 
-        match &permit.role {
-            // A restore runs its own catchup.
-            Role::Restore(_) => None,
+        // A restore runs its own catchup.
+        if matches!(permit.role, Role::Restore(_)) {
+            return None;
+        }
+
+        if let Role::Follow(source) = &permit.role {
             // A source that was restored from a backup may have no votes to send. Its ledger can then be reached only
             // through its archive, however small the gap is.
-            Role::Follow(source) if source.restored => {
+            if source.restored {
                 let target = minimal_replay_target(source.ledger?);
-                Some((target, self.catching_up_with(source, cluster_domain)))
+                return Some((target, self.catching_up_with(source, cluster_domain)));
             }
-            // The source has halted at ledger `newest`.
-            Role::Follow(
-                source @ Source {
-                    ledger: Some(newest), ..
-                },
-            ) => {
-                let target = catchup_target(local, *newest, replay_all)?;
-                Some((target, self.catching_up_with(source, cluster_domain)))
-            }
-            // Otherwise, compare with the ledger that the voting validators are known to have reached.
-            _ => {
-                let newest = permit.reached?;
-                if !is_too_far_behind(local, newest) {
-                    return None;
-                }
-                let target = catchup_target(local, newest, replay_all)?;
-                Some((target, self.clone()))
+            if let Some(halted_at) = source.ledger {
+                let target = catchup_target(local, halted_at, replay_all)?;
+                return Some((target, self.catching_up_with(source, cluster_domain)));
             }
         }
+
+        // There is no halted source, so compare with the ledger that the voting validators are known to have reached.
+        let newest = permit.reached?;
+        if !is_too_far_behind(local, newest) {
+            return None;
+        }
+        let target = catchup_target(local, newest, replay_all)?;
+        Some((target, self.clone()))
     }
 
     /// Returns the target and config for catching up to `checkpoint` from the archive on the volume.

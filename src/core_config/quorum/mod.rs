@@ -7,6 +7,7 @@
 //! stellar-core adds the validator itself to `[[VALIDATORS]]`. A whole group usually shares one text that lists every
 //! validator, so each pod first removes its own entry. Outside the pod, the validator's public key is often unknown,
 //! and the parser tries the entries that could be the validator's own. This file calls those entries *members*.
+//! Many members would give the same result, so only one *representative* of each kind is tried.
 
 pub(crate) mod generated;
 pub(crate) mod organisation;
@@ -52,7 +53,11 @@ impl ParsedQuorum {
 /// Parses the quorum set of a validator. `own_key` is the validator's public key, if known.
 pub(crate) fn parse_quorum(document: &Table, own_key: Option<&str>) -> ParsedQuorum {
     let parsed = Parser::new(document, own_key.unwrap_or(SELF)).parse();
-    if own_key.is_some() || parsed.problems.is_empty() || !parsed.entries_are_valid {
+    if own_key.is_some() || parsed.problems.is_empty() {
+        return parsed;
+    }
+    // Only a problem of the set as a whole is worth a second attempt.
+    if !parsed.entries_are_valid {
         return parsed;
     }
 
@@ -268,21 +273,12 @@ impl<'a> Parser<'a> {
     }
 
     fn parse(mut self) -> ParsedQuorum {
-        for text in self.strings("NODE_NAMES") {
-            self.parse_node_id("NODE_NAMES", text);
-        }
-        // If the config uses `$self`, the pod will name its own key "self" in `NODE_SEED`, so define that name here
-        // too.
-        if contains_string(self.document, SELF)
-            && !self.names.by_key.contains_key(self.own_key)
-            && let Err(problem) = self.names.add(self.own_key, "self")
-        {
-            self.problems.push(problem);
-        }
+        self.define_node_names();
 
         let domains = self.parse_domains();
         let mut entries = self.parse_validators(&domains);
         let has_explicit_set = self.document.contains_key("QUORUM_SET");
+        // stellar-core adds the validator to the entries, except in a config that relies on `[QUORUM_SET]` alone.
         let has_only_explicit_set = has_explicit_set && entries.is_empty();
         if self.is_validator && !has_only_explicit_set {
             self.add_self(&mut entries, &domains);
@@ -308,6 +304,21 @@ impl<'a> Parser<'a> {
             set,
             problems: self.problems,
             entries_are_valid,
+        }
+    }
+
+    /// Defines the names in `NODE_NAMES`, and the name `self` if the config needs it.
+    fn define_node_names(&mut self) {
+        for text in self.strings("NODE_NAMES") {
+            self.parse_node_id("NODE_NAMES", text);
+        }
+
+        // For a config that uses `$self`, the pod writes `NODE_SEED="S… self"`, unless its key already has a name.
+        if contains_string(self.document, SELF)
+            && !self.names.by_key.contains_key(self.own_key)
+            && let Err(problem) = self.names.add(self.own_key, "self")
+        {
+            self.problems.push(problem);
         }
     }
 

@@ -146,37 +146,34 @@ impl QuorumSet {
     ///
     /// If the set is already blocked, all of its remaining validators are critical.
     pub(crate) fn critical_validators(&self, failed: &BTreeSet<&str>) -> BTreeSet<&str> {
+        if self.is_blocked_by(failed) {
+            return self.keys().into_iter().filter(|key| !failed.contains(*key)).collect();
+        }
+
         let mut critical = BTreeSet::new();
-        self.collect_critical(failed, self.is_blocked_by(failed), &mut critical);
+        self.collect_critical(failed, &mut critical);
         critical
     }
 
-    /// Adds the critical validators of this set, which may be an inner set, to `critical`.
-    fn collect_critical<'a>(
-        &'a self,
-        failed: &BTreeSet<&str>,
-        is_root_blocked: bool,
-        critical: &mut BTreeSet<&'a str>,
-    ) {
+    /// Adds the critical validators of a set that is not blocked yet.
+    ///
+    /// A set without a spare entry needs each remaining validator, and whatever each remaining inner set needs.
+    fn collect_critical<'a>(&'a self, failed: &BTreeSet<&str>, critical: &mut BTreeSet<&'a str>) {
         let validators: Vec<&String> = self
             .validators
             .iter()
             .filter(|key| !failed.contains(key.as_str()))
             .collect();
-        let inner: Vec<&Self> = self
-            .inner
-            .iter()
-            .filter(|set| is_root_blocked || !set.is_blocked_by(failed))
-            .collect();
+        let inner: Vec<&Self> = self.inner.iter().filter(|set| !set.is_blocked_by(failed)).collect();
 
-        let can_spare_an_entry = !is_root_blocked && validators.len() + inner.len() > self.threshold;
+        let can_spare_an_entry = validators.len() + inner.len() > self.threshold;
         if can_spare_an_entry {
             return;
         }
 
         critical.extend(validators.into_iter().map(String::as_str));
         for set in inner {
-            set.collect_critical(failed, is_root_blocked, critical);
+            set.collect_critical(failed, critical);
         }
     }
 
