@@ -3,7 +3,8 @@
 //! A new backup begins at the newest checkpoint, and a restore fetches only what stellar-core needs to start. The older
 //! history follows in the background. A [`Walk`] visits the checkpoints from newest to oldest and:
 //!
-//! - Uploads those that the backup lacks, if the hash chain of the ledger headers links them to the backup.
+//! - Uploads those that the backup lacks, if they are *linked* to the backup. Each ledger header has the hash of the
+//!   previous ledger, so checkpoint 127 is linked if the backup's header of ledger 128 matches the volume's ledger 127.
 //! - After a restore, downloads those that the volume lacks. This is called a *refill*.
 //!
 //! A walk compares directory listings, and reads only the checkpoints that one side lacks. A checkpoint that it cannot
@@ -114,15 +115,7 @@ impl<'a> Backfill<'a> {
     ///
     /// `tip` is the newest checkpoint that both the volume and the backup have.
     pub(super) async fn run_until(&mut self, tip: &Headers, deadline: Instant) -> Result<(), BackupError> {
-        // The uploader checks only the tip and the checkpoint before it. If the tip has moved by more than two
-        // checkpoints, one in between may be missing, so start a walk now.
-        let may_have_new_hole = tip.last.number.saturating_sub(self.last_seen_tip) > 2 * tip.length;
-        let has_walk_result = self.progress.borrow().first.is_some();
-        if may_have_new_hole || !has_walk_result {
-            self.next_walk_at = Instant::now();
-            self.retry_delay = INITIAL_RETRY_DELAY;
-        }
-        self.last_seen_tip = tip.last.number;
+        self.reschedule_for_tip(tip);
 
         let mut walk = match self.unfinished_walk.take() {
             Some(walk) => walk,
@@ -138,6 +131,24 @@ impl<'a> Backfill<'a> {
             }
         }
 
+        self.finish_walk(&walk).await
+    }
+
+    /// Records the tip, and makes a walk due at once if the backup may have a hole that no walk has seen.
+    fn reschedule_for_tip(&mut self, tip: &Headers) {
+        // The uploader checks only the tip and the checkpoint before it. If the tip has moved by more than two
+        // checkpoints, a checkpoint in between may be missing.
+        let may_have_new_hole = tip.last.number.saturating_sub(self.last_seen_tip) > 2 * tip.length;
+        let has_walk_result = self.progress.borrow().first.is_some();
+        if may_have_new_hole || !has_walk_result {
+            self.next_walk_at = Instant::now();
+            self.retry_delay = INITIAL_RETRY_DELAY;
+        }
+        self.last_seen_tip = tip.last.number;
+    }
+
+    /// Schedules an early retry if history is still missing, and removes the marker of a completed refill.
+    async fn finish_walk(&mut self, walk: &Walk) -> Result<(), BackupError> {
         let reaches_genesis = walk.first_contiguous_ledger() <= 1;
         if !reaches_genesis || walk.failed_downloads > 0 {
             self.next_walk_at = self.next_walk_at.min(Instant::now() + self.retry_delay);
@@ -270,8 +281,8 @@ impl Walk {
     async fn upload_headers(&self, backup: &Backup) -> Result<HeadersUpload, BackupError> {
         let Backup { volume, remote } = backup;
         let number = self.current;
-        // The link is the hash of this checkpoint's last ledger in the next newer checkpoint. That hash must come from
-        // the previous step (`expected_ledger`) or from the backup.
+        // Only the next newer checkpoint can provide the link. Either the previous step has uploaded its headers
+        // (`expected_ledger`), or the backup must already have that checkpoint.
         if self.expected_ledger.is_none() && !self.may_have_successor_in_backup() {
             return Ok(HeadersUpload::Unlinked);
         }

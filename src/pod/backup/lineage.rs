@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::archive::{Archive, FileStatus, Parsed, headers_path};
 use super::headers::Headers;
 use super::transfer::HeadersWrite;
-use super::{Backup, BackupError, none_if_damaged};
+use super::{Backup, BackupError};
 use crate::ledger::{Ledger, to_text};
 use crate::pod::history::layout::MAX_STATE_BYTES;
 use crate::util::clock;
@@ -75,6 +75,7 @@ impl Archive {
             ),
         };
 
+        // Every checkpoint ends after ledger 1, so this waits for the first checkpoint of any writer.
         let has_any_checkpoint = self.wait_for_checkpoint(1, timeout).await?;
         if has_any_checkpoint {
             return Ok(false);
@@ -155,12 +156,13 @@ impl Backup {
         let headers = match shorter.headers(volume_end.min(backup_end)).await?.valid() {
             Some(file) => file.content,
             None if volume_is_behind => return Err(BackupError::Gap),
-            // The backup has lost the headers of its newest checkpoint.
+            // The backup has lost the headers of its newest checkpoint, so the volume's copy has to stand in.
             None => {
-                let replacement = none_if_damaged(Box::pin(self.find_replacement_headers(backup_end)).await)?;
-                return replacement
-                    .flatten()
-                    .ok_or_else(|| BackupError::Damaged(headers_path(backup_end)));
+                return match Box::pin(self.find_replacement_headers(backup_end)).await {
+                    Ok(Some(replacement)) => Ok(replacement),
+                    Ok(None) | Err(BackupError::Damaged(_)) => Err(BackupError::Damaged(headers_path(backup_end))),
+                    Err(error) => Err(error),
+                };
             }
         };
 
@@ -223,10 +225,15 @@ impl Backup {
             }
 
             on_volume = self.volume.checkpoint(previous.number).await?;
-            let volume_is_continuous = on_volume.last_ledger() == previous;
-            // Ruling out a fork takes a state file in the backup, either at `backup_end` or at this earlier checkpoint.
+
+            // The backup has no usable headers for this checkpoint either, so only a state file can reveal a fork:
+            // the state at `backup_end`, compared above, or this checkpoint's state, which the next iteration compares.
             let has_state_to_compare = end_state_was_compared || self.remote.has_state(previous.number).await?;
-            if !volume_is_continuous || !has_state_to_compare {
+            if !has_state_to_compare {
+                return Ok(None);
+            }
+            if on_volume.last_ledger() != previous {
+                // The volume's own hash chain is broken, so an older match would prove nothing about `backup_end`.
                 return Ok(None);
             }
         }

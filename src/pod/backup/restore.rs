@@ -212,18 +212,7 @@ impl Backup {
                 if let Ok(result) = timeout(PROGRESS_INTERVAL, &mut attempt).await {
                     break result;
                 }
-
-                println!(
-                    "{:.1} MB fetched from the backup so far",
-                    self.remote.bytes_read() as f64 / 1e6
-                );
-                self.report_bytes_fetched(progress);
-                // The attempt may run for a long time, so stop reporting the damage as soon as the file has arrived.
-                if let Some(file) = &damaged_file
-                    && self.volume.size(&file.path).await? != file.size_on_volume
-                {
-                    progress.send_modify(clear_error);
-                }
+                self.report_download_progress(damaged_file.as_ref(), progress).await?;
             };
 
             let Err(error @ BackupError::Damaged(path)) = &result else {
@@ -240,6 +229,27 @@ impl Backup {
             progress.send_modify(|progress| error.record_in(progress));
             sleep(retry_delay(self.remote.bytes_read() - bytes_before)).await;
         }
+    }
+
+    /// Reports on a running attempt. `damaged_file` is the file on which the previous attempt failed.
+    async fn report_download_progress(
+        &self,
+        damaged_file: Option<&DamagedFile>,
+        progress: &watch::Sender<Progress>,
+    ) -> Result<(), BackupError> {
+        println!(
+            "{:.1} MB fetched from the backup so far",
+            self.remote.bytes_read() as f64 / 1e6
+        );
+        self.report_bytes_fetched(progress);
+
+        // The attempt may run for a long time, so stop reporting the damage as soon as the file has arrived.
+        if let Some(file) = damaged_file
+            && self.volume.size(&file.path).await? != file.size_on_volume
+        {
+            progress.send_modify(clear_error);
+        }
+        Ok(())
     }
 
     fn report_bytes_fetched(&self, progress: &watch::Sender<Progress>) {
@@ -309,23 +319,31 @@ impl Archive {
     async fn precheck_replay(&self, target: &Headers, volume_ledger: Option<Ledger>) -> Result<(), BackupError> {
         // Listings come first, because they are the fastest way to find a missing file.
         for category in [SetKind::Transactions.category(), HEADERS_DIR] {
-            let mut listed = BTreeSet::new();
-            for number in checkpoints_to_replay(target, volume_ledger) {
-                // One listing covers a block of consecutive checkpoints, so a miss may only mean that a new block
-                // begins.
-                if !listed.contains(&number) {
-                    listed = self.list_block(category, block_containing(number)).await?;
-                }
-                if !listed.contains(&number) {
-                    return Err(BackupError::Damaged(checkpoint_path(category, number)));
-                }
-            }
+            self.check_listed(category, checkpoints_to_replay(target, volume_ledger))
+                .await?;
         }
 
         let checked = stream::iter(checkpoints_to_replay(target, volume_ledger))
             .map(|number| self.precheck_replayed_checkpoint(number, volume_ledger.is_none()))
             .buffered(MAX_CONCURRENT_REQUESTS);
         check_hash_chain(volume_ledger, checked, target).await
+    }
+
+    /// Fails unless the directory `category` lists a file for each of `checkpoints`.
+    async fn check_listed(&self, category: &'static str, checkpoints: StepBy<Range<u32>>) -> Result<(), BackupError> {
+        let mut listed = BTreeSet::new();
+        for number in checkpoints {
+            if listed.contains(&number) {
+                continue;
+            }
+
+            // A listing covers only one block of consecutive checkpoints, and `number` may begin the next block.
+            listed = self.list_block(category, block_containing(number)).await?;
+            if !listed.contains(&number) {
+                return Err(BackupError::Damaged(checkpoint_path(category, number)));
+            }
+        }
+        Ok(())
     }
 
     async fn precheck_replayed_checkpoint(&self, number: u32, volume_is_empty: bool) -> Result<Headers, BackupError> {

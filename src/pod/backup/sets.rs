@@ -9,6 +9,8 @@
 //! | results | ledger, (count, results), extension 0 |
 //! | transactions before protocol 20 | ledger, (previous ledger hash), count, (transactions), extension 0 |
 //! | transactions from protocol 20 on | ledger, 32 zero bytes, count 0, extension 1, (generalized set) |
+//!
+//! A record's *head* is its first few bytes, which tell these layouts apart. Its *trailer* is the final "extension 0".
 
 use std::collections::BTreeMap;
 
@@ -140,6 +142,39 @@ impl SetCheck {
     }
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum RecordLayout {
+    Results,
+    /// Transactions before protocol 20.
+    LegacySet,
+    /// Transactions from protocol 20 on.
+    GeneralizedSet,
+    /// Transactions in the extension of a future protocol.
+    Unknown,
+}
+
+impl RecordLayout {
+    /// Returns `None` if `head` is too short.
+    fn detect(kind: SetKind, head: &[u8]) -> Option<Self> {
+        if matches!(kind, SetKind::Results) {
+            return Some(Self::Results);
+        }
+
+        let count = u32_at(head, COUNT_OFFSET)?;
+        let word_after_count = u32_at(head, AFTER_COUNT_OFFSET)?;
+        if count > 0 {
+            return Some(Self::LegacySet);
+        }
+
+        // An empty list is directly followed by the extension version.
+        Some(match word_after_count {
+            0 => Self::LegacySet,
+            1 => Self::GeneralizedSet,
+            _ => Self::Unknown,
+        })
+    }
+}
+
 #[derive(Clone)]
 struct Record {
     ledger: u32,
@@ -156,31 +191,20 @@ impl Record {
         let ledger = u32_at(head, 0)?;
 
         let mut hasher = Context::new(&SHA256);
-        let mut has_known_layout = true;
-        let mut trailer_bytes = WORD_BYTES;
-        let body_offset = match kind {
-            SetKind::Results => WORD_BYTES,
-            SetKind::Transactions => {
-                let count = u32_at(head, COUNT_OFFSET)?;
-                let word_after_count = u32_at(head, AFTER_COUNT_OFFSET)?;
-                let set_is_in_extension = count == 0 && word_after_count != 0;
-                if set_is_in_extension {
-                    // Extension 1 is a generalized set. Any later version comes from a future protocol.
-                    has_known_layout = word_after_count == 1;
-                    trailer_bytes = 0;
-                    HEAD_BYTES
-                } else {
-                    // A set from before protocol 20.
-                    let previous_ledger_hash = &head[WORD_BYTES..COUNT_OFFSET];
-                    hasher.update(previous_ledger_hash);
-                    AFTER_COUNT_OFFSET
-                }
-            }
-        };
+        let layout = RecordLayout::detect(kind, head)?;
+        if layout == RecordLayout::LegacySet {
+            let previous_ledger_hash = &head[WORD_BYTES..COUNT_OFFSET];
+            hasher.update(previous_ledger_hash);
+        }
 
+        let (body_offset, trailer_bytes) = match layout {
+            RecordLayout::Results => (WORD_BYTES, WORD_BYTES),
+            RecordLayout::LegacySet => (AFTER_COUNT_OFFSET, WORD_BYTES),
+            RecordLayout::GeneralizedSet | RecordLayout::Unknown => (HEAD_BYTES, 0),
+        };
         let mut record = Self {
             ledger,
-            hasher: if has_known_layout { Some(hasher) } else { None },
+            hasher: (layout != RecordLayout::Unknown).then_some(hasher),
             remaining_bytes: length - body_offset,
             trailer_bytes,
         };

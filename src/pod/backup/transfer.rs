@@ -3,7 +3,7 @@
 //! In every method, `self` is the destination. Files are checked as they are streamed, and appear at the destination
 //! only if they pass. Valid files that are already there are kept, so the same methods also resume and repair a copy.
 //!
-//! A checkpoint is written in a fixed order: buckets, ledger headers, the remaining files, and finally the state file,
+//! A checkpoint is normally written in this order: buckets, ledger headers, the remaining files, and the state file,
 //! which marks it as complete. The caller must first show that the checkpoint belongs to the destination's history.
 //! The destination may still have files of *another history*, if a writer on the other side of a fork was interrupted.
 
@@ -59,13 +59,10 @@ impl Archive {
             return Err(BackupError::Foreign);
         }
 
-        // Readers assume that a checkpoint's files belong to the same history as its headers, so the headers go last.
-        for file in headers
-            .content
-            .tx_and_result_files()
-            .into_iter()
-            .chain([scp_file(number)])
-        {
+        // The checkpoint is left over from another history, which reverses the usual order. If the headers were
+        // replaced first, an interruption would leave the other history's files under this history's headers.
+        let [transactions, results] = headers.content.tx_and_result_files();
+        for file in [transactions, results, scp_file(number)] {
             none_if_damaged(self.transfer(source, &file, PutMode::Overwrite).await)?;
         }
         self.write(&headers_path(number), headers.bytes.clone(), PutMode::Overwrite)
@@ -116,7 +113,7 @@ impl Archive {
         none_if_damaged(self.ensure_file(source, &scp_file(number)).await)?;
 
         let state_mode = match self.state(number).await? {
-            // The state's buckets do not contradict the headers, so the checkpoint is complete. It may need a repair.
+            // A state that fits the headers means that the checkpoint is already complete, so only repair its files.
             FileStatus::Valid(state) if checkpoint.headers.content.may_match_state(&state.content) => {
                 return self.ensure_files(source, tx_and_result_files).await;
             }
@@ -124,20 +121,7 @@ impl Archive {
         };
 
         for file in &tx_and_result_files {
-            let status = self.check_file(file).await?;
-            let can_keep = match &status {
-                FileStatus::Valid(content) if content.is_verified => true,
-                // The file could not be checked against the headers, because the data has an unknown format. It may be
-                // left over from another history, so it has to equal the source's file.
-                FileStatus::Valid(content) => {
-                    let original = source.check_file(file).await?.valid();
-                    original.is_some_and(|original| original.hash == content.hash)
-                }
-                FileStatus::Missing | FileStatus::Damaged => false,
-            };
-            if !can_keep {
-                self.transfer(source, file, put_mode_for(&status)).await?;
-            }
+            Box::pin(self.ensure_file_of_same_history(source, file)).await?;
         }
 
         // If this upload was slow, the other side of a fork may have considered it abandoned and replaced the headers.
@@ -147,6 +131,24 @@ impl Archive {
 
         self.write(&state_path(number), checkpoint.state.bytes.clone(), state_mode)
             .await
+    }
+
+    /// Copies a file from `source`, unless this archive's version provably belongs to the same history.
+    async fn ensure_file_of_same_history(&self, source: &Self, file: &GzipFile) -> Result<(), BackupError> {
+        let status = self.check_file(file).await?;
+        if let FileStatus::Valid(content) = &status {
+            if content.is_verified {
+                return Ok(());
+            }
+
+            // An unknown data format has prevented the check against the headers, so compare the two copies instead.
+            let original = source.check_file(file).await?.valid();
+            if original.is_some_and(|original| original.hash == content.hash) {
+                return Ok(());
+            }
+        }
+
+        self.transfer(source, file, put_mode_for(&status)).await
     }
 
     /// Makes the root state, the file in which readers look up the newest checkpoint, name `checkpoint`.

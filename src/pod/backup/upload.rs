@@ -11,8 +11,10 @@
 //! A checkpoint that is damaged on the volume becomes a *hole*: only its headers, transactions and results are
 //! uploaded, which keeps the hash chain intact. Another validator can complete it later.
 //!
-//! A checkpoint's number is that of its last ledger. *Buckets* are stellar-core's files of ledger state, not S3
-//! buckets.
+//! A restore normally needs only the tip. On a *young* network, whose tip is below ledger 64, a restore replays from
+//! genesis and needs every earlier checkpoint too.
+//!
+//! A checkpoint has the number of its last ledger. *Buckets* are stellar-core's files of ledger state, not S3 buckets.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -107,7 +109,8 @@ impl<'a> Uploader<'a> {
         if let Some(safe) = self.tip.safe.clone() {
             let result = Box::pin(self.backfill_until(&safe, deadline)).await;
             if result.is_err() {
-                // Only a successful upload clears a reported error, so make the next round repeat the upload.
+                // The caller reports this error, and only `TipUploader::upload` clears a reported error. Forget the
+                // safe checkpoint, so that the next round calls `upload` even without a new checkpoint.
                 self.tip.safe = None;
                 return result;
             }
@@ -160,12 +163,13 @@ impl TipUploader<'_> {
 
         // After an error, `self.safe` stays `None`, so that the next round checks the backup again.
         let already_safe = self.safe.take();
-        let volume_end = self.backup.volume.newest_state(u32::MAX).await?;
-        self.safe = match volume_end {
-            Some(volume_end) if already_safe.as_ref().is_none_or(|safe| safe.last.number != volume_end) => {
-                Box::pin(self.upload(volume_end)).await?
-            }
-            _ => already_safe,
+        let Some(volume_end) = self.backup.volume.newest_state(u32::MAX).await? else {
+            self.safe = already_safe;
+            return Ok(());
+        };
+        self.safe = match already_safe {
+            Some(safe) if safe.last.number == volume_end => Some(safe),
+            _ => Box::pin(self.upload(volume_end)).await?,
         };
         Ok(())
     }
@@ -190,24 +194,35 @@ impl TipUploader<'_> {
         self.progress
             .send_modify(|progress| progress.is_stale = tip.is_far_behind(volume_end));
 
-        // Repair the current tip first, because new checkpoints share its bucket files. A failed repair must not hold
-        // up those checkpoints, so its error is returned only afterwards.
-        let mut repair_result = Box::pin(self.make_safe(&tip, volume_end)).await;
-        if tip.last.number < volume_end {
-            let append_result = Box::pin(self.append_all(&mut tip, volume_end)).await;
-            // A restore starts from the newest checkpoint, so once there is a new tip, only its repair matters.
-            if tip.last.number > backup_end {
-                repair_result = Box::pin(self.make_safe(&tip, volume_end)).await;
-            }
-            append_result?;
-        }
-        repair_result?;
+        self.repair_and_append(&mut tip, volume_end, backup_end).await?;
 
         self.progress.send_modify(clear_error);
         if tip.last.number != volume_end {
             return Ok(None);
         }
         Ok(Some(tip))
+    }
+
+    /// Makes `tip` safe, uploads the checkpoints after it, and makes the new tip safe.
+    ///
+    /// The old tip is repaired first, because new checkpoints share its bucket files. The upload goes ahead even if
+    /// that repair fails.
+    async fn repair_and_append(&self, tip: &mut Headers, volume_end: u32, backup_end: u32) -> Result<(), BackupError> {
+        let old_tip_result = Box::pin(self.make_safe(tip, volume_end)).await;
+        if tip.last.number >= volume_end {
+            return old_tip_result;
+        }
+
+        let append_result = Box::pin(self.append_all(tip, volume_end)).await;
+
+        // A restore starts from the newest checkpoint, so damage in the old tip matters only while it is still the tip.
+        let has_new_tip = tip.last.number > backup_end;
+        let tip_result = if has_new_tip {
+            Box::pin(self.make_safe(tip, volume_end)).await
+        } else {
+            old_tip_result
+        };
+        append_result.and(tip_result)
     }
 
     /// Uploads the checkpoints after `tip` in order, moving `tip` along. Stops early if another writer comes first.
@@ -236,7 +251,7 @@ impl TipUploader<'_> {
                 Ok(false) => return Ok(()),
                 Ok(true) => {
                     debug!(ledger = number, "checkpoint uploaded to the backup");
-                    // On a very young network, a restore also needs all earlier checkpoints, which `make_safe` checks.
+                    // On a young network, a restore also needs all earlier checkpoints, which `make_safe` checks.
                     let is_restorable_alone = headers.first_needed_checkpoint() == number;
                     if is_restorable_alone {
                         self.report_safe(&headers, volume_end);
@@ -291,7 +306,7 @@ impl TipUploader<'_> {
 }
 
 impl Backup {
-    /// Starts an empty backup with the oldest checkpoint that a restore of `volume_end` needs. Except on a very young
+    /// Starts an empty backup with the oldest checkpoint that a restore of `volume_end` needs. Except on a young
     /// network, that is `volume_end` itself. Returns its number, or `None` if another writer came first.
     async fn upload_first_checkpoint(&self, volume_end: u32) -> Result<Option<u32>, BackupError> {
         let mut first = self.volume.checkpoint(volume_end).await?;

@@ -3,6 +3,10 @@
 //! The check walks backwards from the newest checkpoint, and applies the same checks as a restore. The ledger headers
 //! must form a hash chain, and the checkpoint's other files must match them: the transactions, the results, the buckets
 //! of ledger entries, and the *state* file that lists the buckets. The *root state* is a copy of the newest state file.
+//!
+//! An intact checkpoint is a *candidate* until every checkpoint that its restore needs has passed. Normally a restore
+//! needs no other checkpoint. Below ledger 64, however, it replays from genesis: with 8 ledgers per checkpoint, 23 is
+//! restorable only if 15 and 7 are intact too.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
@@ -77,9 +81,6 @@ impl Archive {
         let mut number = end;
         let mut expected_ledger = None;
         let mut checkpoint_length = None;
-        // The newest checkpoint whose own files are intact. Normally that makes it restorable. Below ledger 64,
-        // however, a restore replays from genesis, so it stays a candidate until all earlier checkpoints have passed
-        // too.
         let mut candidate: Option<Headers> = None;
 
         // A candidate takes the walk below `oldest`, so that a checkpoint which it needs is reported if it is missing.
@@ -97,19 +98,8 @@ impl Archive {
                 checkpoint_length.get_or_insert(headers.length);
             }
 
-            // Damage rules out the candidate, which needs this checkpoint. Once a ledger is restorable, no other is
-            // sought.
-            if !status.is_intact || verdict.restorable.is_some() {
-                candidate = None;
-            } else if candidate.is_none() {
-                candidate = status.headers;
-            }
-            // The candidate is restorable once the walk has reached the oldest checkpoint that it needs.
-            if let Some(headers) = candidate.take_if(|headers| headers.first_needed_checkpoint() >= number) {
-                verdict.restorable = Some(Restorable {
-                    ledger: headers.last,
-                    closed_at: headers.closed_at,
-                });
+            if verdict.restorable.is_none() {
+                verdict.restorable = update_candidate(&mut candidate, number, status);
             }
 
             number = match checkpoint_length {
@@ -124,9 +114,9 @@ impl Archive {
 
     /// Returns the oldest checkpoint that should have a state file, so that lost states cannot hide old checkpoints.
     ///
-    /// The upload starts at the checkpoint in the backup's *origin* file, and works backwards. If the backup has
-    /// headers for 191, 127 and 63, the upload of 63 may have been interrupted before its state file, so the result is
-    /// 127.
+    /// The backup's *origin* file names the checkpoint that was uploaded first. Older checkpoints follow from newest to
+    /// oldest, each with its headers before its state. If headers exist for 191, 127 and 63, the upload has moved past
+    /// 127, but may have been interrupted during 63. The result is then 127.
     async fn oldest_expected_state(&self, oldest_listed: u32) -> Result<u32, BackupError> {
         let mut oldest = oldest_listed;
         if let Some(origin) = self.origin().await?.valid() {
@@ -234,4 +224,22 @@ impl Archive {
         }
         Ok(all_valid)
     }
+}
+
+/// Applies the status of checkpoint `number` to the candidate. Takes and returns the candidate once it is restorable.
+fn update_candidate(candidate: &mut Option<Headers>, number: u32, status: CheckpointStatus) -> Option<Restorable> {
+    if !status.is_intact {
+        // A pending candidate needs this checkpoint, so the search starts again at the next older checkpoint.
+        *candidate = None;
+        return None;
+    }
+    if candidate.is_none() {
+        *candidate = status.headers;
+    }
+
+    let headers = candidate.take_if(|headers| headers.first_needed_checkpoint() >= number)?;
+    Some(Restorable {
+        ledger: headers.last,
+        closed_at: headers.closed_at,
+    })
 }
