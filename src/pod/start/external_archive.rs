@@ -7,7 +7,7 @@
 //! - `new-hist` mistakes a single failed download for an empty archive, and resets it to ledger 0
 //!   (`initializeHistoryArchive`). [`read_root_state`] demands much stronger evidence.
 //! - Publishing overwrites whatever is there. [`next_action`] refuses an archive that belongs to another network or, on
-//!   a private network, is ahead of the volume.
+//!   a private network, is ahead of a verified volume.
 //!
 //! An *unverified* volume (one that is new, restored or resumed) may legitimately be behind its archive. Its pod waits
 //! for a start permit anyway, so the operator decides. The findings go into the [`Handover`], the file through which
@@ -122,18 +122,9 @@ fn read_root_state(host: &Host, archive: &Archive) -> Observation<State> {
             return state;
         }
 
-        // `new-hist` also writes `INITIAL_STATE`. If that file exists, the archive is not empty but has lost its root
-        // state. The exception is an interrupted `new-hist` of this validator, which may have written only that file.
-        if !initialisation_was_interrupted {
-            match archive.state(host, INITIAL_STATE) {
-                Observation::Present(_) => {
-                    return Observation::Unknown(format!(
-                        "the archive has history, but the get command fails for {ROOT_STATE}: restore that file"
-                    ));
-                }
-                Observation::Unknown(cause) => return Observation::Unknown(cause),
-                Observation::Absent => {}
-            }
+        // An interrupted `new-hist` of this validator may have written `INITIAL_STATE` alone, which is not history.
+        if !initialisation_was_interrupted && let Err(cause) = check_never_initialised(host, archive) {
+            return Observation::Unknown(cause);
         }
 
         if !can_read_probe(host, archive, &probe) {
@@ -144,6 +135,18 @@ fn read_root_state(host: &Host, archive: &Archive) -> Observation<State> {
     }
 
     Observation::Absent
+}
+
+/// Fails unless `INITIAL_STATE`, the other file that `new-hist` writes, is absent too. An archive with that file is not
+/// empty, but has lost its root state.
+fn check_never_initialised(host: &Host, archive: &Archive) -> Result<(), String> {
+    match archive.state(host, INITIAL_STATE) {
+        Observation::Absent => Ok(()),
+        Observation::Present(_) => Err(format!(
+            "the archive has history, but the get command fails for {ROOT_STATE}: restore that file"
+        )),
+        Observation::Unknown(cause) => Err(cause),
+    }
 }
 
 fn can_read_probe(host: &Host, archive: &Archive, probe: &str) -> bool {

@@ -41,13 +41,8 @@ const MAX_METRICS_BYTES: usize = 1 << 20;
 pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Result<(), StartError> {
     let mut handover = Handover::load(host)?.ok_or(StartError::Missing(HANDOVER))?;
     if handover.has_run {
-        // The container is restarting, perhaps because stellar-core crashed on a damaged volume. Check the volume, and
-        // write any error as the termination message for the operator. The kubelet's default message, a truncated log,
-        // lacks that error. This cannot wait for the next crash, because stellar-core replaces this process.
         host.enter(Step::Exec);
-        if let Some(error) = stellar_core::volume_error(host) {
-            write_termination_message(host, &error);
-        }
+        report_volume_error(host);
         return Ok(());
     }
 
@@ -62,24 +57,7 @@ pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Resul
     }
 
     while let Some(task) = handover.tasks.front().cloned() {
-        match task {
-            Task::Restore {
-                target,
-                ledger,
-                is_external,
-            } => {
-                enter_step(host, &mut handover, Step::Restore)?;
-                restore(host, &target, ledger, is_external)?;
-            }
-            Task::CatchUp { target } => {
-                enter_step(host, &mut handover, Step::CatchUp)?;
-                catch_up(host, &target).unwrap_or_else(|error| eprintln!("{error}"));
-            }
-            Task::ForgetVote => {
-                enter_step(host, &mut handover, Step::ForgetVote)?;
-                forget_vote(host, http_port).unwrap_or_else(|error| eprintln!("{error}"));
-            }
-        }
+        run_task(host, &mut handover, task, http_port)?;
         handover.tasks.pop_front();
     }
 
@@ -94,6 +72,38 @@ pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Resul
     handover.step = None;
     handover.has_run = true;
     handover.store(host)
+}
+
+/// Checks the volume after a container restart, and writes any error as the termination message for the operator.
+///
+/// If stellar-core crashed on a damaged volume, it will crash again, and the kubelet's default message, a truncated
+/// log, lacks the cause. The message has to be written in advance, because stellar-core replaces this process.
+fn report_volume_error(host: &Host) {
+    if let Some(error) = stellar_core::volume_error(host) {
+        write_termination_message(host, &error);
+    }
+}
+
+fn run_task(host: &Host, handover: &mut Handover, task: Task, http_port: u16) -> Result<(), StartError> {
+    match task {
+        Task::Restore {
+            target,
+            ledger,
+            is_external,
+        } => {
+            enter_step(host, handover, Step::Restore)?;
+            restore(host, &target, ledger, is_external)?;
+        }
+        Task::CatchUp { target } => {
+            enter_step(host, handover, Step::CatchUp)?;
+            catch_up(host, &target).unwrap_or_else(|error| eprintln!("{error}"));
+        }
+        Task::ForgetVote => {
+            enter_step(host, handover, Step::ForgetVote)?;
+            forget_vote(host, http_port).unwrap_or_else(|error| eprintln!("{error}"));
+        }
+    }
+    Ok(())
 }
 
 /// Records the current step, and saves the handover so that the `health` sidecar can report it.

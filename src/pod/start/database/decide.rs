@@ -143,12 +143,18 @@ fn first_start_with_sqlite(facts: &Facts, sqlite: &SqliteFacts) -> Result<Action
         }
     }
 
-    // The files must be kept. Check that they are where stellar-core expects them.
+    // The files are an imported ledger, and must be kept.
     if facts.begun_marker.exists()? {
         return Ok(Action::RemoveBegunMarker);
     }
+    check_sqlite_locations(sqlite, files, buckets)?;
+    use_sqlite(sqlite)
+}
+
+/// Fails unless the files of an imported ledger are where stellar-core expects them.
+fn check_sqlite_locations(sqlite: &SqliteFacts, files: &[PathBuf], buckets: Vec<&PathBuf>) -> Result<(), StartError> {
     let layout = sqlite.files.layout();
-    if !has_main_file {
+    if !sqlite.main.exists()? {
         let found = describe_locations(files);
         return Err(StartError::NoDatabase { found, layout });
     }
@@ -161,8 +167,7 @@ fn first_start_with_sqlite(facts: &Facts, sqlite: &SqliteFacts) -> Result<Action
         let found = describe_locations(buckets);
         return Err(StartError::BucketsElsewhere { found, layout });
     }
-
-    use_sqlite(sqlite)
+    Ok(())
 }
 
 fn use_sqlite(sqlite: &SqliteFacts) -> Result<Action, StartError> {
@@ -173,38 +178,41 @@ fn use_sqlite(sqlite: &SqliteFacts) -> Result<Action, StartError> {
 }
 
 fn first_start_with_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, StartError> {
-    let is_confirmed = postgres.is_confirmed;
-
-    // Files on the volume are an imported ledger, unless an interrupted `new-db` can explain them.
-    if facts.ledger_files.exists()? {
-        if !facts.may_be_interrupted_creation()? {
-            return adopt_postgres(facts, postgres);
-        }
-        // If the database has a ledger, the single bucket was imported with it and is not left over from `new-db`.
-        if !facts.buckets()?.is_empty() {
-            match postgres.ledger {
-                Observation::Present(_) => return adopt_postgres(facts, postgres),
-                Observation::Unknown(_) if !is_confirmed => {
-                    return Err(needs_confirmation(postgres, ConfirmationReason::LedgerUnreadable));
-                }
-                Observation::Absent | Observation::Unknown(_) => {}
-            }
-        }
+    if !facts.ledger_files.exists()? {
+        return create_postgres(postgres);
+    }
+    // Files that an interrupted `new-db` cannot explain are an imported ledger.
+    if !facts.may_be_interrupted_creation()? {
+        return adopt_postgres(facts, postgres);
+    }
+    if facts.buckets()?.is_empty() {
+        return create_postgres(postgres);
     }
 
-    // The volume has no ledger. Without a confirmation, the database must be empty or belong to this StellarNode.
-    if !is_confirmed {
-        if !postgres.has_psql {
-            return Err(needs_confirmation(postgres, ConfirmationReason::NoPsql));
+    // The volume has exactly one bucket. It counts as imported if the database has a ledger to go with it.
+    match postgres.ledger {
+        Observation::Present(_) => adopt_postgres(facts, postgres),
+        Observation::Unknown(_) if !postgres.is_confirmed => {
+            Err(needs_confirmation(postgres, ConfirmationReason::LedgerUnreadable))
         }
-        if let Some(count) = postgres.tables.clone().require_known()?
-            && !postgres.owner_record.exists()?
-        {
-            return Err(needs_confirmation(postgres, ConfirmationReason::ForeignTables(count)));
-        }
+        Observation::Absent | Observation::Unknown(_) => create_postgres(postgres),
     }
+}
 
-    Ok(Action::Create { is_confirmed })
+/// Allows `new-db` if the user has confirmed it, or if the database is empty or belongs to this StellarNode.
+fn create_postgres(postgres: &PostgresFacts) -> Result<Action, StartError> {
+    if postgres.is_confirmed {
+        return Ok(Action::Create { is_confirmed: true });
+    }
+    if !postgres.has_psql {
+        return Err(needs_confirmation(postgres, ConfirmationReason::NoPsql));
+    }
+    if let Some(count) = postgres.tables.clone().require_known()?
+        && !postgres.owner_record.exists()?
+    {
+        return Err(needs_confirmation(postgres, ConfirmationReason::ForeignTables(count)));
+    }
+    Ok(Action::Create { is_confirmed: false })
 }
 
 fn needs_confirmation(postgres: &PostgresFacts, reason: ConfirmationReason) -> StartError {
