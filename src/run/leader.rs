@@ -183,8 +183,8 @@ impl Election {
         let interval = renew_interval(self.duration);
 
         loop {
-            // Remember the watch's version for later checks, but do not check it. Watch events can arrive late, so an
-            // old version here does not mean that etcd was restored.
+            // Watch events can arrive late, so an old version here does not mean that etcd was restored. The version
+            // only sets the minimum that later direct responses must reach.
             if let Some(lease) = watch.newest() {
                 self.history.record(lease);
             }
@@ -195,22 +195,12 @@ impl Election {
             match acquired {
                 Ok(Some(held)) => {
                     warned_at = None;
-                    info!(
-                        identity = self.identity,
-                        "acquired the leader Lease; this replica is now leading"
-                    );
-                    self.metrics.leading(true);
-                    // `detect_hangs` never returns. It reconnects the watches if they miss this leader's own renewals.
-                    tokio::select! {
-                        () = work() => error!("the leader's tasks stopped unexpectedly; restarting them"),
-                        () = self.keep_renewing(held) => warn!("lost the leader Lease; stopping the controllers until it is acquired again"),
-                        () = watch.detect_hangs(self.duration) => {}
-                    }
-                    self.metrics.leading(false);
+                    self.lead(held, &mut work, &mut watch).await;
                 }
                 Ok(None) => {
                     warned_at = None;
-                    // Another replica holds the Lease. If the watch missed its renewals, the watch must be hanging.
+                    // A silent watch means that either the leader or the watch has failed. The direct request has just
+                    // shown that another replica holds the Lease, so suspect the watch.
                     if watch_was_silent {
                         watch.replace_watches();
                     }
@@ -233,6 +223,27 @@ impl Election {
             watch_was_silent = false;
             sleep(interval).await;
         }
+    }
+
+    /// Runs `work` and renews the Lease, until the work stops or the Lease is lost.
+    async fn lead<W: Future<Output = ()>>(
+        &self,
+        held: HeldLease,
+        work: &mut impl FnMut() -> W,
+        watch: &mut LeaseWatch,
+    ) {
+        info!(
+            identity = self.identity,
+            "acquired the leader Lease; this replica is now leading"
+        );
+        self.metrics.leading(true);
+        // `detect_hangs` never returns. It reconnects the watches if they miss this leader's own renewals.
+        tokio::select! {
+            () = work() => error!("the leader's tasks stopped unexpectedly; restarting them"),
+            () = self.keep_renewing(held) => warn!("lost the leader Lease; stopping the controllers until it is acquired again"),
+            () = watch.detect_hangs(self.duration) => {}
+        }
+        self.metrics.leading(false);
     }
 
     /// Updates the readiness check. Once it has passed it never fails again, because the webhook needs no leader.

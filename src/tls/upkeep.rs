@@ -3,6 +3,9 @@
 //! - [`Follower`] runs on every replica. It serves the certificate from the Secret or from files, and sets readiness.
 //! - [`Keeper`] runs on the leader. It creates and rotates the certificates in the Secret, and updates `caBundle`.
 //!
+//! The *bundle* is the list of CA certificates that belongs in the `caBundle` of the webhook configurations. The API
+//! server *trusts* a certificate once its bundle is there. A *round* is one iteration of either loop.
+//!
 //! A replica also runs its own keeper until the API server trusts its certificate. During an upgrade, the old leader
 //! may use a different webhook configuration or certificate source, and it keeps leading until the new replica is
 //! ready. Concurrent keepers are safe, because every write has a precondition and the loser reads again.
@@ -176,16 +179,11 @@ impl Follower {
             }
 
             // Load the certificate even after a failed write, because the bundle may already be in place.
-            result = self.round(&mut trusted).await.and(result);
+            result = self.load_certificate(&mut trusted).await.and(result);
             if let Err(error) = &result
                 && !trusted
             {
-                let condition = if self.serving.is_ready() {
-                    CA_BUNDLE
-                } else {
-                    CERTIFICATE
-                };
-                self.readiness.unmet(condition, error_chain::on_one_line(error));
+                self.report_not_ready(error);
             }
 
             // Retry quickly until this replica is ready, because the operator's own rollout is waiting for it.
@@ -207,7 +205,7 @@ impl Follower {
     ///
     /// `trusted` is set once `caBundle` is in place, and never cleared. If readiness were withdrawn whenever the bundle
     /// changed, every replica would leave the Service at once.
-    async fn round(&self, trusted: &mut bool) -> Result<(), UpkeepError> {
+    async fn load_certificate(&self, trusted: &mut bool) -> Result<(), UpkeepError> {
         let Some(content) = self.keeper.source.read().await? else {
             if !self.serving.is_ready() {
                 self.readiness
@@ -218,16 +216,7 @@ impl Follower {
 
         let is_new_certificate = self.serving.offer(&content.chain, &content.key)?;
         if is_new_certificate {
-            let leaf = Certificate::parse(&content.chain).ok();
-            let expires = leaf.as_ref().map(|leaf| leaf.expires.to_string()).unwrap_or_default();
-            info!(expires, "serving a new certificate");
-
-            let ca = leaf.as_ref().and_then(|leaf| signer(leaf, content.bundle.as_deref()?));
-            for (role, certificate) in [("leaf", &leaf), ("ca", &ca)] {
-                if let Some(certificate) = certificate {
-                    self.keeper.metrics.certificate_expires(role, certificate.expires);
-                }
-            }
+            self.report_new_certificate(&content);
         }
         self.readiness.met(CERTIFICATE);
 
@@ -235,6 +224,30 @@ impl Follower {
             *trusted = self.check_ca_bundle(content.bundle.as_deref()).await?;
         }
         Ok(())
+    }
+
+    /// Logs the certificate, and exports its expiry and that of its CA as metrics.
+    fn report_new_certificate(&self, content: &SourceContent) {
+        let leaf = Certificate::parse(&content.chain).ok();
+        let expires = leaf.as_ref().map(|leaf| leaf.expires.to_string()).unwrap_or_default();
+        info!(expires, "serving a new certificate");
+
+        let ca = leaf.as_ref().and_then(|leaf| signer(leaf, content.bundle.as_deref()?));
+        for (role, certificate) in [("leaf", &leaf), ("ca", &ca)] {
+            if let Some(certificate) = certificate {
+                self.keeper.metrics.certificate_expires(role, certificate.expires);
+            }
+        }
+    }
+
+    /// Shows `error` under the readiness condition that this replica is waiting for.
+    fn report_not_ready(&self, error: &UpkeepError) {
+        let condition = if self.serving.is_ready() {
+            CA_BUNDLE
+        } else {
+            CERTIFICATE
+        };
+        self.readiness.unmet(condition, error_chain::on_one_line(error));
     }
 
     /// Updates the `caBundle` readiness condition, and returns `true` if it is met.
@@ -281,10 +294,15 @@ pub struct Keeper {
 /// The state that a keeper carries from one round to the next.
 #[derive(Default)]
 struct KeeperState {
-    /// The bundle that is in both webhook configurations, and when it was first seen there.
-    trusted: Option<(String, Timestamp)>,
+    trusted: Option<TrustedBundle>,
     /// The kinds of configuration that were missing in the last round, so that the warning is not repeated.
     missing: Vec<&'static str>,
+}
+
+/// The bundle that was last read back from the webhook configurations.
+struct TrustedBundle {
+    pem: String,
+    first_seen_at: Timestamp,
 }
 
 impl Keeper {
@@ -325,7 +343,7 @@ impl Keeper {
     async fn round(&self, state: &mut KeeperState) -> Result<Duration, UpkeepError> {
         let started_at = clock::now();
         let (bundle, material) = match &self.source {
-            Source::Secret(store) => match self.advance(store, state).await? {
+            Source::Secret(store) => match self.rotate_if_due(store, state).await? {
                 Some(material) => (material.bundle(), Some(material)),
                 // Another replica wrote first, so read the Secret again without waiting for a change.
                 None => return Ok(Duration::ZERO),
@@ -342,17 +360,22 @@ impl Keeper {
         state.remember(self.configurations.name(), bundle, &found_before_write);
 
         // A bundle that has just been written must be read back in the next round.
-        let Some((_, since)) = &state.trusted else {
+        let Some(trusted) = &state.trusted else {
             return Ok(Duration::ZERO);
         };
         match material {
-            Some(material) => Ok(until_due(&material, &self.policy, Some(*since), started_at)),
+            Some(material) => Ok(until_due(
+                &material,
+                &self.policy,
+                Some(trusted.first_seen_at),
+                started_at,
+            )),
             None => Ok(LONGEST_REST),
         }
     }
 
     /// Performs the next rotation step, if any. Returns the Secret's content, or `None` if another replica wrote first.
-    async fn advance(&self, store: &Store, state: &KeeperState) -> Result<Option<Material>, UpkeepError> {
+    async fn rotate_if_due(&self, store: &Store, state: &KeeperState) -> Result<Option<Material>, UpkeepError> {
         let stored = store.read().await?;
         let material = stored.material.as_ref().unwrap_or_else(|error| {
             warn!(%error, "the certificate Secret cannot be used; issuing a new certificate");
@@ -388,7 +411,7 @@ impl KeeperState {
     /// Returns when `bundle` was first seen in the webhook configurations, if it is the bundle that they contain.
     fn trusted_since(&self, bundle: Option<&str>) -> Option<Timestamp> {
         match &self.trusted {
-            Some((trusted, since)) if Some(trusted.as_str()) == bundle => Some(*since),
+            Some(trusted) if Some(trusted.pem.as_str()) == bundle => Some(trusted.first_seen_at),
             _ => None,
         }
     }
@@ -408,8 +431,11 @@ impl KeeperState {
         // A bundle written in this round counts only once it has been read back, as the write may have lost a race.
         if !found.is_in_force() {
             self.trusted = None;
-        } else if self.trusted.as_ref().is_none_or(|(trusted, _)| *trusted != bundle) {
-            self.trusted = Some((bundle, clock::now()));
+        } else if self.trusted_since(Some(bundle.as_str())).is_none() {
+            self.trusted = Some(TrustedBundle {
+                pem: bundle,
+                first_seen_at: clock::now(),
+            });
         }
     }
 }
