@@ -76,24 +76,28 @@ impl Trust {
             }
         }
 
-        let validators = entries(&trust.config, "VALIDATORS");
-        for domain in entries(&trust.config, "HOME_DOMAINS").iter().filter_map(domain_of) {
+        trust.note_missing_entries(home_domain);
+        Ok(trust)
+    }
+
+    /// Adds a note for each other domain without validators, and a note if there is no address to connect to.
+    fn note_missing_entries(&mut self, home_domain: &str) {
+        let validators = entries(&self.config, "VALIDATORS");
+        for domain in entries(&self.config, "HOME_DOMAINS").iter().filter_map(domain_of) {
             if domain != home_domain && !validators.iter().any(|entry| domain_of(entry) == Some(domain)) {
-                trust.notes.push(format!(
+                self.notes.push(format!(
                     "{domain} has a quality but no validator, so the domain is not in the quorum set: to trust the \
                      domain, add its [[VALIDATORS]] entries"
                 ));
             }
         }
-        if trust.peers.is_empty() && validators.iter().all(|entry| string_field(entry, "ADDRESS").is_none()) {
-            trust.notes.push(
+        if self.peers.is_empty() && validators.iter().all(|entry| string_field(entry, "ADDRESS").is_none()) {
+            self.notes.push(
                 "no other organisation has an ADDRESS, so the validators have no peer to connect to: add an ADDRESS \
                  to some [[VALIDATORS]] entries"
                     .to_owned(),
             );
         }
-
-        Ok(trust)
     }
 
     /// Copies only the [`TRUST_KEYS`], because the file may be a complete config with a seed and a database password.
@@ -137,9 +141,9 @@ impl Trust {
         Ok(())
     }
 
-    /// Adds the `HOME_DOMAINS` entry that was generated for a stellar.toml, which has no qualities of its own.
+    /// Adds a domain's default quality and returns a note about it, unless an earlier file has assigned a quality.
     ///
-    /// Returns a note for the user. Does nothing if an earlier file has already assigned a quality to the domain.
+    /// A stellar.toml has no qualities, so `entry` is a `HOME_DOMAINS` entry that was generated when the file was read.
     fn add_default_quality(&mut self, entry: &Value) -> Option<String> {
         let domain = domain_of(entry).filter(|domain| !self.has_quality_for(domain))?;
         add_entry(&mut self.config, "HOME_DOMAINS", entry.clone());
@@ -227,8 +231,8 @@ fn entry_problem(entry: &Value, network: &Network, home_domain: &str) -> Option<
         return Some(format!("HISTORY: {problem}"));
     }
 
-    // Look for SDF's entries for another network. That check skips TOML comments, and the entry is formatted on one
-    // line, so a `#` in a name would hide the rest of the entry.
+    // Reject SDF's nodes of another network, such as a testnet validator on mainnet. The check ignores the rest of a
+    // line after `#`, and the whole entry is one line, so a name such as "SDF #1" could hide the other fields.
     sdf::wrong_network_problem(&entry.to_string().replace('#', ""), network)
 }
 

@@ -152,16 +152,7 @@ impl RecoverArgs {
         // Leave a working network alone: some validator is voting, and none reports a halt or a fork.
         let may_close_ledgers = rows.iter().any(Row::may_close_ledgers);
         if may_close_ledgers && !progress::needs_comparison(&rows) {
-            progress::show(&rows, out)?;
-            group.remove_requests(&rows).await?;
-            writeln!(
-                out,
-                "Validators are Ready, so nothing was changed. If the network has only just halted, run this command \
-                 again in 45 s, which is how long detecting a halt can take."
-            )?;
-
-            let is_done = Progress::from_rows(&rows) == Progress::Done;
-            return Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+            return leave_network_running(group, &rows, out).await;
         }
 
         // Even after a halt or a fork, some validators may be closing ledgers. Stopping those needs the user's consent.
@@ -235,7 +226,7 @@ impl RecoverArgs {
         let mut timer = RecoveryTimer::new(self.timeout, Instant::now());
         let mut confirmed_hash = None;
         let mut printer = ChangePrinter::default();
-        let mut last_not_halted = Instant::now();
+        let mut halt_grace_start = Instant::now();
 
         while !timer.has_expired(Instant::now()) {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -245,18 +236,15 @@ impl RecoverArgs {
                 result => result?,
             };
 
-            // An old operator may have written no status before the request, so check again. A recovery is now under
-            // way, so give up only if every validator that is not suspended has a status in the old format.
-            let is_old_operator = rows.iter().all(|row| row.is_from_old_operator() || row.is_suspended)
-                && rows.iter().any(Row::is_from_old_operator);
-            if is_old_operator {
+            // An old operator may write its first status only after the request, so the check is repeated.
+            if has_only_old_statuses(&rows) {
                 return Err(RecoverError::OldOperator);
             }
 
             timer.record_progress(&rows, Instant::now());
             let progress = Progress::from_rows(&rows);
             if progress != Progress::Halted {
-                last_not_halted = Instant::now();
+                halt_grace_start = Instant::now();
             }
 
             // An arm either continues polling, or yields the exit code that ends the command.
@@ -278,8 +266,8 @@ impl RecoverArgs {
                     )?;
                     ExitCode::FAILURE
                 }
-                // Until a plan is confirmed, the status may still show the original halt.
-                Progress::Halted if confirmed_hash.is_some() && last_not_halted.elapsed() >= HALT_GRACE_PERIOD => {
+                // The confirmed plan has failed to end the halt. Before a confirmation, a halt is expected.
+                Progress::Halted if confirmed_hash.is_some() && halt_grace_start.elapsed() >= HALT_GRACE_PERIOD => {
                     progress::show(&rows, out)?;
                     ExitCode::FAILURE
                 }
@@ -290,7 +278,7 @@ impl RecoverArgs {
 
                         // Time spent at the prompt does not count.
                         timer = RecoveryTimer::new(self.timeout, Instant::now());
-                        last_not_halted = Instant::now();
+                        halt_grace_start = Instant::now();
                         continue;
                     }
                     ExitCode::FAILURE
@@ -307,6 +295,28 @@ impl RecoverArgs {
 
         Err(RecoverError::Timeout)
     }
+}
+
+/// Ends the command without a comparison. The exit code shows whether all active validators are voting normally.
+async fn leave_network_running(group: &Group<'_>, rows: &[Row], out: &mut dyn Write) -> Result<ExitCode, RecoverError> {
+    progress::show(rows, out)?;
+    group.remove_requests(rows).await?;
+    writeln!(
+        out,
+        "Validators are Ready, so nothing was changed. If the network has only just halted, run this command \
+         again in 45 s, which is how long detecting a halt can take."
+    )?;
+
+    let is_done = Progress::from_rows(rows) == Progress::Done;
+    Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Returns `true` if at least one status is from an old operator, and only suspended validators have any other status.
+///
+/// A mix of old and new statuses is no reason to abandon a recovery that is under way.
+fn has_only_old_statuses(rows: &[Row]) -> bool {
+    let mut active = rows.iter().filter(|row| !row.is_suspended);
+    active.all(Row::is_from_old_operator) && rows.iter().any(Row::is_from_old_operator)
 }
 
 /// API access to the validators that are being recovered.

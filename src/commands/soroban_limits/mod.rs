@@ -171,12 +171,7 @@ impl SorobanLimitsArgs {
             return group.remove_leftover_keys(&settings, out).await;
         };
 
-        // Do not replace a vote that the user has configured.
-        for validator in &group.validators {
-            if settings_key(validator).is_some_and(|key| !settings.is_key_from_this_command(&key)) {
-                return Err(LimitsError::OtherKey(validator.name_any()));
-            }
-        }
+        group.check_no_other_vote(&settings)?;
 
         let seed = match &self.seed_file {
             Some(file) => Seed::parse(&std::fs::read_to_string(file).map_err(LimitsError::SeedFile)?)?,
@@ -193,14 +188,7 @@ impl SorobanLimitsArgs {
             out,
             "Asking the validators to vote for the uploaded settings (key {key})."
         )?;
-        for validator in &group.validators {
-            group
-                .patch_upgrades(validator, json!({ "sorobanSettingsKey": key }))
-                .await?;
-        }
-        group
-            .poll_until("sorobaninfo", |response| meets_target(response, &target))
-            .await?;
+        group.vote_until_raised(&key, &target).await?;
 
         writeln!(out, "The Soroban limits are raised to {origin}:")?;
         for limit in settings.low_limits() {
@@ -232,8 +220,8 @@ fn settings_key(validator: &CompleteNode) -> Option<String> {
 
 /// Returns the merge patch that removes the key from `upgrades`, given that field's value when the command started.
 ///
-/// If `upgrades` was absent or contained only the key, the patch is `null`, which removes the whole field. An empty
-/// `upgrades` would leave the operator, rather than the user, in control of the validator's upgrade votes.
+/// If `upgrades` was absent or contained only the key, the patch is `null`, which removes the whole field. The operator
+/// controls a validator's upgrade votes for as long as the field exists, even as `upgrades: {}`.
 fn key_removal_patch(original: Option<Upgrades>) -> Value {
     let Some(mut upgrades) = original else {
         return Value::Null;
@@ -326,7 +314,17 @@ impl Group {
         }
     }
 
-    /// Writes an upgrade to the ledger, and returns its key.
+    /// Fails if a validator has a settings key that the user configured, which this command must not replace.
+    fn check_no_other_vote(&self, settings: &Settings) -> Result<(), LimitsError> {
+        for validator in &self.validators {
+            if settings_key(validator).is_some_and(|key| !settings.is_key_from_this_command(&key)) {
+                return Err(LimitsError::OtherKey(validator.name_any()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the proposed settings (`upgrade`, as XDR) on the ledger, and returns their settings key.
     async fn propose(&self, seed: &Seed, upgrade: &str) -> Result<String, LimitsError> {
         let Proposal { rest, key, .. } = self.start_proposal(seed, upgrade).await?;
         for transaction in &rest {
@@ -405,6 +403,16 @@ impl Group {
         }
 
         self.container.curl(&[&format!("{url}/accounts/{account}")]).await
+    }
+
+    /// Sets the settings key on every validator, and waits until the limits meet `target`.
+    async fn vote_until_raised(&self, key: &str, target: &Target) -> Result<(), LimitsError> {
+        for validator in &self.validators {
+            self.patch_upgrades(validator, json!({ "sorobanSettingsKey": key }))
+                .await?;
+        }
+        self.poll_until("sorobaninfo", |response| meets_target(response, target))
+            .await
     }
 
     /// Removes the keys that an interrupted run of this command left behind.

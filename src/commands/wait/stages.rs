@@ -240,15 +240,29 @@ fn check_any_node(nodes: &[&CompleteNode], pods: &[Pod], is_done: impl Fn(&Compl
     best_explanation(nodes, pods)
 }
 
-/// Returns the blocker of one node, preferring a node that is not suspended, and then a cause to its consequences.
+/// How well a node's blocker explains a stage. The lowest value is the best: the fields are compared in order, and
+/// `false` precedes `true`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ExplanationOrder {
+    is_suspended: bool,
+    is_normal_wait: bool,
+    lacks_condition: bool,
+    /// Puts a severe condition first, and then a cause before its consequences.
+    condition_rank: Option<diagnosis::Rank>,
+}
+
 fn best_explanation(nodes: &[&CompleteNode], pods: &[Pod]) -> Option<Blocker> {
     nodes
         .iter()
         .map(|node| (node, diagnose_node(node, pods)))
         .min_by_key(|(node, blocker)| {
-            let rank = most_relevant_condition(node).as_ref().map(diagnosis::rank);
-            // `false` sorts first: faults precede normal waits, and a node with a relevant condition precedes the rest.
-            (node.base.spec.suspended, !blocker.is_fault, rank.is_none(), rank)
+            let condition_rank = most_relevant_condition(node).as_ref().map(diagnosis::rank);
+            ExplanationOrder {
+                is_suspended: node.base.spec.suspended,
+                is_normal_wait: !blocker.is_fault,
+                lacks_condition: condition_rank.is_none(),
+                condition_rank,
+            }
         })
         .map(|(_, blocker)| blocker)
 }
@@ -298,7 +312,8 @@ fn diagnose_node(node: &CompleteNode, pods: &[Pod]) -> Blocker {
 fn most_relevant_condition(node: &CompleteNode) -> Option<Condition<'_>> {
     let conditions = Condition::stored(&node.base).map(|(condition, _)| condition);
 
-    // Other waits, such as a pending restart, do not keep a node from voting or serving.
+    // Skip waits that leave a node working, such as a pending restart. Also skip `Voting` if there is no pod: the
+    // caller then falls back to `Ready`, which says why there is none, for example because the seed is in use.
     diagnosis::diagnose(conditions.filter(|condition| {
         condition.severity == Severity::NeedsUser
             || condition.has_type(ConditionType::PodBlocked)
@@ -307,7 +322,6 @@ fn most_relevant_condition(node: &CompleteNode) -> Option<Condition<'_>> {
     }))
 }
 
-/// Without a pod, `Ready` says more than `Voting`, for example that the seed is in use.
 fn has_pod(node: &CompleteNode) -> bool {
     node.base.status.as_ref().and_then(|status| status.replicas) != Some(0)
 }
