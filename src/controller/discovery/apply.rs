@@ -93,7 +93,8 @@ pub async fn list(
         return Ok(());
     };
 
-    // The cache drops data that is too large to be a peer list. A merge patch cannot remove keys that it does not name.
+    // A merge patch removes only the keys that it names. If the data was too large for a peer list, the cache has
+    // dropped the data, and the old keys are unknown.
     let may_have_unknown_keys = seen.list.is_none() && seen.data.is_empty();
     if may_have_unknown_keys {
         return replace_list_data(&api, write, seen, &labels).await;
@@ -346,20 +347,32 @@ pub(super) async fn patch_user_managed(client: &Client, write: &UserManagedWrite
             deadline(pods.patch_metadata(object, &params, &Patch::Merge(patch))).await?;
         }
         Change::Watch(stateful_set_uid) => {
-            // The pod is not cached until it has the label that this patch adds, so it has to be read first.
-            let Some(pod) = deadline(pods.get_metadata_opt(object)).await? else {
-                return Ok(());
-            };
-            let belongs_to_set = pod
-                .owner_references()
-                .iter()
-                .any(|owner| owner.controller == Some(true) && owner.uid == *stateful_set_uid);
-            if belongs_to_set && !pod.labels().contains_key(labels::JOINED) {
-                let mut patch = patch.clone();
-                patch["metadata"]["resourceVersion"] = json!(pod.resource_version());
-                deadline(pods.patch_metadata(object, &params, &Patch::Merge(patch))).await?;
-            }
+            label_uncached_pod(&pods, object, stateful_set_uid, patch).await?;
         }
+    }
+    Ok(())
+}
+
+/// Applies `patch`, which adds the label by which the operator watches a user-managed pod.
+///
+/// Without that label the pod is not in the snapshot, so its owner and version are read from the API server.
+async fn label_uncached_pod(
+    pods: &Api<Pod>,
+    name: &str,
+    stateful_set_uid: &str,
+    patch: &Value,
+) -> Result<(), ApplyError> {
+    let Some(pod) = deadline(pods.get_metadata_opt(name)).await? else {
+        return Ok(());
+    };
+    let belongs_to_set = pod
+        .owner_references()
+        .iter()
+        .any(|owner| owner.controller == Some(true) && owner.uid == stateful_set_uid);
+    if belongs_to_set && !pod.labels().contains_key(labels::JOINED) {
+        let mut patch = patch.clone();
+        patch["metadata"]["resourceVersion"] = json!(pod.resource_version());
+        deadline(pods.patch_metadata(name, &patch_params(labels::MANAGER_ROLLOUT), &Patch::Merge(patch))).await?;
     }
     Ok(())
 }
@@ -450,8 +463,8 @@ async fn apply_template(
         ..params.clone()
     };
 
-    // The config must be in place before the new pod starts, but a pod of the old template would load it too. The dry
-    // run keeps the old config if the API server is going to reject the template.
+    // The config is written before the template, so that the new pod finds it. If the template were then rejected, the
+    // next pod would combine the old template with the new config. The dry run detects that rejection in advance.
     apply_object_with(&api, &objects.stateful_set, &dry_run, Some(&seen)).await?;
     let config_maps = Api::namespaced(client.clone(), namespace);
     ensure_config_map(&config_maps, &objects.config_map).await?;
@@ -480,8 +493,13 @@ pub(super) async fn stop_for_inspection(
         .is_some_and(|current| current.metadata.resource_version.as_ref() == Some(&pod.resource_version));
     let stateful_sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     let stored = deadline(stateful_sets.get(&workload.name)).await?;
-    // Despite its name, `spec_hash` identifies a whole template: the spec, plus any restart request.
-    if !is_pod_unchanged || validator.spec_hash != Some(template::wanted(node.base, &node.spec_hash(), Some(&stored))) {
+    if !is_pod_unchanged {
+        return Err(ApplyError::Outdated);
+    }
+
+    // Despite its name, `validator.spec_hash` identifies a whole template: the spec, plus any restart request.
+    let desired_template = template::wanted(node.base, &node.spec_hash(), Some(&stored));
+    if validator.spec_hash != Some(desired_template) {
         return Err(ApplyError::Outdated);
     }
 

@@ -1,7 +1,10 @@
-//! Names the root cause in the two conditions that would otherwise only describe a symptom: `Voting` and a halt.
+//! Adds the root cause to two conditions that would otherwise only describe a symptom:
 //!
-//! Both are first derived from the pods' readiness. This module runs once all other conditions are known, and adds the
-//! result of [`diagnosis`] and what the sidecars have reported.
+//! - `Voting=False` says why the validator is not voting, for example because its volume is full.
+//! - `Ledger` with the reason `Halted` names a broken validator that may have caused the halt.
+//!
+//! This module runs once all other conditions are known, so that [`diagnosis`] can pick the cause from them. It also
+//! uses a pod's *startup step*, which is what the sidecar says that a starting pod is doing, such as catching up.
 
 use std::collections::BTreeMap;
 
@@ -49,16 +52,23 @@ pub(super) fn report(
             explain_voting(voting, cause.as_ref(), response, startup_step);
         }
 
-        // Keep the failure of each group's active validator with the lowest ID, whatever the cache's order (rule R6).
         if let Some(Cause::Failure(message)) = cause
             && validator.is_wanted()
-            && failures.get(&group_key(validator)).is_none_or(|(first, _)| id < *first)
         {
-            failures.insert(group_key(validator), (id, message));
+            record_failure(&mut failures, validator, message);
         }
     }
 
     explain_halts(observed, &failures, plan);
+}
+
+/// Keeps the failure with the lowest validator ID in each group, so that the cache's order has no effect (rule R6).
+fn record_failure<'a>(failures: &mut Failures<'a>, validator: &'a Validator, message: String) {
+    let group = group_key(validator);
+    let id = &validator.id;
+    if failures.get(&group).is_none_or(|(first, _)| id < *first) {
+        failures.insert(group, (id, message));
+    }
 }
 
 fn group_key(validator: &Validator) -> (&ListId, &str) {
@@ -107,7 +117,8 @@ fn core_response(observed: &Observed, validator: &Validator, reports_startup_ste
     let Some(pod) = validator.pod.as_ref().filter(|_| details.has_sidecar) else {
         return CoreResponse::NoSidecar;
     };
-    // Once the peer port is open, the only startup step is a catch-up, which stellar-core itself reports.
+    // A startup step counts as a response. The result matters only once the peer port is open, and the only step
+    // after that is a catch-up, which the sidecar learns about from stellar-core.
     if details.polled.ledger_report.is_some() || reports_startup_step {
         return CoreResponse::Received;
     }

@@ -4,8 +4,8 @@
 //! themselves live in `peering`, `recovery`, `rollout`, `organisation`, `upgrades` and `status::peers`. This module
 //! calls them in the right order and combines their results.
 //!
-//! Here, a *report* is discovery's part of a node's status, a *finding* is one condition in a report, and a *need* is a
-//! reason to restart a validator. A validator's `workload` is its StatefulSet.
+//! Here, a *report* is discovery's part of a node's status, and a *finding* is one condition in a report. A *departing*
+//! validator is suspended, but must keep running while a generated quorum set needs its vote.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -134,12 +134,12 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         quorum_reports: _,
         holder_ledgers: _,
         node_versions,
-        probes,
-        shared_keys,
-        lost_machines,
+        probes: _,
+        shared_keys: _,
+        lost_machines: _,
         consumer_pods: _,
         consumers_to_diagnose: _,
-        diagnostics,
+        diagnostics: _,
         unsynced_namespaces,
         spacing: _,
     } = observed;
@@ -151,19 +151,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     } = plan_groups(observed, options);
     plan.upgrades = upgrades::plan(snapshot, roster, node_versions);
 
-    // Add the diagnoses to each node's status. `causes` goes last, because it picks the root cause from the others.
-    shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
-    let startup_messages = starting::find(observed.nodes_to_diagnose(), diagnostics);
-    starting::report(&startup_messages, &mut plan.reports);
-    if let Some(probes) = probes {
-        probing::report(probes, snapshot, &mut plan);
-    }
-    horizon_rpc::report(observed, &mut plan);
-    plan.problems = problems::find(observed.nodes_to_diagnose(), diagnostics);
-    super::hangs::report(&mut plan);
-    machines::report(lost_machines, &mut plan);
-    wipes::advise(observed, &mut plan);
-    causes::report(observed, &quorum_blockers, &startup_messages, &mut plan);
+    add_diagnoses(observed, &quorum_blockers, &mut plan);
 
     plan.user_managed = user_managed::plan(observed, options, group_decisions, &mut plan.reports);
     if let Some(time) = plan.user_managed.wake {
@@ -178,6 +166,31 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     }
 
     plan
+}
+
+/// Adds each node's problems to its status. `causes` goes last, because it picks the root cause from the others.
+fn add_diagnoses(observed: &Observed, quorum_blockers: &QuorumBlockers, plan: &mut Plan) {
+    let Observed {
+        snapshot,
+        probes,
+        shared_keys,
+        lost_machines,
+        diagnostics,
+        ..
+    } = observed;
+
+    shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
+    let startup_messages = starting::find(observed.nodes_to_diagnose(), diagnostics);
+    starting::report(&startup_messages, &mut plan.reports);
+    if let Some(probes) = probes {
+        probing::report(probes, snapshot, plan);
+    }
+    horizon_rpc::report(observed, plan);
+    plan.problems = problems::find(observed.nodes_to_diagnose(), diagnostics);
+    super::hangs::report(plan);
+    machines::report(lost_machines, plan);
+    wipes::advise(observed, plan);
+    causes::report(observed, quorum_blockers, &startup_messages, plan);
 }
 
 /// Returns the namespaces whose PVCs [`make_plan`] needs.
@@ -209,8 +222,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
         ..
     } = observed;
 
-    // A *departing* validator is suspended, but must keep running while a generated quorum set needs its vote. The
-    // planners below therefore use `snapshot`: a copy of `observed.snapshot` in which that validator is not suspended.
+    // The planners below use a copy of the snapshot in which departing validators are not suspended.
     let departing = DepartingValidators::new(&observed.snapshot, roster);
     let snapshot = &*departing.still_running_in(&observed.snapshot);
     let groups = groups::form_with(snapshot, roster, options);
@@ -516,37 +528,47 @@ fn report_quorum(
 
         match outcome {
             Some(Ok(generated)) => {
-                // A departing validator does not get a set from which it has been removed. The new set would restart
-                // the validator while the others still need its vote.
-                let is_departing = departing.contains(&validator.id);
-                if !is_departing || is_in_set(validator, &generated.set) {
-                    report.peers.quorum = Some(generated.set.clone());
-                }
-
-                // `quorum_held` tells the user what a change of the set is waiting for.
-                report.peers.quorum_held = if is_departing {
-                    Some(departing::status_message(validator))
-                } else {
-                    generated.blocker.as_ref().map(|blocker| blocker.message().to_owned())
-                };
+                assign_generated_set(validator, generated, departing, report);
                 if let Some(Blocker::NeedsUser(message)) = &generated.blocker {
                     blockers.insert(validator.id.clone(), message.clone());
                 }
             }
-            Some(Err(message)) => {
-                report.peers.quorum_held = Some(message.clone());
-                for finding in &mut report.conditions {
-                    if finding.reason == PodBlocked::AwaitsQuorumSet.into() {
-                        finding.message =
-                            format!("the group's quorum set has not been generated yet: {message}").into();
-                    }
-                }
-            }
+            Some(Err(message)) => explain_missing_set(message, report),
             None => {}
         }
     }
 
     blockers
+}
+
+/// Puts the set in the validator's status, along with what the next change of the set is waiting for (`quorum_held`).
+fn assign_generated_set(
+    validator: &Validator,
+    generated: &GeneratedSet,
+    departing: &DepartingValidators,
+    report: &mut PeersReport,
+) {
+    let status = &mut report.peers;
+    if departing.contains(&validator.id) {
+        // Once removed from the set, a departing validator keeps its old set. The new set would restart the validator
+        // while the others still need its vote.
+        if is_in_set(validator, &generated.set) {
+            status.quorum = Some(generated.set.clone());
+        }
+        status.quorum_held = Some(departing::status_message(validator));
+    } else {
+        status.quorum = Some(generated.set.clone());
+        status.quorum_held = generated.blocker.as_ref().map(|blocker| blocker.message().to_owned());
+    }
+}
+
+fn explain_missing_set(message: &str, report: &mut PeersReport) {
+    report.peers.quorum_held = Some(message.to_owned());
+    for finding in &mut report.conditions {
+        if finding.reason == PodBlocked::AwaitsQuorumSet.into() {
+            finding.message = format!("the group's quorum set has not been generated yet: {message}").into();
+        }
+    }
 }
 
 /// Explains the pending restart of each follower with the message of its `Ledger` condition.

@@ -316,12 +316,7 @@ impl Execution<'_> {
             let metrics = &self.executor.config.metrics;
             metrics.restarted(namespace, name, slot.cause.as_str());
 
-            if let Some(warning) = self.plan.slots.values().find_map(|slots| slots.halting.get(node)) {
-                let reason = EventReason::NetworkHalts.as_str();
-                tracing::warn!(validator = %node, reason, "rolling update: {warning}");
-                self.events
-                    .report(node, EventType::Warning, reason, "Halt", warning.clone());
-            }
+            self.warn_if_restart_halts_network(node);
         }
 
         let Some(StepEvent {
@@ -351,10 +346,50 @@ impl Execution<'_> {
         self.events.report(node, EventType::Normal, reason, action, message);
     }
 
+    fn warn_if_restart_halts_network(&self, node: &NodeId) {
+        if let Some(warning) = self.plan.slots.values().find_map(|slots| slots.halting.get(node)) {
+            let reason = EventReason::NetworkHalts.as_str();
+            tracing::warn!(validator = %node, reason, "rolling update: {warning}");
+            self.events
+                .report(node, EventType::Warning, reason, "Halt", warning.clone());
+        }
+    }
+
     /// Restarts the holder of `slot`, provided that a plan based on fresh pods and reports still contains `step`.
     ///
     /// The caches alone are not enough: while a watch is broken, a validator that went down still appears to vote.
     async fn take_down(&self, step: &Step, slot: &Slot) -> Result<(), ApplyError> {
+        let mut fresh = self.observe_group_again(slot).await?;
+
+        // The holder's maintenance report shows whether its organisation's validators in other clusters are voting.
+        let requested_at = Instant::now();
+        let has_maintenance_report = maintenance::refresh_report(&mut fresh, &slot.uid).await;
+        let fresh_plan = make_plan(&fresh, &self.executor.config.options);
+        if !fresh_plan.slots.values().any(|slots| slots.steps.contains(step)) {
+            return Err(ApplyError::Outdated);
+        }
+
+        if slot.deletes_pod() {
+            return self.delete_user_managed_pod(&fresh, slot).await;
+        }
+
+        // If the plan relies on the maintenance report, abandon the restart once the report is too old. A late restart
+        // could overlap with that of a validator in another cluster.
+        let write = Box::pin(self.restart(slot));
+        let has_remote_org_members = fresh_plan.organisations.reporters.contains(&slot.node);
+        let depends_on_report = has_maintenance_report && has_remote_org_members;
+        if !depends_on_report {
+            return write.await;
+        }
+        maintenance::while_report_is_fresh(requested_at, write)
+            .await
+            .unwrap_or(Err(ApplyError::Outdated))
+    }
+
+    /// Returns this cycle's state with fresh pods and quorum reports for the group of `slot`.
+    ///
+    /// Fails if a user-managed node no longer matches the status recorded on its StatefulSet, which planning relies on.
+    async fn observe_group_again(&self, slot: &Slot) -> Result<Observed, ApplyError> {
         let Executor {
             client, caches, config, ..
         } = self.executor;
@@ -379,34 +414,11 @@ impl Execution<'_> {
         // A stellar-core that was hanging may have recovered, and then needs no restart.
         diagnostics::refresh_hang(&mut fresh, &slot.node).await;
 
-        // User-managed nodes must still be in the state that was recorded for them.
         if !identity_reports::confirm_recorded_statuses(&fresh, slot, &namespaces).await {
             return Err(ApplyError::Outdated);
         }
 
-        // The holder's maintenance report shows whether its organisation's validators in other clusters are voting.
-        let requested_at = Instant::now();
-        let has_maintenance_report = maintenance::refresh_report(&mut fresh, &slot.uid).await;
-        let fresh_plan = make_plan(&fresh, &config.options);
-        if !fresh_plan.slots.values().any(|slots| slots.steps.contains(step)) {
-            return Err(ApplyError::Outdated);
-        }
-
-        if slot.deletes_pod() {
-            return self.delete_user_managed_pod(&fresh, slot).await;
-        }
-
-        // If the plan relies on the maintenance report, abandon the restart once the report is too old. A late restart
-        // could overlap with that of a validator in another cluster.
-        let write = Box::pin(self.restart(slot));
-        let has_remote_org_members = fresh_plan.organisations.reporters.contains(&slot.node);
-        let depends_on_report = has_maintenance_report && has_remote_org_members;
-        if !depends_on_report {
-            return write.await;
-        }
-        maintenance::while_report_is_fresh(requested_at, write)
-            .await
-            .unwrap_or(Err(ApplyError::Outdated))
+        Ok(fresh)
     }
 
     /// Restarts the holder of `slot` by updating its StatefulSet.
@@ -505,7 +517,7 @@ impl Execution<'_> {
 
 struct StepEvent {
     reason: EventReason,
-    /// Differs for each cause, because Events with the same action within minutes are merged under the first message.
+    /// Names the cause, because Events with the same action within minutes are merged under the first message.
     action: &'static str,
     message: String,
 }

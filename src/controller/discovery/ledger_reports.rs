@@ -6,8 +6,8 @@
 //! A fork shows up as two different hashes for the same ledger number. Pods are rarely at the same ledger, so each
 //! request also asks for the hashes at the lowest ledger numbers that the pod's group reported in the previous round.
 //!
-//! A *full poll* of all pods runs every [`POLL_INTERVAL`]. While a recovery or an upgrade is waiting for some pod's
-//! report, faster rounds run in between. They skip the other validators, whose last reports are reused.
+//! A *full poll* of all pods runs every [`POLL_INTERVAL`]. A pod is *awaited* while a recovery or an upgrade depends on
+//! its next report. Faster rounds then run in between, which reuse the last reports of the other validators.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -69,8 +69,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Returns `true` if a recovery decision depends on the pod's next report.
-    fn is_urgent(&self) -> bool {
+    fn is_awaited_by_recovery(&self) -> bool {
         self.is_stopping || !self.waiting_pods.is_empty()
     }
 
@@ -129,11 +128,7 @@ fn validator_target(
 ) -> Option<Target> {
     // `details.has_sidecar` covers only StellarNodes.
     let has_sidecar = details.has_sidecar || details.user_managed.as_ref().is_some_and(|node| !node.lacks_sidecar);
-    let uses_start_permits = details.volume.start.is_some();
-    let is_user_managed_on_private_network = details.user_managed.is_some() && validator.network.is_private();
-    let affects_recovery = is_user_managed_on_private_network || uses_start_permits;
-    let needs_report = affects_recovery || details.upgrades.desired.is_some();
-    if !has_sidecar || !needs_report {
+    if !has_sidecar || !needs_report(validator, details) {
         return None;
     }
 
@@ -158,6 +153,13 @@ fn validator_target(
         is_stopping,
         awaits_upgrade: details.upgrades.is_pending(),
     })
+}
+
+/// Returns `true` if the validator's ledger can affect a recovery or a network upgrade.
+fn needs_report(validator: &Validator, details: &Details) -> bool {
+    let uses_start_permits = details.volume.start.is_some();
+    let is_user_managed_on_private_network = details.user_managed.is_some() && validator.network.is_private();
+    is_user_managed_on_private_network || uses_start_permits || details.upgrades.desired.is_some()
 }
 
 fn add_consumer_targets(consumer: &Consumer, groups: &BTreeMap<GroupKey, WaitingPods>, targets: &mut Vec<Target>) {
@@ -208,7 +210,7 @@ impl Poller for LedgerPoller {
     }
 
     fn is_awaited(target: &Target) -> bool {
-        target.awaits_upgrade || target.is_urgent()
+        target.awaits_upgrade || target.is_awaited_by_recovery()
     }
 
     fn next_due(&self) -> Option<Instant> {
@@ -217,6 +219,7 @@ impl Poller for LedgerPoller {
 
     async fn round(&mut self, targets: &[Target], previous: &LiveLedgers) -> (LiveLedgers, bool) {
         if self.next_full_poll.is_some_and(|due| due <= Instant::now()) {
+            // Make this round a full poll.
             self.next_full_poll = None;
             self.skippable_pods.clear();
         }
@@ -224,23 +227,8 @@ impl Poller for LedgerPoller {
         self.next_full_poll.get_or_insert(Instant::now() + POLL_INTERVAL);
 
         let mut current = self.tracker.record_round(targets, reports, Instant::now().into_std());
-        for target in targets {
-            // A reused report is no evidence that the pod has stalled.
-            if self.skips(target)
-                && let Some(progress) = current.progress.get_mut(&target.pod_uid)
-                && let Some(previous_progress) = previous.progress.get(&target.pod_uid)
-            {
-                *progress = *previous_progress;
-            }
-        }
-
-        // Horizon and RPC pods are never skipped. They may stop along with their validators, but are never marked as
-        // `is_stopping`, so any report could be their last.
-        self.skippable_pods = targets
-            .iter()
-            .filter(|target| !target.is_consumer() && !Self::is_awaited(target))
-            .map(|target| target.pod_uid.clone())
-            .collect();
+        self.keep_progress_of_skipped_pods(targets, previous, &mut current);
+        self.skippable_pods = find_skippable_pods(targets);
 
         let forked_pods = count_forked_pods(targets, &current.reports);
         let should_replan = forked_pods != self.forked_pods || has_relevant_change(targets, previous, &current);
@@ -254,9 +242,33 @@ impl LedgerPoller {
     fn skips(&self, target: &Target) -> bool {
         !Self::is_awaited(target) && self.skippable_pods.contains(&target.pod_uid)
     }
+
+    /// Overrides the tracker, which would mistake the unchanged ledger in a reused report for a stall.
+    fn keep_progress_of_skipped_pods(&self, targets: &[Target], previous: &LiveLedgers, current: &mut LiveLedgers) {
+        for target in targets {
+            if self.skips(target)
+                && let Some(progress) = current.progress.get_mut(&target.pod_uid)
+                && let Some(previous_progress) = previous.progress.get(&target.pod_uid)
+            {
+                *progress = *previous_progress;
+            }
+        }
+    }
 }
 
-/// Returns `true` if the new results could affect the plan. A new ledger alone matters only for an urgent target.
+/// Returns the UIDs of the validator pods that are not awaited.
+///
+/// Horizon and RPC pods are polled in every round. A recovery needs their last ledger too, but they can stop without
+/// first being marked as `is_stopping`.
+fn find_skippable_pods(targets: &[Target]) -> BTreeSet<String> {
+    targets
+        .iter()
+        .filter(|target| !target.is_consumer() && !LedgerPoller::is_awaited(target))
+        .map(|target| target.pod_uid.clone())
+        .collect()
+}
+
+/// Returns `true` if the new results could affect the plan. A new ledger alone matters only to a recovery.
 fn has_relevant_change(targets: &[Target], previous: &LiveLedgers, current: &LiveLedgers) -> bool {
     let has_relevant_report = current.reports.iter().any(|(pod_uid, new)| {
         // `heard` is the network's newest ledger, which a pod reports only while it is missing earlier ledgers.
@@ -264,12 +276,12 @@ fn has_relevant_change(targets: &[Target], previous: &LiveLedgers, current: &Liv
         let old = previous.reports.get(pod_uid);
         is_behind_network || old.is_none_or(|old| old.protocol != new.protocol || old.upgrades != new.upgrades)
     });
-    let has_urgent_ledger = targets
+    let has_awaited_ledger = targets
         .iter()
-        .filter(|target| target.is_urgent())
+        .filter(|target| target.is_awaited_by_recovery())
         .any(|target| previous.last_ledgers.get(&target.node_uid) != current.last_ledgers.get(&target.node_uid));
 
-    has_relevant_report || has_urgent_ledger || previous.progress != current.progress
+    has_relevant_report || has_awaited_ledger || previous.progress != current.progress
 }
 
 fn count_forked_pods(targets: &[Target], reports: &Reports) -> usize {

@@ -241,19 +241,11 @@ async fn run_cycle(
     logged: &mut Logged,
     background: &Background,
 ) -> Option<Timestamp> {
-    let observed = observe(executor, now, volumes, background);
+    let observed = observe_and_set_poll_targets(executor, now, volumes, background);
     log_observed(&observed.snapshot, logged);
 
     let mut plan = make_plan(&observed, &executor.config.options);
-    background
-        .maintenance
-        .set_targets(maintenance::targets(&observed, &plan));
-    background
-        .quorums
-        .set_targets(quorum_reports::targets(&observed, &plan));
-    background
-        .holder_ledgers
-        .set_targets(plan.rollout.holders_to_poll.clone());
+    set_planned_poll_targets(&observed, &plan, background);
 
     let reports = Arc::new(plan.take_reports(&observed));
     publish_metrics(executor, &observed.snapshot, &mut plan);
@@ -278,7 +270,12 @@ async fn run_cycle(
 }
 
 /// Reads the caches and the latest poll results, and updates the poll targets that do not depend on the plan.
-fn observe(executor: &Executor, now: Timestamp, volume_reader: &mut VolumeReader, background: &Background) -> Observed {
+fn observe_and_set_poll_targets(
+    executor: &Executor,
+    now: Timestamp,
+    volume_reader: &mut VolumeReader,
+    background: &Background,
+) -> Observed {
     let caches = &executor.caches;
     let options = &executor.config.options;
 
@@ -314,6 +311,14 @@ fn observe(executor: &Executor, now: Timestamp, volume_reader: &mut VolumeReader
     // `follow` polls the PVCs of these namespaces in the background, and returns those that are known so far.
     let volumes = volume_reader.follow(&pvc_namespaces(&observed, options), &executor.client, caches);
     Observed { volumes, ..observed }
+}
+
+fn set_planned_poll_targets(observed: &Observed, plan: &Plan, background: &Background) {
+    background.maintenance.set_targets(maintenance::targets(observed, plan));
+    background.quorums.set_targets(quorum_reports::targets(observed, plan));
+    background
+        .holder_ledgers
+        .set_targets(plan.rollout.holders_to_poll.clone());
 }
 
 /// Updates the exported metrics, taking the group metrics out of `plan`.

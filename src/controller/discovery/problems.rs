@@ -53,17 +53,7 @@ pub(super) fn find<'a>(
     targets: impl IntoIterator<Item = &'a DiagnosticsTarget> + Clone,
     polled: &DiagnosticsByPod,
 ) -> BTreeMap<NodeId, Vec<Problem>> {
-    // A network is taken to run the highest protocol found in the ledgers of its Ready pods.
-    let mut network_protocols: BTreeMap<_, u32> = BTreeMap::new();
-    for target in targets.clone() {
-        if target.is_ready
-            && let Some(Some(diagnostics)) = polled.get(&target.pod_uid)
-            && let Some(protocols) = diagnostics.protocols
-        {
-            let highest = network_protocols.entry(network_key(target)).or_default();
-            *highest = protocols.ledger.max(*highest);
-        }
-    }
+    let network_protocols = find_network_protocols(targets.clone(), polled);
 
     let mut by_node = BTreeMap::new();
     for target in targets {
@@ -77,6 +67,25 @@ pub(super) fn find<'a>(
     by_node
 }
 
+/// Returns each network's protocol, which is taken to be the highest in the ledgers of its Ready pods.
+fn find_network_protocols<'a>(
+    targets: impl IntoIterator<Item = &'a DiagnosticsTarget>,
+    polled: &DiagnosticsByPod,
+) -> BTreeMap<(&'a str, &'a str), u32> {
+    let mut network_protocols: BTreeMap<_, u32> = BTreeMap::new();
+    for target in targets {
+        if target.is_ready
+            && let Some(Some(diagnostics)) = polled.get(&target.pod_uid)
+            && let Some(protocols) = diagnostics.protocols
+        {
+            let highest = network_protocols.entry(network_key(target)).or_default();
+            *highest = protocols.ledger.max(*highest);
+        }
+    }
+
+    network_protocols
+}
+
 /// The key includes the namespace, because a pod's report must not affect other namespaces (rule R10).
 fn network_key(target: &DiagnosticsTarget) -> (&str, &str) {
     (&target.node.namespace, target.network.short_hash())
@@ -87,34 +96,29 @@ fn diagnose(target: &DiagnosticsTarget, polled: &DiagnosticsByPod, network_proto
 
     let mut problems = Vec::new();
     problems.extend(storage_problem(target, &diagnostics));
-    problems.extend(
-        match protocol_problem(target, diagnostics.protocols, network_protocol) {
-            // This message names the supported and the required protocol, so it is more useful than a crash message.
-            Some(problem) if problem.reason == ProblemReason::ReleaseTooOld => Some(problem),
-            guess_from_peers => crash_problem(target, PROTOCOL).or(guess_from_peers),
-        },
-    );
+    problems.extend(release_problem(target, diagnostics.protocols, network_protocol));
     if let Some(progress) = diagnostics.backup {
         problems.extend(backup::find_problem(&target.node, progress));
     }
 
     // Keep the stored problems until the pod has been polled, for example after a change of leader.
     if problems.is_empty() && target.sidecar.is_some() && !polled.contains_key(&target.pod_uid) {
-        for stored in &target.stored_problems {
-            let would_prevent_readiness = stored.reason.not_ready_cause().is_some();
-            // Only a termination message reveals these problems. None was found above, so the crash is over.
-            let is_from_past_crash = matches!(
-                stored.reason,
-                ProblemReason::DataCorrupt | ProblemReason::DatabaseTooNew
-            );
-            let is_disproved = is_from_past_crash || (target.is_ready && would_prevent_readiness);
-            if !is_disproved {
-                problems.push(stored.clone());
-            }
-        }
+        let stored = target.stored_problems.iter();
+        problems.extend(stored.filter(|problem| may_persist(problem, target)).cloned());
     }
 
     problems
+}
+
+/// Returns `true` if a stored problem may still apply to a pod whose termination message shows no problem.
+fn may_persist(problem: &Problem, target: &DiagnosticsTarget) -> bool {
+    match problem.reason {
+        // Only a termination message reveals these problems, so they are over.
+        ProblemReason::DataCorrupt | ProblemReason::DatabaseTooNew => false,
+        // A Ready pod disproves any problem that would prevent readiness.
+        _ if target.is_ready => problem.reason.not_ready_cause().is_none(),
+        _ => true,
+    }
 }
 
 /// How much is left of a volume's bytes or inodes.
@@ -210,6 +214,19 @@ fn diagnose_crash(termination_message: &str) -> Option<Problem> {
         _ => format!("the database or a bucket is corrupt (stellar-core exited with \"{error}\")"),
     };
     Some(Problem::new(reason, &message))
+}
+
+/// Returns the best evidence that the release is too old: a comparison that names both protocols, or else a crash
+/// message, or else a guess from what the peers support.
+fn release_problem(
+    target: &DiagnosticsTarget,
+    protocols: Option<Protocols>,
+    network_protocol: Option<u32>,
+) -> Option<Problem> {
+    match protocol_problem(target, protocols, network_protocol) {
+        Some(problem) if problem.reason == ProblemReason::ReleaseTooOld => Some(problem),
+        guess_from_peers => crash_problem(target, PROTOCOL).or(guess_from_peers),
+    }
 }
 
 /// Checks whether the pod is not Ready because its release does not support the network's protocol.
