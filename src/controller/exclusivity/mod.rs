@@ -4,8 +4,11 @@
 //! Validators that are configured with the same seed or database are called *rivals*.
 //!
 //! The webhook normally rejects a rival. This module handles rivals that were created simultaneously, or while the
-//! webhook was down, by not starting the younger one. It also delays a start while an existing pod or pod template still
-//! uses the resource (see [`seeds`]). A running validator is never stopped.
+//! webhook was down. It never stops a running validator, but delays a start while the resource has another *holder*:
+//!
+//! 1. A rival that is older, or whose StatefulSet has already acquired the resource.
+//! 2. A pod or pod template that still uses the resource, whatever the specs now say (see [`seeds`]).
+//! 3. A rival that this process has started. Such a start is remembered as a *claim*, which here is not a PVC.
 //!
 //! The reconciler locks the resources with [`Claims::start`], reads the cluster into a [`Contest`], and calls
 //! [`Contest::in_use`]. This module itself performs no I/O.
@@ -118,20 +121,14 @@ pub(super) fn configured_resource(node: &StellarNode, what: Exclusive) -> Option
 /// - The database is acquired when the StatefulSet is created, even for a suspended validator. It is acquired again on
 ///   each start until the validator has joined its group, which shows that it has initialised the database.
 pub fn taken_into_use(is_to_run: bool, stored: Option<&StatefulSet>) -> Vec<Exclusive> {
-    let is_starting = is_to_run && stored.is_none_or(|stored| !runs(stored));
-
-    let mut acquired = Vec::new();
-    if is_starting {
-        acquired.push(Exclusive::Seed);
+    match stored {
+        None if is_to_run => vec![Exclusive::Seed, Exclusive::Database],
+        None => vec![Exclusive::Database],
+        // This write starts nothing.
+        Some(stored) if !is_to_run || runs(stored) => Vec::new(),
+        Some(stored) if was_member(stored) => vec![Exclusive::Seed],
+        Some(_) => vec![Exclusive::Seed, Exclusive::Database],
     }
-    let acquires_database = match stored {
-        None => true,
-        Some(stored) => is_starting && !was_member(stored),
-    };
-    if acquires_database {
-        acquired.push(Exclusive::Database);
-    }
-    acquired
 }
 
 /// Returns `true` if the `rival` StatefulSet already holds the resource that a validator wants to acquire.
@@ -236,7 +233,6 @@ impl Contest {
     pub fn in_use(&self, node: &StellarNode, stored: Option<&StatefulSet>) -> Option<InUse> {
         let metadata = stored.map(|stored| &stored.metadata);
 
-        // The second search finds pods and pod templates that still use the resource, whatever the specs now say.
         self.find_conflict(|what| self.rival_with_priority(node, what, stored))
             .or_else(|| self.find_conflict(|what| self.present.holder(node, what, metadata, &self.nodes)))
             .or_else(|| self.find_conflict(|what| self.rival_started_by_this_process(node, what)))
@@ -283,7 +279,7 @@ impl Contest {
     }
 }
 
-/// In-memory reservations of seeds and databases. They are unrelated to PersistentVolumeClaims.
+/// In-memory reservations of seeds and databases.
 ///
 /// The API server does not show a start until the StatefulSet is written, so concurrent reconciliations could otherwise
 /// start two rivals.

@@ -62,36 +62,56 @@ impl Present {
     ) -> Option<Holder> {
         let resource = configured_resource(node, kind)?;
 
-        // The node's own pod (`NAME-0`) is no conflict, because its replacement has the same name and cannot start until
-        // it is gone. Another pod of the same StatefulSet (`NAME-1`) would run at the same time, and is a conflict.
-        let own_set_name = own_set
-            .and_then(|set| set.name.clone())
-            .unwrap_or_else(|| node.name_any());
-        let own_pod_name = labels::pod_name(&own_set_name);
-        let conflicting_pod = self.pods.iter().find(|pod| {
-            pod.name_any() != own_pod_name
-                && pod.metadata.namespace == node.metadata.namespace
-                && !has_terminated(pod)
-                && is_used(&resource, pod.spec.as_ref())
-                && !self.signs_for_other_network(&resource, Some(&pod.metadata), controller_uid(&pod.metadata), nodes)
-        });
-        if let Some(pod) = conflicting_pod {
+        if let Some(pod) = self.conflicting_pod(node, &resource, own_set, nodes) {
             return Some(Holder::Pod {
                 validator: pod.labels().get(labels::INSTANCE).cloned().unwrap_or_default(),
                 pod: pod.name_any(),
             });
         }
 
-        let conflicting_set = self.stateful_sets.iter().find(|set| {
-            let is_own_set = own_set.is_some_and(|own_set| own_set.uid == set.metadata.uid);
-            let pod_metadata = set.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref());
-            !is_own_set
-                && set.metadata.namespace == node.metadata.namespace
-                && wants_pods(set)
-                && is_used(&resource, template(set))
-                && !self.signs_for_other_network(&resource, pod_metadata, set.metadata.uid.as_deref(), nodes)
-        })?;
-        Some(Holder::StatefulSet(conflicting_set.name_any()))
+        let set = self.conflicting_stateful_set(node, &resource, own_set, nodes)?;
+        Some(Holder::StatefulSet(set.name_any()))
+    }
+
+    /// The node's own pod (`NAME-0`) is no conflict, because two pods with that name cannot exist at once. Another pod
+    /// of the same StatefulSet (`NAME-1`) would run at the same time, and is a conflict.
+    fn conflicting_pod(
+        &self,
+        node: &StellarNode,
+        resource: &ExclusiveResource,
+        own_set: Option<&ObjectMeta>,
+        nodes: &[Arc<GuardedNode>],
+    ) -> Option<&Arc<Pod>> {
+        let own_set_name = own_set
+            .and_then(|set| set.name.clone())
+            .unwrap_or_else(|| node.name_any());
+        let own_pod_name = labels::pod_name(&own_set_name);
+
+        self.pods
+            .iter()
+            .filter(|pod| pod.name_any() != own_pod_name && pod.metadata.namespace == node.metadata.namespace)
+            .filter(|pod| !has_terminated(pod) && is_used(resource, pod.spec.as_ref()))
+            .find(|pod| {
+                !self.signs_for_other_network(resource, Some(&pod.metadata), controller_uid(&pod.metadata), nodes)
+            })
+    }
+
+    fn conflicting_stateful_set(
+        &self,
+        node: &StellarNode,
+        resource: &ExclusiveResource,
+        own_set: Option<&ObjectMeta>,
+        nodes: &[Arc<GuardedNode>],
+    ) -> Option<&Arc<StatefulSet>> {
+        self.stateful_sets
+            .iter()
+            .filter(|set| own_set.is_none_or(|own_set| own_set.uid != set.metadata.uid))
+            .filter(|set| set.metadata.namespace == node.metadata.namespace)
+            .filter(|set| wants_pods(set) && is_used(resource, template(set)))
+            .find(|set| {
+                let pod_metadata = set.spec.as_ref().and_then(|spec| spec.template.metadata.as_ref());
+                !self.signs_for_other_network(resource, pod_metadata, set.metadata.uid.as_deref(), nodes)
+            })
     }
 
     /// Returns `true` if `resource` is a seed and the pod is known to be on another network, where sharing is harmless.
