@@ -347,7 +347,10 @@ pub(super) fn problems(config: &Table) -> Problems {
             problems.push(if has_command(archive, "put") {
                 format!("[HISTORY.{name}] has put and no get, which stellar-core refuses: add get")
             } else {
-                format!("[HISTORY.{name}] has neither get nor put, which stellar-core refuses: add get, or remove it")
+                format!(
+                    "[HISTORY.{name}] has neither get nor put, which stellar-core refuses: add get, or remove the \
+                         archive"
+                )
             });
         }
         for (key, placeholder_count) in [("get", 2), ("put", 2), ("mkdir", 1)] {

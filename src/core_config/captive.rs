@@ -148,7 +148,7 @@ pub fn check_captive_core(text: &str, network: &Network) -> Vec<String> {
             )),
             ("NETWORK_PASSPHRASE", Value::String(passphrase)) if Network::parse(passphrase) != *network => {
                 problems.push(format!(
-                    "NETWORK_PASSPHRASE belongs to {} but spec.network is {}: remove it",
+                    "NETWORK_PASSPHRASE belongs to {} but spec.network is {}: remove NETWORK_PASSPHRASE",
                     Network::parse(passphrase).display_name(),
                     network.display_name()
                 ));

@@ -98,8 +98,8 @@ pub fn preferred_warning(config: &ValidatorConfig) -> Option<String> {
     }
 
     Some(
-        "PREFERRED_PEERS_ONLY is true and the discovered peers go into KNOWN_PEERS, so this validator dials none of \
-         them: set spec.validatorConfig.peersAs to Preferred, or remove PREFERRED_PEERS_ONLY"
+        "PREFERRED_PEERS_ONLY is true and the discovered peers go into KNOWN_PEERS, so this validator connects to none \
+         of them: set spec.validatorConfig.peersAs to Preferred, or remove PREFERRED_PEERS_ONLY"
             .to_owned(),
     )
 }

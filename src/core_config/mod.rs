@@ -114,7 +114,7 @@ pub(crate) fn network_mismatch(list: &PeerList, network: Option<&str>) -> Option
     let own_network = network?;
     let list_network = list.other_network(own_network)?;
     Some(format!(
-        "is the list of {} and this validator is on {}, so only the user's own peers are used: set another \
+        "is the peer list of {}, but this validator is on {}, so only the user's own peers are used: set another \
          validatorConfig.knownPeersRef.name for this validator",
         Network::parse(list_network).display_name(),
         Network::parse(own_network).display_name(),

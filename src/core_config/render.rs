@@ -169,7 +169,7 @@ fn compose(
     for key in BTreeSet::from(["NODE_SEED", labels::KNOWN_PEERS, peers_key]) {
         if config.contains_key(key) {
             problems.push(format!(
-                "the base config holds {key}, which render-config adds itself: remove it there"
+                "the base config holds {key}, which render-config adds itself: remove it from the base config"
             ));
         }
     }

@@ -213,8 +213,8 @@ pub(crate) fn horizon_warning(old: &str, new: &str) -> Option<String> {
     }
     Some(format!(
         "{new} is older than {old}, and an older Horizon does not start if its database has newer migrations: try \
-         {new} first, and if its log reports such migrations, restore the database or run `db migrate down COUNT` of \
-         {old} with their number; a COUNT of 0 erases all data"
+         {new} first. If its log reports such migrations, restore the database or run `db migrate down COUNT` of \
+         {old}, where COUNT is the number of those migrations; a COUNT of 0 erases all data"
     ))
 }
 

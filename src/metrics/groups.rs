@@ -208,7 +208,7 @@ impl Collector for Groups {
             let causes = group.pending.iter();
             causes.map(|(cause, count)| (group.labels_with("cause", cause), *count))
         });
-        let help = "Validators of a group that need a restart, by the first cause.";
+        let help = "Validators of a group that need a restart, by cause. Each is counted under its first cause only.";
         encode_gauge(&mut encoder, "pending_restarts", help, pending)?;
 
         let blocked = groups.iter().flat_map(|group| {
@@ -238,7 +238,7 @@ impl Collector for Groups {
         encode_gauge(&mut encoder, "volume_claim", help, series)?;
 
         // "Turns" is the released name for restart slots.
-        let help = "Restart slots in use: the number of validators that the operator may currently have taken down.";
+        let help = "Restart slots in use: one for each validator that the operator is restarting or about to restart.";
         let mut gauge = encoder.encode_descriptor("turns", help, None, MetricType::Gauge)?;
         gauge.encode_gauge(slots)
     }

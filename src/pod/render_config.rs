@@ -364,7 +364,7 @@ impl RenderConfig {
         if dropped.len() > MAX_WARNINGS {
             let remaining = dropped.len() - MAX_WARNINGS;
             eprintln!(
-                "warning: {}: {remaining} more invalid entries or addresses are left out",
+                "warning: {}: at least {remaining} more invalid entries or addresses are left out",
                 self.peers.display()
             );
         }

@@ -422,7 +422,9 @@ impl KeeperState {
             for kind in &found.missing {
                 warn!(
                     kind,
-                    name, "the webhook configuration does not exist: the API server does not call the webhook"
+                    name,
+                    "the webhook configuration does not exist, so the API server does not call the webhook: \
+                           apply the operator's manifests again"
                 );
             }
             self.missing.clone_from(&found.missing);

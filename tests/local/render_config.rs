@@ -218,7 +218,7 @@ fn a_list_of_another_network_is_ignored() {
     pod.write("peers.json", &of("Test SDF Network ; September 2015").to_json());
     let output = pod.render();
     assert!(output.status.success(), "{}", said(&output));
-    let warning = "is the list of testnet and this validator is on \"Private ; 2026\"";
+    let warning = "is the peer list of testnet, but this validator is on \"Private ; 2026\"";
     assert!(said(&output).contains(warning), "{}", said(&output));
     assert_eq!(pod.report(), Some(Report::of_nothing()));
     let config = pod.read("stellar-core.cfg");

@@ -161,7 +161,7 @@ pub(super) fn check_boolean_label(object: &Json<'_>, verdict: &mut Verdict) {
         return;
     };
 
-    let problem = format!("the value {peer_list:?} names a list of peers to join, and does not turn joining on or off");
+    let problem = format!("the value {peer_list:?} names a list of peers to join, and is not an on/off switch");
     match peer_list {
         "false" | "no" | "n" | "off" | "0" | "none" | "null" | "never" | "disable" | "disabled" => {
             verdict.error(FieldError::invalid(

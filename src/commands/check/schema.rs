@@ -18,7 +18,7 @@ use crate::kubernetes::names::edit_distance;
 const SKIPPED_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
 
 const UNKNOWN_FIELD: &str = "unknown field: correct its spelling or remove it. kubectl rejects an unknown field, and \
-     with other clients it is dropped";
+                             with other clients the field is dropped";
 /// The largest edit distance at which a known field is suggested for an unknown field.
 const MAX_EDIT_DISTANCE: usize = 2;
 /// Two names count as similar if one starts with the other, and the shorter name has at least this length.
@@ -114,7 +114,8 @@ fn suggest_correction(root: &JSONSchemaProps, path: &str) -> Option<String> {
             .map(|(_, candidate)| candidate.as_str())
             .collect();
         return Some(format!(
-            "unknown field: did you mean {}? kubectl rejects an unknown field, and with other clients it is dropped",
+            "unknown field: did you mean {}? kubectl rejects an unknown field, and with other clients the field is \
+             dropped",
             nearest.join(" or ")
         ));
     }

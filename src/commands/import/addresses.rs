@@ -146,7 +146,8 @@ impl<'a> PodComparison<'a> {
 
         if !is_kept && is_set(&service["metadata"]["annotations"]) {
             problems.push(
-                "will be replaced by a Service without its annotations: check whether your DNS records depend on them"
+                "will be replaced by a Service without the current annotations: check whether your DNS records depend \
+                 on them"
                     .to_owned(),
             );
         }

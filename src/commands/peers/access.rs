@@ -188,8 +188,8 @@ pub(crate) fn unread_pvcs_warning(namespace: &str, error: &ApiError) -> String {
 pub(crate) fn skipped_kind_warning(kind: OptionalKind, slots_namespace: &str) -> String {
     match kind {
         OptionalKind::Slots => format!(
-            "your account may not list leases in namespace {slots_namespace}, where the operator records which \
-             validators are restarting: restarts are shown as if none were in progress"
+            "your account is not allowed to list leases in namespace {slots_namespace}, where the operator records \
+             which validators are restarting: restarts are shown as if none were in progress"
         ),
         OptionalKind::Budgets => {
             "your account is not allowed to list poddisruptionbudgets, so the output assumes that no \

@@ -118,8 +118,8 @@ pub enum PeersCommandError {
     Connection(#[from] ConnectionError),
     /// The user may not read a required kind of object.
     #[error(
-        "your account may not list {kinds} {place}: use an account with the ClusterRole view, which the operator's \
-         manifests extend, or select a single namespace with --namespace"
+        "your account is not allowed to list {kinds} {place}: use an account with the ClusterRole view, which the \
+         operator's manifests extend, or select a single namespace with --namespace"
     )]
     Forbidden { kinds: String, place: String },
     #[error(

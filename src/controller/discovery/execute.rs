@@ -485,7 +485,8 @@ impl Execution<'_> {
             ),
             Step::Restart(slot) if self.observed.roster.get(&slot.node).loads_only_quorum_set(slot.cause) => (
                 "RestartForQuorumSet",
-                "the group has a new quorum set: restarting the validator to load that set before its spec change"
+                "the group has a new quorum set: restarting the validator to load that set before applying the spec \
+                 change"
                     .to_owned(),
             ),
             Step::Restart(_) => (

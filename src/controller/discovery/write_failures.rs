@@ -96,9 +96,16 @@ pub(super) mod lines {
     pub(crate) const START_PERMIT: LogLines = LogLines {
         level: Level::ERROR,
         conflict: Some("conflict while annotating the waiting pod; will retry"),
-        first_failure: "failed to write the start permit to the waiting pod; will retry. Check that the operator may \
-                        patch pods",
+        first_failure: "failed to write the start permit to the waiting pod; will retry. Check that the operator is \
+                        allowed to patch pods",
         repeated_failure: "still failing to write the start permit to the waiting pod, which delays its validator",
+    };
+    pub(crate) const REMINDER: LogLines = LogLines {
+        level: Level::ERROR,
+        conflict: Some("conflict while annotating the pod; will retry"),
+        first_failure: "failed to refresh the pod's mounted annotations, which may delay its start or upgrade vote; \
+                        will retry. Check that the operator is allowed to patch pods",
+        repeated_failure: "still failing to refresh the pod's mounted annotations",
     };
     pub(crate) const STOP_FOR_INSPECTION: LogLines = LogLines {
         level: Level::WARN,
@@ -109,8 +116,8 @@ pub(super) mod lines {
     pub(crate) const UPGRADES: LogLines = LogLines {
         level: Level::ERROR,
         conflict: Some("conflict while annotating the pod; will retry"),
-        first_failure: "failed to pass the network upgrades to the pod; will retry. Check that the operator may \
-                        patch pods",
+        first_failure: "failed to pass the network upgrades to the pod; will retry. Check that the operator is allowed \
+                        to patch pods",
         repeated_failure: "still failing to pass the network upgrades to the pod",
     };
     pub(crate) const USER_MANAGED: LogLines = LogLines {

@@ -199,7 +199,9 @@ impl<'a> Generator<'a> {
         let shrinks = next.validators.len() < current.validators.len();
         if shrinks && change_window_end(self.snapshot, self.options, nodes).is_some() {
             return Err(Blocker::Temporary(
-                "waiting for --change-window to end, in case more validators are suspended or deleted".to_owned(),
+                "waiting for the operator's --change-window to end, in case more validators are suspended or \
+                 deleted"
+                    .to_owned(),
             ));
         }
 

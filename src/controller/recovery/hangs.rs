@@ -162,8 +162,8 @@ impl HungValidator<'_> {
     fn wait_for_rollout(&self) -> Option<Wait> {
         self.is_rollout_pending.then(|| {
             self.leave_to_user(
-                "a change is being rolled out. If this validator already has the change, revert or fix it: after a \
-                 restart it would vote again, and the change would reach the next validator",
+                "a change is being rolled out. If this validator already has the change, revert or fix it: the change \
+                 may have caused the hang, and a restart would let the rollout continue to the next validator",
             )
         })
     }
@@ -185,8 +185,8 @@ impl HungValidator<'_> {
         let end = last_restart.backoff_end(&self.pod.uid, self.observed.snapshot.now)?;
 
         let message = self.with_delete_command(&format!(
-            "this has happened before, so the next restart waits until {end:.0}. Check stellar-core's log, memory and \
-             volume for the cause"
+            "a hang has happened before, so the next restart waits until {end:.0}. Check stellar-core's log, memory \
+             and volume for the cause"
         ));
         Some(Wait::Until(end, message.into()))
     }
@@ -230,10 +230,7 @@ impl HungValidator<'_> {
     }
 
     fn to_hang(&self, wait: Option<&Wait>) -> Hang {
-        let next_step = wait.map_or(
-            "the operator restarts the validator in the next free slot",
-            Wait::reason,
-        );
+        let next_step = wait.map_or("the operator restarts the validator when its turn comes", Wait::reason);
         let last_restart = self.details.hang_restart.as_deref();
 
         Hang {

@@ -89,7 +89,7 @@ fn wait_for_next_set(
     group: &Group<'_>,
     generated: &GeneratedSet,
 ) -> Option<Wait> {
-    const WAITING: &str = "waiting for the group's next quorum set, so that one restart loads both";
+    const WAITING: &str = "waiting for the group's next quorum set, to avoid restarting twice";
 
     if let Some(Blocker::Temporary(cause)) = &generated.blocker {
         return Some(Wait::For(format!("{WAITING}: {cause}").into()));

@@ -145,9 +145,10 @@ pub(crate) fn wait_if_not_convertible(workload: &Workload) -> Option<Wait> {
         return None;
     }
 
-    let message = "the StatefulSet cannot be updated in place: its selector does not match the operator's pods, its \
-                   volumeClaimTemplates have no volume named data, its stellar-core container has a different name, \
-                   or it has another owner. Delete the StatefulSet and its pod, and the operator creates them again";
+    let message = "the StatefulSet cannot be updated in place, for one of these reasons: its selector does not match \
+                   the operator's pods; its volumeClaimTemplates have no volume named data; its stellar-core container \
+                   has a different name; or it has another owner. Delete the StatefulSet and its pod, and the operator \
+                   creates them again";
     Some(Wait::ForPerson(message.into()))
 }
 

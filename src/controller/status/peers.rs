@@ -503,7 +503,9 @@ fn describe_reconnection(
     plans: &BTreeMap<String, SlotPlan>,
 ) -> String {
     if options.restart == RestartMode::Never {
-        return "no validator is restarted to reconnect the group, because of --restart never".to_owned();
+        return "no validator is restarted to reconnect the group, because the operator runs with --restart \
+                never"
+            .to_owned();
     }
 
     let next_restart = group

@@ -303,7 +303,9 @@ fn an_unconnected_group_reports_the_next_restart_and_its_wait() {
     assert!(message.ends_with(fused), "{message}");
     let message = said(&snapshot, RestartMode::Never);
     assert!(
-        message.ends_with("no validator is restarted to reconnect the group, because of --restart never"),
+        message.ends_with(
+            "no validator is restarted to reconnect the group, because the operator runs with --restart never"
+        ),
         "{message}"
     );
 }

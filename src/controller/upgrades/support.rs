@@ -30,7 +30,7 @@ const MAX_QUOTED_TAG_LENGTH: usize = 40;
 const NOT_READY: &str = "which is not Ready: repair or suspend that node, or revert the version change";
 const OUTDATED: &str = "whose pods have yet to be replaced: if the rollout does not complete, fix or revert its spec";
 const SLOTS_UNREADABLE: &str =
-    "which may be restarting: the restart slots cannot be read, see its RolloutStalled condition";
+    "which may be restarting: the Lease that records restarts cannot be read; see that node's RolloutStalled condition";
 const RESTARTING: &str = "which is still restarting: if the restart does not complete, fix or revert its spec";
 
 /// The protocols that the nodes of one network can run. A public network has no known nodes, and so no limits.
@@ -145,7 +145,7 @@ impl ProtocolSupport {
         let newest = self.supported_by_all(Protocol::Newest)?;
         match desired {
             Protocol::Number(pinned) if pinned < newest => Some(format!(
-                "the releases of all nodes support protocol {newest}: once they run well, set \
+                "the releases of all nodes support protocol {newest}: once the nodes are healthy, set \
                  upgrades.protocolVersion to {newest} on each validator, which cannot be undone"
             )),
             Protocol::Number(_) | Protocol::Newest => None,

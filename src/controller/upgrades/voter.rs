@@ -229,7 +229,7 @@ impl Voter<'_> {
         }
 
         let message = "the pod has not reported on these upgrades yet; if this persists, check that the operator can \
-                       reach its port 11628";
+                       reach the pod's port 11628";
         (UpgradedReason::NotReported, with_note(message, protocol_wait))
     }
 

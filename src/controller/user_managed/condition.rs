@@ -270,7 +270,8 @@ fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<
 
     if let Some(stellar_node) = &stateful_set.claimed_by {
         let message = format!(
-            "StellarNode {stellar_node} already covers this StatefulSet, so {} has no effect: delete that StellarNode",
+            "StellarNode {stellar_node} already covers this StatefulSet, so the label {} has no effect: delete that \
+             StellarNode",
             labels::JOIN
         );
         return Some(ConnectedCondition::new(NeedsUser, "NameInUse", &message));
@@ -295,9 +296,9 @@ fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<
 
     if stateful_set.replicas > 1 && !node.has_distinct_seeds() {
         let message = format!(
-            "the StatefulSet has several replicas, and pods that share a seed harm consensus: kubectl scale \
-             statefulset {name} --namespace {namespace} --replicas 1. If each pod has its own seed, add the \
-             annotation {}: \"true\"",
+            "the StatefulSet has several replicas, and pods that share a seed harm consensus. Run: kubectl scale \
+             statefulset {name} --namespace {namespace} --replicas 1. If each pod has its own seed, add the annotation \
+             {}: \"true\"",
             labels::DISTINCT_SEEDS
         );
         return Some(ConnectedCondition::new(NeedsUser, "SecondPod", &message));

@@ -196,7 +196,7 @@ fn register_core_metrics(registry: &mut Registry, info: &Value) {
     if let Some(current_phase) = info["quorum"]["qset"]["phase"].as_str() {
         for phase in ["UNKNOWN", "PREPARE", "CONFIRM", "EXTERNALIZE"] {
             let name = format!("quorum_phase_{}", phase.to_lowercase());
-            let help = "1 while the last ballot is in this phase, else 0";
+            let help = "1 while the latest consensus round is in the phase that this metric names, else 0";
             register_gauge(registry, &labels, &name, help, i64::from(current_phase == phase));
         }
     }
@@ -216,7 +216,8 @@ fn register_core_metrics(registry: &mut Registry, info: &Value) {
         if let Some(count) = info["history"][format!("history.publish.{outcome}")]["count"].as_u64() {
             let family = Family::<Labels, Counter>::default();
             family.get_or_create(&labels).inc_by(count);
-            let help = "Attempts to publish a checkpoint with this outcome since stellar-core started";
+            let help = "Attempts to publish a checkpoint since stellar-core started, with the outcome that this metric \
+                        names";
             registry.register(format!("history_publish_{outcome}"), help, family);
         }
     }

@@ -196,7 +196,9 @@ impl<'a> Info<'a> {
         let Self { ledger, decided, .. } = *self;
         match (self.state, self.status) {
             ("Synced!", _) if decided.saturating_sub(ledger) <= MAX_UNAPPLIED_LEDGERS => None,
-            ("Synced!", _) => Some(format!("catching up, ledger {ledger}: its network is at {decided}")),
+            ("Synced!", _) => Some(format!(
+                "catching up, ledger {ledger}: its network is at ledger {decided}"
+            )),
             ("Catching up", None) => Some(format!("catching up, ledger {ledger}")),
             ("Catching up", Some(status)) => Some(format!("catching up, ledger {ledger}: {}", excerpt(status))),
             (state, _) => Some(format!(

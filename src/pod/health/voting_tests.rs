@@ -325,12 +325,12 @@ fn it_does_not_vote_more_than_four_ledgers_behind_its_network() {
     for (name, age, queue, expected) in [
         ("four behind", 25, decided(106), Ok(102)),
         ("the fifth is not decided", 25, scp(107, "NOMINATE", "abc"), Ok(102)),
-        ("five behind", 25, decided(107), Err("its network is at 107")),
+        ("five behind", 25, decided(107), Err("its network is at ledger 107")),
         (
             "with a clock that is behind",
             0,
             decided(107),
-            Err("its network is at 107"),
+            Err("its network is at ledger 107"),
         ),
         (
             "it lacks the transactions",

@@ -255,9 +255,8 @@ fn warn_of_validator_probe(probe: &Json<'_>, name: &str, handler: &str, field: &
         ));
     } else if name == "readiness" {
         verdict.warn(format!(
-            "{field}: the peer lists and the order of restarts depend on which validators are Ready, so a failure of \
-             this probe affects both: remove the probe unless you need it, since container {:?} already checks that \
-             the validator votes",
+            "{field}: a failure of this probe affects the peer lists and the order of restarts: remove the probe \
+             unless you need it, since container {:?} already checks that the validator votes",
             labels::HEALTH_CONTAINER
         ));
     } else if name == "liveness" && handler != "tcpSocket" {

@@ -80,7 +80,7 @@ impl Execution<'_> {
         };
 
         let result = apply::remind_pod(&self.executor.client, &node.namespace, pod, self.observed.snapshot.now).await;
-        self.ok_or_log(result, node, &lines::START_PERMIT);
+        self.ok_or_log(result, node, &lines::REMINDER);
     }
 
     /// Replaces the validator's pod with a pod that reports the last ledger on its volume, for a comparison.

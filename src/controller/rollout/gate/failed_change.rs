@@ -105,15 +105,15 @@ fn refusal(changed: &ChangedValidator, outcome: Outcome) -> Option<Refusal> {
         }
         Outcome::NotVoting => {
             let message = format!(
-                "waiting for {node}, which got a changed template and does not vote: revert the change, or fix it on \
-                 that validator"
+                "waiting for {node}, which got a changed pod template and does not vote: revert the change, or fix it \
+                 on that validator"
             );
             Wait::For(message.into())
         }
         Outcome::Stopped => {
             let message = format!(
-                "{node} got a changed template and was then stopped or deleted, so the change may be bad: revert the \
-                 change, or let that validator vote again"
+                "{node} got a changed pod template and was then stopped or deleted, so the change may be bad: revert \
+                 the change, or let that validator vote again"
             );
             Wait::ForPerson(message.into())
         }

@@ -38,8 +38,8 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    let message = "the change was already waiting when this validator stopped voting, and could halt the network if \
-                   it fails. It keeps waiting until the network can spare this validator";
+    let message = "the change was already waiting when this validator stopped voting, and could halt the network if it \
+                   fails. The change keeps waiting until the network can spare this validator";
     Some(Refusal::waiting(message.to_owned(), Remedy::Override))
 }
 

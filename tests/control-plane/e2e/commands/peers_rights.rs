@@ -53,12 +53,14 @@ async fn view_role_is_enough_and_missing_rights_are_named() {
     let shown = peers(&viewer, &["--operator-namespace", "kube-system"]);
     assert!(shown.success && shown.stdout.contains("validator-1"), "{shown:?}");
     assert!(
-        shown.stderr.contains("may not list leases in namespace kube-system"),
+        shown
+            .stderr
+            .contains("not allowed to list leases in namespace kube-system"),
         "{shown:?}"
     );
     // Without the right to read the objects, the command fails at once and says why.
     let everywhere = peers(&viewer, &["--all-namespaces"]);
-    let sentence = "may not list stellarnodes, statefulsets, pods, configmaps in all namespaces";
+    let sentence = "not allowed to list stellarnodes, statefulsets, pods, configmaps in all namespaces";
     assert!(
         !everywhere.success && everywhere.stderr.contains(sentence),
         "{everywhere:?}"
