@@ -45,6 +45,7 @@ pub(super) struct Program {
     /// The key of the pod with ordinal 0.
     pub(super) seed: Key,
     pub(super) network: String,
+    /// The name of the peer list.
     pub(super) list: String,
     pub(super) port: u16,
 }
@@ -240,10 +241,10 @@ impl Process {
         } else if self.has_sidecar
             && let Some(report) = &self.report
         {
-            let started = json!({ "earlierKeys": self.earlier_key.map(public_key).as_slice() });
+            let start_report = json!({ "earlierKeys": self.earlier_key.map(public_key).as_slice() });
             init_containers = vec![
                 self.completed_init_container(labels::RENDER_CONTAINER, report),
-                self.completed_init_container(labels::AWAIT_CONTAINER, &started.to_string()),
+                self.completed_init_container(labels::AWAIT_CONTAINER, &start_report.to_string()),
             ];
         }
 

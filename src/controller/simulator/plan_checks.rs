@@ -50,13 +50,13 @@ fn no_member_is_dropped(snapshot: &Snapshot, plan: &Plan, groups: &[Group<'_>]) 
         let group = groups.iter().find(|group| group.id == write.id).unwrap();
 
         for validator in group.validators.iter().chain(&group.remote_members) {
-            let running = validator.pod.as_ref().and_then(|pod| pod.address(validator.spec_port));
+            let pod_address = validator.pod.as_ref().and_then(|pod| pod.address(validator.spec_port));
             let workload = validator.workload.as_ref();
             let has_record_in_status = validator.mirror.is_some();
-            let joined = workload.is_some_and(|workload| workload.member.is_some()) || has_record_in_status;
-            if joined
+            let is_member = workload.is_some_and(|workload| workload.member.is_some()) || has_record_in_status;
+            if is_member
                 && validator.is_wanted()
-                && let Some((address, _)) = running
+                && let Some((address, _)) = pod_address
             {
                 assert!(
                     list.addresses().contains(&address.as_str()),

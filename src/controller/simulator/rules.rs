@@ -8,20 +8,22 @@
 //! settings. A *release* is a manifest that the user applied. Tests that set `needs_majority` replace quorum sets with
 //! a simple majority of the group, and so skip the checks that depend on quorum sets.
 
+mod failed_changes;
+mod spared;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use strum::{IntoStaticStr, VariantArray};
 
 use super::api::Object;
-use super::consensus::{Key, Keys, MISSED_AFTER, QuorumModel, public_key};
+use super::consensus::{Key, Keys};
 use super::kubelet::{Process, Program};
 use super::kubernetes::replicas;
 use super::plan_checks::assert_that_the_others_vote;
-use super::user::{Kind, Values};
-use super::world::{Millis, PRIVATE, Version, World};
-use crate::controller::model::options::QuorumGuard;
-use crate::controller::model::snapshot::{Cause, Slot};
+use super::user::Values;
+use super::world::{Version, World};
+use crate::controller::model::snapshot::Slot;
 use crate::controller::observe::observed::Observed;
 use crate::controller::rollout::progress::deadline;
 use crate::kubernetes::watched::StatefulSet;
@@ -223,6 +225,10 @@ impl World {
     }
 
     /// Checks and records a restart by the operator. The replacement pod will run `next`.
+    ///
+    /// In order: `next` is not a held-back version (R17), the ledger survives (R12), the restart has a cause (R2), and
+    /// no failed change spreads (R18). The others must be able to spare a voter (R15, R17), unless
+    /// the user set `restart-anyway`.
     pub(super) fn check_restart(&mut self, pod: &NodeId, slot: &Slot, next: &Program) {
         self.hosts.entry(pod.clone()).or_default().restarts.push(self.now);
         self.check_held_version(pod, slot, next.version);
@@ -257,12 +263,12 @@ impl World {
             return;
         }
         let changes_only_peers_or_quorum_set = process.is_stellar_node && process.program == *next;
-        let excused = if changes_only_peers_or_quorum_set {
-            self.excused_keys(&process, slot.cause)
+        let unawaited = if changes_only_peers_or_quorum_set {
+            self.unawaited_keys(&process, slot.cause)
         } else {
             Keys::default()
         };
-        self.check_spared(pod, &process, excused, 0);
+        self.check_spared(pod, &process, unawaited, 0);
 
         self.record_held_version(pod, &process, next.version);
     }
@@ -309,11 +315,15 @@ impl World {
 
     /// R17: a version that was held back does not reach a pod just because the operator itself has taken the pod down.
     fn check_held_version(&self, pod: &NodeId, slot: &Slot, next: Version) {
-        // The hold ends when the user overrides it, or brings all removed validators back.
-        let is_held = self.tally.held_versions.get(pod) == Some(&next)
+        // The version is held back until the user sets `restart-anyway`, or brings all removed validators back.
+        let is_held_back = self.tally.held_versions.get(pod) == Some(&next)
             && !self.tally.overridden.contains(&slot.node)
             && !self.releases.iter().all(Values::is_active);
-        self.require(!is_held, "R17: a held version arrives during a restart for peers", pod);
+        self.require(
+            !is_held_back,
+            "R17: a held version arrives during a restart for peers",
+            pod,
+        );
     }
 
     /// Checks an eviction that a budget has allowed. A budget reflects a change only one cycle later.
@@ -325,224 +335,5 @@ impl World {
         } else if process.votes() {
             self.check_spared(pod, &process, Keys::default(), self.timing.step);
         }
-    }
-
-    /// Returns the keys that a restart need not wait for if it changes only the peers or the quorum set.
-    fn excused_keys(&self, process: &Process, cause: Cause) -> Keys {
-        let trusted_keys = self
-            .processes
-            .values()
-            .filter_map(|other| other.quorum_set.as_deref())
-            .map(QuorumModel::keys)
-            .fold(Keys::default(), Keys::union);
-        let config_id = NodeId::new(&process.set.namespace, labels::config_map_name(&process.set.name));
-        let next_config = self.api.configs.all[&config_id]["data"].to_string();
-
-        trusted_keys
-            .iter()
-            .filter(|&key| {
-                let is_dropped = cause == Cause::SpecChanged && !next_config.contains(public_key(key));
-                is_dropped || self.is_removed(key) || self.has_never_voted(key)
-            })
-            .collect()
-    }
-
-    /// Returns `true` if the validator's StatefulSet has no membership record, or the record says that it never voted.
-    fn has_never_voted(&self, key: Key) -> bool {
-        let Some(set) = self.find_release(key).and_then(|values| self.api.sets.get(&values.id)) else {
-            return false;
-        };
-        let record = set["metadata"]["annotations"][labels::MEMBER].as_str();
-        record.is_none_or(|json| json.contains("neverVoted"))
-    }
-
-    /// R15 and R17: the pod's organisation and its network can both spare it.
-    ///
-    /// The stop need not wait for the `excused` keys. `lag` is how out of date the decision is allowed to be.
-    fn check_spared(&mut self, pod: &NodeId, process: &Process, excused: Keys, lag: Millis) {
-        if self.consensus.needs_majority || self.operator.options.quorum_guard != QuorumGuard::Hold {
-            return;
-        }
-
-        // A process `follows` the network while its stellar-core is closing ledgers.
-        let in_sync: Vec<&Process> = self
-            .processes
-            .values()
-            .filter(|other| other.follows && other.program.network == process.program.network)
-            .collect();
-        let others: Vec<&Process> = in_sync
-            .iter()
-            .copied()
-            .filter(|other| other.uid != process.uid)
-            .collect();
-        let voters_before = self.voters(&in_sync);
-        let voters_after = self.voters(&others);
-        if !voters_before.contains(process.key) {
-            return;
-        }
-
-        let mut excuses = Vec::new();
-        if process.is_stellar_node && process.program.network != PRIVATE {
-            let organisation = process.quorum_set.as_ref().unwrap().organisation;
-            for key in organisation.without(voters_before).iter() {
-                let excuse = self.excuse_for_overlooking(key, lag);
-                self.require(excuse.is_some(), "R15: its organisation loses a second vote", pod);
-                excuses.extend(excuse);
-            }
-        }
-
-        // Check only the quorum sets that this stop breaks directly. Any other validator halts as a result of those.
-        let stopping = Keys::single(process.key);
-        let broken_sets = others
-            .iter()
-            .filter(|other| voters_before.contains(other.key) && !voters_after.contains(other.key))
-            .filter_map(|other| other.quorum_set.as_deref())
-            .filter(|set| !set.is_met_by(voters_before.without(stopping)));
-        let replaced: Keys = in_sync.iter().filter_map(|other| other.earlier_key).collect();
-
-        for set in broken_sets {
-            let other_keys = set.keys().without(stopping);
-            let absent = set.keys().without(voters_before);
-            let excuse = if !set.is_met_by(other_keys.without(replaced)) {
-                // The set would need this pod even if all absent validators returned. A replaced key never returns.
-                Some(Excuse::WaitingCannotHelp)
-            } else if !set.is_met_by(other_keys.without(absent.intersection(excused))) {
-                // Only the return of an excused validator would let the set spare this pod.
-                Some(Excuse::OnlyPeers)
-            } else {
-                absent.iter().find_map(|key| self.excuse_for_overlooking(key, lag))
-            };
-            self.require(excuse.is_some(), "R17: the network halts without it", pod);
-            excuses.extend(excuse);
-        }
-
-        self.tally.excused.extend(excuses);
-    }
-
-    /// Returns why the operator could not have known that `key` is not voting, or `None` if it could have.
-    fn excuse_for_overlooking(&self, key: Key, lag: Millis) -> Option<Excuse> {
-        if self.is_absence_visible_in_cluster(key, lag) {
-            return None;
-        }
-        if self.has_voted_within(key, MISSED_AFTER + lag) {
-            return Some(Excuse::NotShownYet);
-        }
-
-        let is_reported_missing = self
-            .processes
-            .values()
-            .any(|other| other.key != key && self.missed_by(other).is_some_and(|missed| missed.contains(key)));
-        if is_reported_missing {
-            None
-        } else {
-            Some(Excuse::NoObserver)
-        }
-    }
-
-    /// Returns `true` if the operator can tell that `key` is not voting without any quorum report.
-    fn is_absence_visible_in_cluster(&self, key: Key, lag: Millis) -> bool {
-        let Some(release) = self.find_release(key) else {
-            return false;
-        };
-
-        let is_tracked = if self.is_removed(key) {
-            // The operator tracks a removed validator only if it can read the quorum sets, which requires StellarNodes,
-            // and if the leader has never been lost.
-            self.releases.iter().all(|values| values.kind == Kind::StellarNode) && self.operator.away_until == 0
-        } else {
-            release.kind == Kind::StellarNode || release.joins
-        };
-        let pod = self
-            .processes
-            .values()
-            .find(|process| Keys::original(process.key) == Keys::original(key));
-        let looks_healthy = pod.is_some_and(|pod| pod.ends_at.is_none() && pod.reports_in_sync(self.now - lag));
-
-        is_tracked && !looks_healthy && !self.has_voted_within(key, 2 * lag)
-    }
-
-    fn has_voted_within(&self, key: Key, period: Millis) -> bool {
-        let last_vote = self.consensus.last_votes.get(&key);
-        last_vote.is_some_and(|voted_at| self.now - voted_at < period)
-    }
-
-    /// R18: the pod gets the version `next` only if no other validator's update has failed. Also records this update.
-    fn check_failed_changes(&mut self, pod: &NodeId, process: &Process, next: Version) {
-        let trial = self.tally.trials.get(pod);
-        // `Good(0)` is the version that every network starts with.
-        let is_revert = next == trial.map_or(Version::Good(0), |trial| trial.earlier);
-        let is_correction = !process.votes() && (trial.is_some() || !process.program.version.is_good());
-        let rule_applies = self.operator.options.max_unavailable == 1 && !self.consensus.needs_majority;
-        if rule_applies && !is_revert && !is_correction {
-            self.check_other_trials(pod);
-        }
-
-        if !process.votes() {
-            return;
-        }
-        if next.is_good() {
-            self.tally.trials.remove(pod);
-        } else {
-            self.tally.trials.entry(pod.clone()).or_insert(Trial {
-                key: process.key,
-                earlier: process.program.version,
-                outlived_rollout: false,
-                is_forgotten: false,
-            });
-        }
-    }
-
-    /// Requires an excuse for each validator other than `pod` that has been unable to vote since its update.
-    fn check_other_trials(&mut self, pod: &NodeId) {
-        let mut excuses = Vec::new();
-
-        for (other, trial) in &self.tally.trials {
-            if other == pod || self.consensus.outside.contains(trial.key) {
-                continue;
-            }
-
-            // A StellarNode's spec names its seed, so a new key is intended.
-            let new_pod = self.processes.get(other);
-            let expected_key = match new_pod {
-                Some(new) if new.is_stellar_node => new.key,
-                _ => trial.key,
-            };
-            if new_pod.is_some_and(|new| new.can_vote() && new.key == expected_key) {
-                continue;
-            }
-
-            let excuse = self.excuse_for_failed_trial(other, trial, expected_key);
-            let violation = format!("R18: a change has failed at {other}, and another gets one");
-            self.require(excuse.is_some(), &violation, pod);
-            excuses.extend(excuse);
-        }
-
-        self.tally.excused.extend(excuses);
-    }
-
-    /// Returns why the rollout may continue although `pod` cannot vote with `key` since its update.
-    fn excuse_for_failed_trial(&self, pod: &NodeId, trial: &Trial, key: Key) -> Option<Excuse> {
-        if trial.is_forgotten {
-            return Some(Excuse::NotOnRecord);
-        }
-        if trial.outlived_rollout {
-            return Some(Excuse::AfterRollout);
-        }
-
-        // The operator watches only pods that have one of these labels.
-        let is_unwatched = self
-            .api
-            .pods
-            .get(pod)
-            .is_some_and(|new| new.label(labels::JOINED).or(new.label(labels::INSTANCE)).is_none());
-        // `FailsEarly` hangs before `--min-ready` has passed, which the operator must notice however the pod looks.
-        let hides_failure = self
-            .processes
-            .get(pod)
-            .is_some_and(|new| new.reports_in_sync(self.now) && new.program.version != Version::FailsEarly);
-        if is_unwatched || hides_failure {
-            return self.excuse_for_overlooking(key, 0);
-        }
-        None
     }
 }

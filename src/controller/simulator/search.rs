@@ -62,7 +62,7 @@ struct Search<'a> {
     /// The events that led to the current state.
     path: Vec<Event>,
     /// The [`fingerprint`] of each stuck state whose remedies have been checked.
-    seen: BTreeSet<String>,
+    checked_states: BTreeSet<String>,
     findings: &'a mut Findings,
 }
 
@@ -83,7 +83,7 @@ pub(super) fn run_without_checks(checks: &'static [&'static str], bounds: &Bound
             rollout: (layout, version),
             outside,
             path: Vec::new(),
-            seen: BTreeSet::new(),
+            checked_states: BTreeSet::new(),
             findings: &mut findings,
         };
         // Start the rollout. This also adds the join label to any StatefulSet that lacks it.
@@ -133,7 +133,7 @@ impl Search<'_> {
         }) else {
             return;
         };
-        if !settled.is_done() && self.seen.insert(fingerprint(&settled)) {
+        if !settled.is_done() && self.checked_states.insert(fingerprint(&settled)) {
             self.findings.states += 1;
             self.check_remedies(&settled);
         }
@@ -215,7 +215,7 @@ impl Search<'_> {
     }
 }
 
-/// Asserts that each hold that an annotation can release includes the command. The search would otherwise skip it.
+/// Asserts that each hold that an annotation can lift includes the command. The search would otherwise skip it.
 fn assert_remedies_have_commands(world: &World) {
     for hold in world.operator.plan.rollout.holds.values() {
         if matches!(hold.remedy, Remedy::InMessage | Remedy::Override | Remedy::Approval(_)) {

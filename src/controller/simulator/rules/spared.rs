@@ -1,0 +1,158 @@
+//! Checks invariants R15 and R17 in the simulator: a voter stops only if its organisation and network can spare it.
+//!
+//! A harmful stop needs an [`Excuse`], which is a documented exception, or `require` panics. Either waiting would not
+//! have helped, or the operator could not have known that another validator was absent.
+//!
+//! A [`Process`] is the true state of a pod, and a *release* is a manifest that the user applied. A validator is
+//! *removed* if the user has suspended, scaled away or deleted it. `voters` returns the largest quorum among some pods.
+
+use super::Excuse;
+use crate::controller::model::options::QuorumGuard;
+use crate::controller::model::snapshot::Cause;
+use crate::controller::simulator::consensus::{Key, Keys, MISSED_AFTER, QuorumModel, public_key};
+use crate::controller::simulator::kubelet::Process;
+use crate::controller::simulator::user::Kind;
+use crate::controller::simulator::world::{Millis, PRIVATE, World};
+use crate::labels;
+use crate::peers::NodeId;
+
+impl World {
+    /// Returns the keys that a restart need not wait for if it changes only the peers or the quorum set.
+    pub(super) fn unawaited_keys(&self, process: &Process, cause: Cause) -> Keys {
+        let trusted_keys = self
+            .processes
+            .values()
+            .filter_map(|other| other.quorum_set.as_deref())
+            .map(QuorumModel::keys)
+            .fold(Keys::default(), Keys::union);
+        let config_id = NodeId::new(&process.set.namespace, labels::config_map_name(&process.set.name));
+        let next_config = self.api.configs.all[&config_id]["data"].to_string();
+
+        trusted_keys
+            .iter()
+            .filter(|&key| {
+                let is_dropped = cause == Cause::SpecChanged && !next_config.contains(public_key(key));
+                is_dropped || self.is_removed(key) || self.has_never_voted(key)
+            })
+            .collect()
+    }
+
+    /// Returns `true` if the validator's StatefulSet has no membership record, or the record says that it never voted.
+    fn has_never_voted(&self, key: Key) -> bool {
+        let Some(set) = self.find_release(key).and_then(|values| self.api.sets.get(&values.id)) else {
+            return false;
+        };
+        let record = set["metadata"]["annotations"][labels::MEMBER].as_str();
+        record.is_none_or(|json| json.contains("neverVoted"))
+    }
+
+    /// R15 and R17: the pod's organisation and its network can both spare it.
+    ///
+    /// The stop need not wait for the `unawaited` keys. `lag` is how out of date the decision is allowed to be.
+    pub(super) fn check_spared(&mut self, pod: &NodeId, process: &Process, unawaited: Keys, lag: Millis) {
+        if self.consensus.needs_majority || self.operator.options.quorum_guard != QuorumGuard::Hold {
+            return;
+        }
+
+        // A process `follows` the network while its stellar-core is closing ledgers.
+        let in_sync: Vec<&Process> = self
+            .processes
+            .values()
+            .filter(|other| other.follows && other.program.network == process.program.network)
+            .collect();
+        let others: Vec<&Process> = in_sync
+            .iter()
+            .copied()
+            .filter(|other| other.uid != process.uid)
+            .collect();
+        let voters_before = self.voters(&in_sync);
+        let voters_after = self.voters(&others);
+        if !voters_before.contains(process.key) {
+            return;
+        }
+
+        let mut excuses = Vec::new();
+        if process.is_stellar_node && process.program.network != PRIVATE {
+            let organisation = process.quorum_set.as_ref().unwrap().organisation;
+            for key in organisation.without(voters_before).iter() {
+                let excuse = self.excuse_for_overlooking(key, lag);
+                self.require(excuse.is_some(), "R15: its organisation loses a second vote", pod);
+                excuses.extend(excuse);
+            }
+        }
+
+        // Check only the quorum sets that this stop breaks directly. Any other validator halts as a result of those.
+        let stopping = Keys::single(process.key);
+        let broken_sets = others
+            .iter()
+            .filter(|other| voters_before.contains(other.key) && !voters_after.contains(other.key))
+            .filter_map(|other| other.quorum_set.as_deref())
+            .filter(|set| !set.is_met_by(voters_before.without(stopping)));
+        let replaced: Keys = in_sync.iter().filter_map(|other| other.earlier_key).collect();
+
+        for set in broken_sets {
+            let other_keys = set.keys().without(stopping);
+            let absent = set.keys().without(voters_before);
+            let excuse = if !set.is_met_by(other_keys.without(replaced)) {
+                // The set would need this pod even if all absent validators returned. A replaced key never returns.
+                Some(Excuse::WaitingCannotHelp)
+            } else if !set.is_met_by(other_keys.without(absent.intersection(unawaited))) {
+                // Only the return of an unawaited validator would let the set spare this pod.
+                Some(Excuse::OnlyPeers)
+            } else {
+                absent.iter().find_map(|key| self.excuse_for_overlooking(key, lag))
+            };
+            self.require(excuse.is_some(), "R17: the network halts without it", pod);
+            excuses.extend(excuse);
+        }
+
+        self.tally.excused.extend(excuses);
+    }
+
+    /// Returns why the operator could not have known that `key` is not voting, or `None` if it could have.
+    pub(super) fn excuse_for_overlooking(&self, key: Key, lag: Millis) -> Option<Excuse> {
+        if self.is_absence_visible_in_cluster(key, lag) {
+            return None;
+        }
+        if self.has_voted_within(key, MISSED_AFTER + lag) {
+            return Some(Excuse::NotShownYet);
+        }
+
+        let is_reported_missing = self
+            .processes
+            .values()
+            .any(|other| other.key != key && self.missed_by(other).is_some_and(|missed| missed.contains(key)));
+        if is_reported_missing {
+            None
+        } else {
+            Some(Excuse::NoObserver)
+        }
+    }
+
+    /// Returns `true` if the operator can tell that `key` is not voting without any quorum report.
+    fn is_absence_visible_in_cluster(&self, key: Key, lag: Millis) -> bool {
+        let Some(release) = self.find_release(key) else {
+            return false;
+        };
+
+        let is_tracked = if self.is_removed(key) {
+            // The operator tracks a removed validator only if it can read the quorum sets, which requires StellarNodes,
+            // and if the leader has never been lost.
+            self.releases.iter().all(|values| values.kind == Kind::StellarNode) && self.operator.away_until == 0
+        } else {
+            release.kind == Kind::StellarNode || release.joins
+        };
+        let pod = self
+            .processes
+            .values()
+            .find(|process| Keys::original(process.key) == Keys::original(key));
+        let looks_healthy = pod.is_some_and(|pod| pod.ends_at.is_none() && pod.reports_in_sync(self.now - lag));
+
+        is_tracked && !looks_healthy && !self.has_voted_within(key, 2 * lag)
+    }
+
+    fn has_voted_within(&self, key: Key, period: Millis) -> bool {
+        let last_vote = self.consensus.last_votes.get(&key);
+        last_vote.is_some_and(|voted_at| self.now - voted_at < period)
+    }
+}
