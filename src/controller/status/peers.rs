@@ -13,6 +13,8 @@
 //! The rollout supplies the inputs. A [`Need`] is a reason to restart a validator, along with the [`Wait`] that delays
 //! the restart, if any. A [`SlotPlan`] says which validators of a network may restart now.
 
+mod peers_ready;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -21,21 +23,19 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::readiness;
 use super::update_pending::{self, SlotState};
-use crate::controller::model::conditions::{
-    Finding, Joined, PeerGroupJoined, PeersReady, PodBlocked, RolloutStalled, Voting,
-};
-use crate::controller::model::options::{Options, RestartMode};
+use crate::controller::model::conditions::{Finding, Joined, PeerGroupJoined, PodBlocked, RolloutStalled, Voting};
+use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, SlotLease, Snapshot, Validator};
 use crate::controller::peering::groups::{Group, Member};
-use crate::controller::peering::lists::ListAction;
 use crate::controller::rollout::gate::Hold;
-use crate::controller::rollout::needs::{Need, Wait, loaded_view};
+use crate::controller::rollout::needs::{Need, Wait};
 use crate::controller::rollout::plan::SlotPlan;
 use crate::controller::rollout::progress;
 use crate::controller::rollout::wait::wait_if_paused;
 use crate::crd::{LostAddress, PeersStatus};
 use crate::labels;
 use crate::peers::{NodeId, Report};
+use peers_ready::describe_reconnection;
 
 /// The number of conditions that a healthy member has.
 const TYPICAL_CONDITION_COUNT: usize = 4;
@@ -118,9 +118,9 @@ pub(crate) fn group_reports(
 
         if !options.no_node_controller {
             let has_slot = reporter.slot.is_held;
-            let progress =
+            let progress_condition =
                 readiness::validator_condition(snapshot.now, validator, &report.conditions, &validator_needs, has_slot);
-            report.conditions.extend(progress);
+            report.conditions.extend(progress_condition);
             report.tells_progress = true;
 
             let last_reconciled_generation = validator.verdict.observed;
@@ -398,155 +398,6 @@ impl Reporter<'_> {
             .chain(&group.remote_members)
             .chain(&group.other_network)
             .any(|other| other.id != self.validator.id && other.network == self.validator.network && other.is_voting())
-    }
-
-    fn peers_ready(&self, member: Option<&Member<'_>>) -> Finding {
-        if self.is_on_wrong_network() {
-            let message = format!(
-                "ConfigMap {name} is the peer list for {list_network}, but this validator is on {network}: set a \
-                 different validatorConfig.knownPeersRef.name",
-                name = self.group.id.name,
-                list_network = self.group.network.display_name(),
-                network = self.validator.network.display_name(),
-            );
-            return Finding::new(PeersReady::NetworkConflict, false, message).warning();
-        }
-
-        if self.group.action == ListAction::NotOurs {
-            let message = format!(
-                "ConfigMap {name} is not managed by {operator}, so the peer list cannot be written there: set a \
-                 different validatorConfig.knownPeersRef.name",
-                name = self.group.id.name,
-                operator = labels::OPERATOR
-            );
-            return Finding::new(PeersReady::NotOurs, false, message).warning();
-        }
-
-        if member.is_none() {
-            return Finding::new(
-                PeersReady::NotJoined,
-                false,
-                "the validator is not a member of its group: see the condition Joined for the reason",
-            );
-        }
-
-        if let Some(need) = self.needs.iter().find(|need| need.cause != Cause::SpecChanged) {
-            return Finding::new(PeersReady::RestartPending, false, self.describe_pending_restart(need));
-        }
-
-        let Some(loaded_view) = loaded_view(self.validator) else {
-            return self.peers_not_loaded();
-        };
-
-        if let Some(reconnection) = self.reconnection {
-            let message = format!(
-                "some validators in the group are not voting and cannot reach the others at the peer addresses that \
-                 were loaded at startup; {reconnection}"
-            );
-            return Finding::new(PeersReady::NotConnected, false, message);
-        }
-
-        if self.group.views.get(&self.validator.id) == Some(loaded_view) {
-            return Finding::new(PeersReady::Loaded, true, "the pod loaded the current peer list");
-        }
-
-        let message = if self.validator.pod.as_ref().is_some_and(|pod| pod.dials_peers) {
-            "the pod loaded an older peer list but connects to new members while it runs; the group is connected"
-        } else {
-            "the pod loaded an older peer list, but the group is connected"
-        };
-        Finding::new(PeersReady::Linked, true, message)
-    }
-
-    fn describe_pending_restart(&self, need: &Need) -> String {
-        let is_group_connected = self.reconnection.is_none();
-        let cause = match need.cause {
-            Cause::NotLinked if is_group_connected => "the validator is out of sync, so the operator must restart it",
-            Cause::NotLinked => "the group is not connected, so the validator must reload the peer list",
-            Cause::PeersChanged | Cause::SpecChanged => "the group's members have changed since the pod started",
-        };
-
-        match need.wait.as_ref().map(Wait::reason).or(self.slot.wait_reason) {
-            Some(wait) if !self.slot.is_held => format!("{cause}; {wait}"),
-            _ => format!("{cause}; the validator is being restarted{}", self.halt_suffix()),
-        }
-    }
-
-    /// Returns the `PeersReady` condition for a member whose pod is not known to have loaded the peer list.
-    fn peers_not_loaded(&self) -> Finding {
-        if self.pod_report() == Some(&Report::Unreadable) {
-            let message = "the pod could not read the peer list and uses only the spec's knownPeers: delete the pod \
-                           to try again, which halts the network meanwhile if the quorum needs this validator";
-            return Finding::new(PeersReady::ListUnreadable, false, message).warning();
-        }
-
-        if self.validator.has_foreign_pod() {
-            let message = format!(
-                "the operator can neither restart this validator's pod nor update its peers. To keep this \
-                 StatefulSet, delete the StellarNode and label the StatefulSet {}={}",
-                labels::JOIN,
-                self.group.id.name
-            );
-            return Finding::new(PeersReady::NotReported, false, message);
-        }
-
-        let message = "waiting for the pod to report which peers it loaded";
-        Finding::new(PeersReady::NotReported, false, message)
-    }
-}
-
-/// Describes how a disconnected group will be reconnected: which validator restarts next, and what it is waiting for.
-fn describe_reconnection(
-    options: &Options,
-    group: &Group<'_>,
-    needs: &BTreeMap<NodeId, Vec<Need>>,
-    plans: &BTreeMap<String, SlotPlan>,
-) -> String {
-    if options.restart == RestartMode::Never {
-        return "no validator is restarted to reconnect the group, because the operator runs with --restart \
-                never"
-            .to_owned();
-    }
-
-    let next_restart = group
-        .validators
-        .iter()
-        .chain(&group.remote_members)
-        .filter_map(|validator| {
-            let mut needs = needs.get(&validator.id)?.iter();
-            let need = needs.find(|need| need.cause == Cause::NotLinked)?;
-            Some((&validator.id, need))
-        })
-        .min_by_key(|(_, need)| ExpectedStart::from_need(need));
-    let Some((node, need)) = next_restart else {
-        return "the operator cannot currently restart any of the disconnected validators".to_owned();
-    };
-
-    let wait_reason = need.wait.as_ref().map(Wait::reason).or_else(|| {
-        let slot_plan = plans.get(group.network.short_hash())?;
-        slot_plan.waiting.get(node).map(String::as_str)
-    });
-    match wait_reason {
-        Some(wait) => format!("{node} will be restarted to reconnect the group; {wait}"),
-        None => format!("{node} is being restarted to reconnect the group"),
-    }
-}
-
-/// When a restart can begin, ordered from soonest to latest.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum ExpectedStart {
-    Now,
-    At(Timestamp),
-    Unknown,
-}
-
-impl ExpectedStart {
-    fn from_need(need: &Need) -> Self {
-        match &need.wait {
-            None => Self::Now,
-            Some(Wait::Until(time, _)) => Self::At(*time),
-            Some(Wait::For(_) | Wait::ForPerson(_)) => Self::Unknown,
-        }
     }
 }
 

@@ -5,7 +5,7 @@
 //! decision arrives during a round, the remaining reports are skipped.
 //!
 //! *Count-only writes* change nothing but the number of known peers, and are subject to a quota. *Former managers* are
-//! field managers of an earlier release that still own part of a status.
+//! field managers of an older operator that still own part of a status.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -209,6 +209,7 @@ impl StatusWriter {
             return Outcome::Unchanged;
         };
 
+        // The watch can lag behind this writer, so use the response to the last write if that response is newer.
         let node = &*self.status_cache.freshest(node);
         let stored_added = self.status_cache.freshest_added(&cached);
         let report = with_newest_state(node, &stored_added, report);
@@ -302,15 +303,15 @@ fn uses_generated_quorum(node: &StellarNode) -> bool {
 /// Returns the report, but keeps the stored quorum set and `status.recovery` if they are newer than the decision.
 ///
 /// A decision may be based on a cache that has not yet seen the latest write. Once the cache catches up, the change
-/// triggers another decision. `added` holds the stored status fields that the released `StellarNode` type lacks.
-fn with_newest_state<'a>(node: &StellarNode, added: &AddedStatus, report: &'a Report) -> Cow<'a, Report> {
+/// triggers another decision. `stored` has the status fields that the released `StellarNode` type lacks.
+fn with_newest_state<'a>(node: &StellarNode, stored: &AddedStatus, report: &'a Report) -> Cow<'a, Report> {
     let mut report = Cow::Borrowed(report);
 
     // The stored state is newer if it is neither what the decision saw nor what the decision wants to write.
-    let has_recovery_moved_on = added.recovery != report.observed_recovery && added.recovery != report.added.recovery;
+    let has_recovery_moved_on = stored.recovery != report.observed_recovery && stored.recovery != report.added.recovery;
     if has_recovery_moved_on {
         let report = report.to_mut();
-        report.added.recovery.clone_from(&added.recovery);
+        report.added.recovery.clone_from(&stored.recovery);
         // The `Ledger` condition describes the recovery's phase, so the two have to stay together.
         report.ledger = LedgerCondition::from_node(node);
     }
