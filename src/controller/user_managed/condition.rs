@@ -1,10 +1,15 @@
 //! Computes the `Connected` condition, which summarises the health of a user-managed node.
 //!
 //! A node can have several problems at once, in its StatefulSet, its pod, its peer list or a pending restart. It has
-//! only this one condition, which reports the most severe. `docs/own-statefulsets.md` lists the reasons.
+//! only this one condition, so [`evaluate`] has to choose. `docs/own-statefulsets.md` lists the reasons.
 //!
-//! stellar-core passes through unhealthy states during every normal start. Such a state has the severity `Waiting` at
-//! first, and *escalates* to `NeedsUser` after a timeout.
+//! A node restarts in one of two ways, and each has its own source of status:
+//!
+//! - By pod deletion, if the node is protected or each replica has its own seed: `decisions.restart_statuses`.
+//! - Otherwise by a template change: peer discovery's findings, and [`check_requested_restart`].
+
+mod core_state;
+mod stateful_set;
 
 use std::cmp::Reverse;
 
@@ -17,16 +22,15 @@ use crate::controller::model::options::Options;
 use crate::controller::model::severity::Condition;
 use crate::controller::model::severity::Severity::{self, Healthy, NeedsUser, Waiting};
 use crate::controller::model::snapshot::{Snapshot, Validator};
-use crate::controller::model::times::later;
 use crate::controller::model::user_managed::UserManagedNode;
 use crate::controller::observe::observed::Observed;
 use crate::controller::rollout::wait::Wait;
 use crate::controller::status::peers::PeersReport;
 use crate::crd::Network;
-use crate::kubernetes::join::MAX_PODS;
 use crate::labels;
-use crate::ledger::identity_report::State;
 use crate::util::text::plain;
+use core_state::describe_core_state;
+use stateful_set::check_stateful_set;
 
 /// The type of the condition.
 pub(crate) const CONDITION: &str = "Connected";
@@ -61,7 +65,15 @@ impl ConnectedCondition {
     }
 }
 
-/// Returns the node's condition, and the time at which stellar-core's state will escalate, if that is still to come.
+/// Returns the node's condition, and the future time, if any, at which a slow start escalates to `NeedsUser`.
+///
+/// The first of these that applies is reported:
+///
+/// 1. An unreachable machine, or the node's shared key if the node has both problems.
+/// 2. A StatefulSet that is leaving, misconfigured or not running the node.
+/// 3. An imminent restart of a pod that is not up.
+/// 4. The most severe of: a shared key, a blocked pod, a restart by pod deletion, an unusable peer list, stellar-core's
+///    state, the findings, and a blocked restart request. Notes on drains and pending restarts only extend the message.
 ///
 /// `report` contains peer discovery's findings, and exists only for validators.
 pub(super) fn evaluate(
@@ -74,7 +86,7 @@ pub(super) fn evaluate(
 ) -> (ConnectedCondition, Option<Timestamp>) {
     let snapshot = &observed.snapshot;
 
-    // The status of a pod on an unreachable machine is stale, so report the machine. Only a shared key is more urgent.
+    // The status of a pod on an unreachable machine is stale.
     if let Some(problem) = observed.lost_machines.problems.get(&validator.id) {
         let lost_machine = ConnectedCondition::new(NeedsUser, problem.reason.as_str(), &problem.message);
         return (check_shared_key(observed, validator).unwrap_or(lost_machine), None);
@@ -84,8 +96,8 @@ pub(super) fn evaluate(
     }
 
     // The problems of a pod that is about to be fixed are not worth reporting.
-    let restart = decisions.restart_statuses.get(&validator.uid);
-    if let Some(restart) = restart
+    let pod_deletion = decisions.restart_statuses.get(&validator.uid);
+    if let Some(restart) = pod_deletion
         && restart.may_fix_pod
     {
         return (restart.condition.clone(), None);
@@ -93,7 +105,7 @@ pub(super) fn evaluate(
 
     let findings = relevant_findings(node, report);
     let (mut core_state, escalates_at) = describe_core_state(snapshot, options, validator, node);
-    if restart.is_none()
+    if pod_deletion.is_none()
         && let Some(hint) = describe_blocked_drain(observed, validator, node, &decisions.drains)
     {
         core_state.message += &format!("; {hint}");
@@ -111,7 +123,7 @@ pub(super) fn evaluate(
     let candidates = [
         check_shared_key(observed, validator),
         check_blocked_pod(validator, node),
-        restart.map(|restart| restart.condition.clone()),
+        pod_deletion.map(|restart| restart.condition.clone()),
         check_peer_list(snapshot, validator),
         Some(core_state.clone()),
     ];
@@ -123,8 +135,8 @@ pub(super) fn evaluate(
         .min_by_key(|condition| Reverse(condition.severity))
         .unwrap_or(core_state);
 
-    // Always mention a pending restart, because it may be the fix for the more severe problem.
-    if let Some(restart) = restart
+    // Mention a pending pod deletion even if another candidate won, because the new pod may fix that problem.
+    if let Some(restart) = pod_deletion
         && restart.condition.severity == Waiting
         && restart.condition.reason != most_severe.reason
     {
@@ -225,88 +237,6 @@ fn check_requested_restart(
     Some(ConnectedCondition::new(NeedsUser, "WaitsForPerson", &message))
 }
 
-/// Reports a StatefulSet that is leaving, misconfigured or not running the node.
-fn check_stateful_set(validator: &Validator, node: &UserManagedNode) -> Option<ConnectedCondition> {
-    let workload = match &validator.workload {
-        Some(workload) if !validator.deleting => workload,
-        _ => return Some(leaving()),
-    };
-    if let Some(condition) = check_configuration(validator, node) {
-        return Some(condition);
-    }
-
-    if workload.replicas == 0 {
-        // Ordinal 0 remains, to report that the StatefulSet is stopped. The other nodes disappear with their pods.
-        if node.ordinal > 0 {
-            return Some(leaving());
-        }
-        return Some(ConnectedCondition::new(
-            Healthy,
-            "Stopped",
-            "the StatefulSet is scaled to 0",
-        ));
-    }
-
-    let is_updated_manually = workload.waits_for_person && !node.is_protected();
-    if is_updated_manually && validator.pod.is_none() && validator.blocked().is_none() {
-        let message = "the StatefulSet has no pod with the operator's sidecar, and its updateStrategy does not replace pods: \
-             delete the old pod manually, which can halt the network if the quorum needs that pod";
-        return Some(ConnectedCondition::new(Waiting, "Starting", message));
-    }
-
-    None
-}
-
-fn leaving() -> ConnectedCondition {
-    let message = "the node has left its peer list; waiting for its pod to terminate";
-    ConnectedCondition::new(Waiting, "Leaving", message)
-}
-
-/// Reports a mistake in the StatefulSet that the user has to correct.
-fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<ConnectedCondition> {
-    let stateful_set = &node.stateful_set;
-    let namespace = &validator.id.namespace;
-    let name = validator.stateful_set();
-
-    if let Some(stellar_node) = &stateful_set.claimed_by {
-        let message = format!(
-            "StellarNode {stellar_node} already covers this StatefulSet, so the label {} has no effect: delete that \
-             StellarNode",
-            labels::JOIN
-        );
-        return Some(ConnectedCondition::new(NeedsUser, "NameInUse", &message));
-    }
-
-    if stateful_set.replicas > MAX_PODS && node.has_distinct_seeds() {
-        let message = format!(
-            "the StatefulSet has more replicas than the operator supports, so scale it down: \
-             kubectl scale statefulset {name} --namespace {namespace} --replicas {MAX_PODS}"
-        );
-        return Some(ConnectedCondition::new(NeedsUser, "TooManyPods", &message));
-    }
-
-    if !stateful_set.is_admitted {
-        let message = format!(
-            "the StatefulSet was stored while the webhook was down, so its stellar.org label and annotations have no \
-             effect. To apply them, restart its pods, which can halt the network: \
-             kubectl rollout restart statefulset {name} --namespace {namespace}"
-        );
-        return Some(ConnectedCondition::new(NeedsUser, "NotAdmitted", &message));
-    }
-
-    if stateful_set.replicas > 1 && !node.has_distinct_seeds() {
-        let message = format!(
-            "the StatefulSet has several replicas, and pods that share a seed harm consensus. Run: kubectl scale \
-             statefulset {name} --namespace {namespace} --replicas 1. If each pod has its own seed, add the annotation \
-             {}: \"true\"",
-            labels::DISTINCT_SEEDS
-        );
-        return Some(ConnectedCondition::new(NeedsUser, "SecondPod", &message));
-    }
-
-    None
-}
-
 /// Reports a peer list that the operator does not manage, or that belongs to another network.
 fn check_peer_list(snapshot: &Snapshot, validator: &Validator) -> Option<ConnectedCondition> {
     let config_map = snapshot.list(&validator.list)?;
@@ -322,6 +252,7 @@ fn check_peer_list(snapshot: &Snapshot, validator: &Validator) -> Option<Connect
     }
 
     let list_network = config_map.list.as_ref()?.network.as_ref()?;
+    // `published_peer_list` omits a list whose network differs from the passphrase that the sidecar has reported.
     let may_be_same_network = published_peer_list(snapshot, validator).is_some();
     if may_be_same_network {
         return None;
@@ -352,108 +283,5 @@ fn from_finding(finding: &Finding) -> Option<ConnectedCondition> {
             ))
         }
         _ => None,
-    }
-}
-
-/// Describes the state of stellar-core that the sidecar last reported, with the time at which that state will escalate.
-fn describe_core_state(
-    snapshot: &Snapshot,
-    options: &Options,
-    validator: &Validator,
-    node: &UserManagedNode,
-) -> (ConnectedCondition, Option<Timestamp>) {
-    let status = node.recorded_status_for(validator.pod.as_ref());
-    // `injected` records what the webhook added to the pod template, including the ports that the sidecar uses.
-    let (Some(status), Some(injected)) = (status, &node.stateful_set.injected) else {
-        let message = describe_missing_report(validator, node);
-        return (ConnectedCondition::new(Waiting, "Starting", message), None);
-    };
-
-    // Ports should answer soon after a start, whereas booting and catching up can take minutes.
-    let short_timeout = options.propagation;
-    let long_timeout = options.catch_up.saturating_mul(2);
-    let (reason, timeout, message) = match status.state {
-        State::Unanswered => (
-            "SidecarUnreachable",
-            short_timeout,
-            format!(
-                "the pod's sidecar does not answer: allow the operator to reach port {port} of the pod in every \
-                 NetworkPolicy and service mesh",
-                port = labels::HEALTH_PORT
-            ),
-        ),
-        State::Starting => (
-            "Starting",
-            long_timeout,
-            format!(
-                "stellar-core does not answer on port {}: if this lasts, check its log",
-                injected.command_port
-            ),
-        ),
-        State::CommandPortClosed => (
-            "CommandPortClosed",
-            short_timeout,
-            format!(
-                "stellar-core accepts no commands on port {port}, so the sidecar cannot send it peers: set \
-                 HTTP_PORT={port}, or set the actual port in the annotation {annotation}",
-                port = injected.command_port,
-                annotation = labels::COMMAND_PORT
-            ),
-        ),
-        State::PeerPortClosed => (
-            "PeerPortClosed",
-            short_timeout,
-            format!(
-                "stellar-core accepts no peers on port {port}: set PEER_PORT={port}, or set the actual port in the \
-                 annotation {annotation}",
-                port = injected.peer_port,
-                annotation = labels::PEER_PORT
-            ),
-        ),
-        State::Undelivered => (
-            "ListNotDelivered",
-            short_timeout + options.live_wait,
-            "stellar-core has no peers and has not received the peer list: check the log of the health container"
-                .to_owned(),
-        ),
-        State::InSync if node.is_watcher() => {
-            let message = "the node follows the ledger as a watcher, without voting";
-            return (ConnectedCondition::new(Healthy, "Watching", message), None);
-        }
-        State::InSync if validator.is_voting() => {
-            let message = "the validator is closing ledgers with its network";
-            return (ConnectedCondition::new(Healthy, "Voting", message), None);
-        }
-        State::Behind | State::InSync => (
-            NOT_IN_SYNC,
-            long_timeout,
-            "stellar-core is waiting for its quorum or catching up: check its log".to_owned(),
-        ),
-    };
-
-    let escalates_at = later(status.since, timeout);
-    if escalates_at <= snapshot.now {
-        return (ConnectedCondition::new(NeedsUser, reason, &message), None);
-    }
-
-    let condition = if status.state == State::Undelivered {
-        ConnectedCondition::new(Waiting, "Starting", "waiting for the peer list to reach the pod")
-    } else {
-        ConnectedCondition::new(Waiting, reason, &message)
-    };
-    (condition, Some(escalates_at))
-}
-
-/// Explains why there is no sidecar report for the node's current pod.
-fn describe_missing_report(validator: &Validator, node: &UserManagedNode) -> &'static str {
-    match &validator.pod {
-        None if node.is_protected() => "waiting for the pod to be created",
-        None => {
-            "the StatefulSet has no pod with the operator's sidecar yet. With podManagementPolicy OrderedReady, \
-             Kubernetes does not replace an old pod that is not Ready: delete that pod"
-        }
-        Some(_) if node.lacks_sidecar => "the pod has no sidecar, so the operator relies on its readiness probe",
-        Some(pod) if pod.deleting => "the pod is terminating, and will be replaced once it has stopped",
-        Some(_) => "waiting for a status report from the pod",
     }
 }

@@ -4,6 +4,7 @@
 //! StatefulSets and pods. This module plans those writes, without doing any I/O. Its submodules cover:
 //!
 //! - [`records`]: the annotations that store what each node's sidecar has reported.
+//! - [`pod_metadata`]: the operator's labels and annotations on each pod.
 //! - [`restarts`]: the reasons to restart a node.
 //! - [`drains`]: the PodDisruptionBudgets for protected nodes.
 //! - [`condition`] and [`restart_status`]: each node's health and restart progress, as shown to the user.
@@ -13,6 +14,7 @@
 
 pub(crate) mod condition;
 pub(crate) mod drains;
+mod pod_metadata;
 mod records;
 pub(crate) mod restart_status;
 pub(crate) mod restarts;
@@ -22,14 +24,13 @@ mod restarts_tests;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::model::options::Options;
 use super::model::snapshot::{MemberRecord, Snapshot, Validator};
-use super::model::times::{is_credible, is_past, later};
+use super::model::times::later;
 use super::model::user_managed::{Protection, UserManagedNode};
 use super::observe::observed::Observed;
 use super::recovery::REMINDER_INTERVAL;
@@ -37,15 +38,12 @@ use super::status::peers::PeersReport;
 use crate::crd::PeersStatus;
 use crate::kubernetes::join::{RELEASED, record_name};
 use crate::labels;
-use crate::ledger::identity_report::IdentityReport;
 use crate::ledger::to_text;
 use crate::peers::{NodeId, PeerList};
 use condition::ConnectedCondition;
 use drains::DrainPlan;
+use pod_metadata::{is_prompting_kubelet, label_unwatched_pod, plan_pod_write};
 use restart_status::RestartStatus;
-
-/// The longest that a kubelet takes to mount a changed ConfigMap unprompted: its sync period, plus jitter.
-const KUBELET_SYNC: Duration = Duration::from_secs(90);
 
 /// Labels or annotations to write; `None` removes one.
 type Edits = BTreeMap<String, Option<String>>;
@@ -166,10 +164,10 @@ pub(crate) fn plan(
             label_write.or_else(|| plan_pod_write(snapshot, validator, node, identity_report, &decisions.drains));
         plan.writes.extend(pod_write);
 
-        let report = if node.is_validator() { reports.remove(id) } else { None };
+        let peers_report = if node.is_validator() { reports.remove(id) } else { None };
         let (condition, escalates_at) =
-            condition::evaluate(observed, options, validator, node, report.as_ref(), &decisions);
-        let peers = report.map(|report| report.peers).unwrap_or_default();
+            condition::evaluate(observed, options, validator, node, peers_report.as_ref(), &decisions);
+        let peers = peers_report.map(|report| report.peers).unwrap_or_default();
         plan.statuses.insert(id.clone(), (condition, peers));
 
         plan.wake = [plan.wake, escalates_at, retry_at].into_iter().flatten().min();
@@ -182,7 +180,9 @@ pub(crate) fn plan(
     plan
 }
 
-/// Returns the most urgent write for a StatefulSet. Any others follow in later cycles.
+/// Returns a StatefulSet's first due write: its annotations, the end of its protection, or a watcher's restart.
+///
+/// Any other writes follow in later cycles.
 fn plan_stateful_set_write(
     snapshot: &Snapshot,
     options: &Options,
@@ -220,117 +220,6 @@ fn plan_stateful_set_write(
     None
 }
 
-/// Labels a protected pod that the operator cannot see, because its template lacks the join label.
-///
-/// This happens while a StatefulSet is joining or leaving. Labelling the pod directly does not restart it.
-fn label_unwatched_pod(validator: &Validator, node: &UserManagedNode) -> Option<UserManagedWrite> {
-    if !node.is_protected() || !node.stateful_set.has_unseen_pods || validator.pod.is_some() {
-        return None;
-    }
-
-    Some(UserManagedWrite {
-        node: validator.id.clone(),
-        change: Change::Watch(node.stateful_set.uid.clone()),
-        object: format!("{}-{}", validator.stateful_set(), node.ordinal),
-        patch: json!({ "metadata": {
-            "labels": { labels::JOINED: validator.list.name },
-            "annotations": { labels::LABELLED: labels::JOINED },
-        } }),
-    })
-}
-
-/// Returns the write that brings the operator's labels and annotations on the pod up to date, if they are not.
-fn plan_pod_write(
-    snapshot: &Snapshot,
-    validator: &Validator,
-    node: &UserManagedNode,
-    report: Option<&IdentityReport>,
-    drains: &DrainPlan,
-) -> Option<UserManagedWrite> {
-    let pod = validator.pod.as_ref().filter(|pod| !pod.deleting)?;
-    let MetadataEdits {
-        label_edits,
-        mut annotations,
-    } = plan_pod_labels(validator, node, drains);
-
-    // Any change to a pod prompts its kubelet to mount the latest peer list.
-    if node.is_sidecar_running
-        && let Some(peer_list) = published_peer_list(snapshot, validator)
-    {
-        let version = list_version_annotation(report, peer_list, snapshot.now);
-        if node.peer_list_version.as_ref() != Some(&version) {
-            annotations.insert(labels::LIST_VERSION.to_owned(), Some(version));
-        }
-    }
-
-    if label_edits.is_empty() && annotations.is_empty() {
-        return None;
-    }
-    Some(UserManagedWrite {
-        node: validator.id.clone(),
-        change: Change::Pod,
-        object: pod.name.clone(),
-        patch: json!({ "metadata": {
-            "resourceVersion": pod.resource_version,
-            "labels": label_edits,
-            "annotations": annotations,
-        } }),
-    })
-}
-
-struct MetadataEdits {
-    label_edits: Edits,
-    annotations: Edits,
-}
-
-/// Plans the labels that the operator adds to a pod.
-///
-/// [`labels::PEERS`] makes the PodDisruptionBudget select the pod, and [`labels::JOINED`] makes the operator's watch
-/// see a protected pod. The annotation [`labels::LABELLED`] lists the added labels, and is written whenever they
-/// change.
-fn plan_pod_labels(validator: &Validator, node: &UserManagedNode, drains: &DrainPlan) -> MetadataEdits {
-    let is_in_budget = drains.selected.contains(&validator.uid);
-    let mut edits = Edits::new();
-    let mut operator_labels = Vec::new();
-
-    for &label in &node.operator_labels {
-        let is_needed = if label == labels::PEERS {
-            is_in_budget
-        } else {
-            // The label is `labels::JOINED`.
-            node.is_protected()
-        };
-        if is_needed {
-            operator_labels.push(label);
-        } else {
-            edits.insert(label.to_owned(), None);
-        }
-    }
-
-    if is_in_budget {
-        let value = labels::peers_value(&validator.list.name);
-        if node.budget_label.as_ref() != Some(&value) {
-            edits.insert(labels::PEERS.to_owned(), Some(value));
-            operator_labels.push(labels::PEERS);
-            operator_labels.dedup();
-        }
-    }
-
-    let mut annotations = Edits::new();
-    if !edits.is_empty() {
-        let value = if operator_labels.is_empty() {
-            None
-        } else {
-            Some(operator_labels.join(" "))
-        };
-        annotations.insert(labels::LABELLED.to_owned(), value);
-    }
-    MetadataEdits {
-        label_edits: edits,
-        annotations,
-    }
-}
-
 /// Returns the node's published peer list, unless the list is known to belong to another network.
 fn published_peer_list<'a>(snapshot: &'a Snapshot, validator: &Validator) -> Option<&'a PeerList> {
     let peer_list = snapshot.list(&validator.list)?.list.as_ref()?;
@@ -341,26 +230,4 @@ fn published_peer_list<'a>(snapshot: &'a Snapshot, validator: &Validator) -> Opt
         return None;
     }
     Some(peer_list)
-}
-
-/// Returns the value for the pod's [`labels::LIST_VERSION`] annotation: the time at which the peer list last changed.
-///
-/// The kubelet may see the pod change before it sees the new list. Until the sidecar confirms delivery, a counter is
-/// appended, so that the pod changes again after each [`REMINDER_INTERVAL`].
-fn list_version_annotation(report: Option<&IdentityReport>, peer_list: &PeerList, now: Timestamp) -> String {
-    let version = peer_list.version;
-    let is_undelivered = report.is_some_and(|report| report.state.is_serving() && report.delivered != Some(version));
-
-    // After `KUBELET_SYNC`, the kubelet has refreshed the mount by itself, so further prompts would not help.
-    let is_recent = is_credible(version, now) && !is_past(version, KUBELET_SYNC, now);
-    if is_undelivered && is_recent {
-        let counter = now.as_second().unsigned_abs() / REMINDER_INTERVAL.as_secs();
-        return format!("{version} {counter}");
-    }
-    version.to_string()
-}
-
-/// Returns `true` if the pod's annotation has the counter that [`list_version_annotation`] appends.
-fn is_prompting_kubelet(node: &UserManagedNode) -> bool {
-    node.peer_list_version.as_ref().is_some_and(|value| value.contains(' '))
 }

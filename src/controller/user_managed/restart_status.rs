@@ -70,7 +70,7 @@ struct Restart<'a> {
     need: Option<&'a Need>,
     /// The gate's reason for blocking the replacement.
     hold: Option<&'a Hold>,
-    /// Whether the pod holds a slot and reports voting, but its votes do not reach the other nodes.
+    /// Whether the pod has a slot and reports voting, but its votes do not reach the other nodes.
     are_votes_missing: bool,
 }
 
@@ -86,7 +86,8 @@ impl Restart<'_> {
         self.pod.needs_repair() || self.hold.is_none()
     }
 
-    /// Returns the most important fact about the restart, starting with problems that need the user's attention.
+    /// Describes the first of these that applies: a changed role, an unreadable Lease, a wait for the user, missing
+    /// votes, the progress within a slot, a wait for a slot, and the end of protection.
     fn describe(&self, snapshot: &Snapshot, options: &Options) -> Option<ConnectedCondition> {
         let validator = self.pod.validator;
 
@@ -131,7 +132,7 @@ impl Restart<'_> {
     }
 }
 
-/// Returns the slot that the validator holds in any Lease.
+/// Returns the slot that the validator has in any Lease.
 pub(super) fn find_slot<'a>(snapshot: &'a Snapshot, validator: &Validator) -> Option<&'a Slot> {
     snapshot
         .slots
@@ -217,7 +218,7 @@ fn describe_wait_for_user(snapshot: &Snapshot, validator: &Validator, blocker: &
     ConnectedCondition::new(NeedsUser, reason.into(), &message)
 }
 
-/// Describes the progress of a pod that holds a slot.
+/// Describes the progress of a pod that has a slot.
 fn describe_slot(
     snapshot: &Snapshot,
     options: &Options,
@@ -226,15 +227,15 @@ fn describe_slot(
     may_fix_pod: bool,
 ) -> ConnectedCondition {
     let now = snapshot.now;
-    let is_deleted = is_triggered(slot, pod.validator);
+    let is_old_pod_deleted = is_triggered(slot, pod.validator);
 
-    if !is_deleted && failed_recently(pod.validator, now) {
+    if !is_old_pod_deleted && failed_recently(pod.validator, now) {
         return rolling(
             "the pod was not replaced and the operator is retrying; check the StatefulSet's Events for the API error",
         );
     }
     // Either the old pod is still there, or the new pod is not up and is due for replacement in turn.
-    if !is_deleted || may_fix_pod {
+    if !is_old_pod_deleted || may_fix_pod {
         return rolling(&format!(
             "{}, and the pod is being replaced",
             describe_cause(pod.validator)

@@ -1,0 +1,95 @@
+//! Finds the states of a user's StatefulSet that decide a node's `Connected` condition, whatever its pod reports.
+//!
+//! The first match wins: the node is leaving, or its StatefulSet is misconfigured, is scaled to zero, or waits for the
+//! user to replace a pod. `validator` and `node` describe the same node, and `validator.workload` is its StatefulSet.
+
+use super::ConnectedCondition;
+use crate::controller::model::severity::Severity::{Healthy, NeedsUser, Waiting};
+use crate::controller::model::snapshot::Validator;
+use crate::controller::model::user_managed::UserManagedNode;
+use crate::kubernetes::join::MAX_PODS;
+use crate::labels;
+
+/// Reports a StatefulSet that is leaving, misconfigured or not running the node.
+pub(super) fn check_stateful_set(validator: &Validator, node: &UserManagedNode) -> Option<ConnectedCondition> {
+    let workload = match &validator.workload {
+        Some(workload) if !validator.deleting => workload,
+        _ => return Some(leaving()),
+    };
+    if let Some(condition) = check_configuration(validator, node) {
+        return Some(condition);
+    }
+
+    if workload.replicas == 0 {
+        // Ordinal 0 remains, to report that the StatefulSet is stopped. The other nodes disappear with their pods.
+        if node.ordinal > 0 {
+            return Some(leaving());
+        }
+        return Some(ConnectedCondition::new(
+            Healthy,
+            "Stopped",
+            "the StatefulSet is scaled to 0",
+        ));
+    }
+
+    // An unprotected pod from before the join label lacks the label that the operator watches, so `pod` is `None`.
+    let is_updated_manually = workload.waits_for_person && !node.is_protected();
+    if is_updated_manually && validator.pod.is_none() && validator.blocked().is_none() {
+        let message = "the StatefulSet has no pod with the operator's sidecar, and its updateStrategy does not replace pods: \
+             delete the old pod manually, which can halt the network if the quorum needs that pod";
+        return Some(ConnectedCondition::new(Waiting, "Starting", message));
+    }
+
+    None
+}
+
+fn leaving() -> ConnectedCondition {
+    let message = "the node has left its peer list; waiting for its pod to terminate";
+    ConnectedCondition::new(Waiting, "Leaving", message)
+}
+
+/// Reports a mistake in the StatefulSet that the user has to correct.
+fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<ConnectedCondition> {
+    let stateful_set = &node.stateful_set;
+    let namespace = &validator.id.namespace;
+    let name = validator.stateful_set();
+
+    if let Some(stellar_node) = &stateful_set.claimed_by {
+        let message = format!(
+            "StellarNode {stellar_node} already covers this StatefulSet, so the label {} has no effect: delete that \
+             StellarNode",
+            labels::JOIN
+        );
+        return Some(ConnectedCondition::new(NeedsUser, "NameInUse", &message));
+    }
+
+    if stateful_set.replicas > MAX_PODS && node.has_distinct_seeds() {
+        let message = format!(
+            "the StatefulSet has more replicas than the operator supports, so scale it down: \
+             kubectl scale statefulset {name} --namespace {namespace} --replicas {MAX_PODS}"
+        );
+        return Some(ConnectedCondition::new(NeedsUser, "TooManyPods", &message));
+    }
+
+    let has_webhook_changes = stateful_set.is_admitted;
+    if !has_webhook_changes {
+        let message = format!(
+            "the StatefulSet was stored while the webhook was down, so its stellar.org label and annotations have no \
+             effect. To apply them, restart its pods, which can halt the network: \
+             kubectl rollout restart statefulset {name} --namespace {namespace}"
+        );
+        return Some(ConnectedCondition::new(NeedsUser, "NotAdmitted", &message));
+    }
+
+    if stateful_set.replicas > 1 && !node.has_distinct_seeds() {
+        let message = format!(
+            "the StatefulSet has several replicas, and pods that share a seed harm consensus. Run: kubectl scale \
+             statefulset {name} --namespace {namespace} --replicas 1. If each pod has its own seed, add the annotation \
+             {}: \"true\"",
+            labels::DISTINCT_SEEDS
+        );
+        return Some(ConnectedCondition::new(NeedsUser, "SecondPod", &message));
+    }
+
+    None
+}

@@ -1,0 +1,157 @@
+//! Plans the labels and annotations that the operator writes directly on a user-managed pod, without restarting it.
+//!
+//! The labels make the operator's watch and PodDisruptionBudget select the pod. An annotation changes with the peer
+//! list, which prompts the kubelet to mount the new list early. In [`Edits`], `None` removes an entry.
+//!
+//! `validator` and `node` describe the same node, and `report` is its sidecar's latest response.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde_json::json;
+
+use super::drains::DrainPlan;
+use super::{Change, Edits, UserManagedWrite, published_peer_list};
+use crate::controller::model::snapshot::{Snapshot, Validator};
+use crate::controller::model::times::{is_credible, is_past};
+use crate::controller::model::user_managed::UserManagedNode;
+use crate::controller::recovery::REMINDER_INTERVAL;
+use crate::labels;
+use crate::ledger::identity_report::IdentityReport;
+use crate::peers::PeerList;
+
+/// The longest that a kubelet takes to mount a changed ConfigMap unprompted: its sync period, plus jitter.
+const KUBELET_SYNC: Duration = Duration::from_secs(90);
+
+/// Labels a protected pod that the operator cannot see, because its template lacks the join label.
+///
+/// This happens while a StatefulSet is joining or leaving. Labelling the pod directly does not restart it.
+pub(super) fn label_unwatched_pod(validator: &Validator, node: &UserManagedNode) -> Option<UserManagedWrite> {
+    if !node.is_protected() || !node.stateful_set.has_unseen_pods || validator.pod.is_some() {
+        return None;
+    }
+
+    Some(UserManagedWrite {
+        node: validator.id.clone(),
+        change: Change::Watch(node.stateful_set.uid.clone()),
+        object: format!("{}-{}", validator.stateful_set(), node.ordinal),
+        patch: json!({ "metadata": {
+            "labels": { labels::JOINED: validator.list.name },
+            "annotations": { labels::LABELLED: labels::JOINED },
+        } }),
+    })
+}
+
+/// Returns the write that brings the operator's labels and annotations on the pod up to date, if they are not.
+pub(super) fn plan_pod_write(
+    snapshot: &Snapshot,
+    validator: &Validator,
+    node: &UserManagedNode,
+    report: Option<&IdentityReport>,
+    drains: &DrainPlan,
+) -> Option<UserManagedWrite> {
+    let pod = validator.pod.as_ref().filter(|pod| !pod.deleting)?;
+    let MetadataEdits {
+        label_edits,
+        mut annotations,
+    } = plan_pod_labels(validator, node, drains);
+
+    // Any change to a pod prompts its kubelet to mount the latest peer list.
+    if node.is_sidecar_running
+        && let Some(peer_list) = published_peer_list(snapshot, validator)
+    {
+        let version = list_version_annotation(report, peer_list, snapshot.now);
+        if node.peer_list_version.as_ref() != Some(&version) {
+            annotations.insert(labels::LIST_VERSION.to_owned(), Some(version));
+        }
+    }
+
+    if label_edits.is_empty() && annotations.is_empty() {
+        return None;
+    }
+    Some(UserManagedWrite {
+        node: validator.id.clone(),
+        change: Change::Pod,
+        object: pod.name.clone(),
+        patch: json!({ "metadata": {
+            "resourceVersion": pod.resource_version,
+            "labels": label_edits,
+            "annotations": annotations,
+        } }),
+    })
+}
+
+struct MetadataEdits {
+    label_edits: Edits,
+    annotations: Edits,
+}
+
+/// Plans the labels that the operator adds to a pod.
+///
+/// [`labels::PEERS`] makes the PodDisruptionBudget select the pod, and [`labels::JOINED`] makes the operator's watch
+/// see a protected pod. The annotation [`labels::LABELLED`] lists the added labels, and is written whenever they
+/// change.
+fn plan_pod_labels(validator: &Validator, node: &UserManagedNode, drains: &DrainPlan) -> MetadataEdits {
+    let is_in_budget = drains.selected.contains(&validator.uid);
+    let mut edits = Edits::new();
+    let mut operator_labels = Vec::new();
+
+    for &label in &node.operator_labels {
+        let is_needed = if label == labels::PEERS {
+            is_in_budget
+        } else {
+            // The label is `labels::JOINED`.
+            node.is_protected()
+        };
+        if is_needed {
+            operator_labels.push(label);
+        } else {
+            edits.insert(label.to_owned(), None);
+        }
+    }
+
+    if is_in_budget {
+        let value = labels::peers_value(&validator.list.name);
+        if node.budget_label.as_ref() != Some(&value) {
+            edits.insert(labels::PEERS.to_owned(), Some(value));
+            operator_labels.push(labels::PEERS);
+            operator_labels.dedup();
+        }
+    }
+
+    let mut annotations = Edits::new();
+    if !edits.is_empty() {
+        let value = if operator_labels.is_empty() {
+            None
+        } else {
+            Some(operator_labels.join(" "))
+        };
+        annotations.insert(labels::LABELLED.to_owned(), value);
+    }
+    MetadataEdits {
+        label_edits: edits,
+        annotations,
+    }
+}
+
+/// Returns the value for the pod's [`labels::LIST_VERSION`] annotation: the time at which the peer list last changed.
+///
+/// The kubelet may see the pod change before it sees the new list. Until the sidecar confirms delivery, a counter is
+/// appended, so that the pod changes again after each [`REMINDER_INTERVAL`].
+fn list_version_annotation(report: Option<&IdentityReport>, peer_list: &PeerList, now: Timestamp) -> String {
+    let version = peer_list.version;
+    let is_undelivered = report.is_some_and(|report| report.state.is_serving() && report.delivered != Some(version));
+
+    // After `KUBELET_SYNC`, the kubelet has refreshed the mount by itself, so further prompts would not help.
+    let is_recent = is_credible(version, now) && !is_past(version, KUBELET_SYNC, now);
+    if is_undelivered && is_recent {
+        let counter = now.as_second().unsigned_abs() / REMINDER_INTERVAL.as_secs();
+        return format!("{version} {counter}");
+    }
+    version.to_string()
+}
+
+/// Returns `true` if the pod's annotation has the counter that [`list_version_annotation`] appends.
+pub(super) fn is_prompting_kubelet(node: &UserManagedNode) -> bool {
+    node.peer_list_version.as_ref().is_some_and(|value| value.contains(' '))
+}
