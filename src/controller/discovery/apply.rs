@@ -1,6 +1,6 @@
 //! The Kubernetes API calls that carry out a discovery [`Plan`].
 //!
-//! Every call has a deadline, and a precondition that ties it to the snapshot on which the plan was based. A conflict
+//! Every call has a deadline. Preconditions tie the writes to the snapshot on which the plan was based. A conflict
 //! means that the object was changed, created or deleted since then. Parameters named `seen` hold the object as it was
 //! in that snapshot, or `None` if it did not exist.
 //!
@@ -10,17 +10,18 @@
 //! Several functions have released names that only say what they write, such as [`record`], [`list`] and [`slots`].
 //! A validator's `workload` is its StatefulSet.
 
+mod pod_annotations;
 pub(crate) mod quorum_set_restart;
+mod user_managed;
 
 use std::collections::BTreeMap;
 
-use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Patch, PatchParams, Preconditions};
-use kube::{Api, Client, ResourceExt as _};
+use kube::{Api, Client};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -29,17 +30,17 @@ use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object_w
 use crate::controller::model::node::Node;
 use crate::controller::model::rollout::RolloutRecord;
 use crate::controller::model::snapshot::{
-    self, LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot, Validator, Workload,
+    LastRestart, ListId, PublishedList, Slot, SlotLease, Snapshot, Validator, Workload,
 };
 use crate::controller::model::template;
 use crate::controller::peering::budgets::BudgetStep;
-use crate::controller::recovery::{IssuedPermit, REMINDER_INTERVAL};
 use crate::controller::resources::{self, BuildSettings};
 use crate::controller::rollout::plan::PlannedSlots;
-use crate::controller::user_managed::{Change, UserManagedWrite};
 use crate::crd::StellarNode;
 use crate::kubernetes::api::{apply_params, create_params, deadline, delete_params_for_uid, patch_params};
 use crate::labels;
+pub(super) use pod_annotations::{annotate_pod, remind_pod, write_start_permit};
+pub(super) use user_managed::patch_user_managed;
 
 /// Encodes `value` as a JSON string. `None` becomes `null`, which removes the annotation in a merge patch.
 fn json_annotation<T: Serialize>(value: Option<&T>) -> Result<Value, serde_json::Error> {
@@ -220,18 +221,18 @@ pub async fn slots(
     write_slots_with_record(client, operator_namespace, network, seen, planned, None).await
 }
 
-/// Like [`slots`], but also writes `record`, the history of the current rollout. `None` keeps the stored history.
+/// Like [`slots`], but also writes the `history` of the current rollout. `None` keeps the stored history.
 pub(super) async fn write_slots_with_record(
     client: &Client,
     operator_namespace: &str,
     network: &str,
     seen: Option<&SlotLease>,
     planned: &PlannedSlots,
-    record: Option<&RolloutRecord>,
+    history: Option<&RolloutRecord>,
 ) -> Result<(), ApplyError> {
     let api: Api<Lease> = Api::namespaced(client.clone(), operator_namespace);
     let name = labels::slots_lease_name(network);
-    let body = lease_body(network, seen, planned, record)?;
+    let body = lease_body(network, seen, planned, history)?;
 
     if seen.is_some() {
         deadline(api.patch(&name, &patch_params(labels::MANAGER_ROLLOUT), &Patch::Merge(&body))).await?;
@@ -247,7 +248,7 @@ pub(crate) fn lease_body(
     network: &str,
     seen: Option<&SlotLease>,
     planned: &PlannedSlots,
-    record: Option<&RolloutRecord>,
+    history: Option<&RolloutRecord>,
 ) -> Result<Value, serde_json::Error> {
     let PlannedSlots {
         slots,
@@ -278,8 +279,8 @@ pub(crate) fn lease_body(
     if !joined_peer_lists.is_empty() {
         annotations[labels::JOINED_LISTS] = json_annotation(Some(joined_peer_lists))?;
     }
-    if record.is_some() {
-        annotations[labels::ROLLOUT] = json_annotation(record)?;
+    if history.is_some() {
+        annotations[labels::ROLLOUT] = json_annotation(history)?;
     }
 
     Ok(body)
@@ -306,75 +307,22 @@ pub(crate) fn restart_patch(snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Re
         pod_uid: slot.pod_uid.clone(),
     };
 
-    let mut annotations = json!({ labels::RESTARTS: slot.since.to_string() });
+    let mut template_annotations = json!({ labels::RESTARTS: slot.since.to_string() });
     // A validator that is stuck on an old ledger needs a start permit, which tells its pod to fetch a checkpoint. A new
     // volume name makes the next pod wait for that permit.
     if let Some(volume_name) = plan.recovery.lagging.get(&slot.node) {
-        annotations[labels::VOLUME] = json!(volume_name);
+        template_annotations[labels::VOLUME] = json!(volume_name);
     }
 
-    let mut records = json!({ labels::LAST_RESTART: json_annotation(Some(&last_restart))? });
+    let mut set_annotations = json!({ labels::LAST_RESTART: json_annotation(Some(&last_restart))? });
     if let Some(hang_restart) = plan.recovery.hang_restart(&slot.node) {
-        records[labels::HANG_RESTART] = json_annotation(Some(hang_restart))?;
+        set_annotations[labels::HANG_RESTART] = json_annotation(Some(hang_restart))?;
     }
 
     Ok(json!({
-        "metadata": { "resourceVersion": workload.resource_version, "annotations": records },
-        "spec": { "template": { "metadata": { "annotations": annotations } } },
+        "metadata": { "resourceVersion": workload.resource_version, "annotations": set_annotations },
+        "spec": { "template": { "metadata": { "annotations": template_annotations } } },
     }))
-}
-
-/// Patches the StatefulSet or the pod of a user-managed node.
-pub(super) async fn patch_user_managed(client: &Client, write: &UserManagedWrite) -> Result<(), ApplyError> {
-    let UserManagedWrite {
-        node,
-        change,
-        object,
-        patch,
-    } = write;
-    let namespace = &node.namespace;
-    let params = patch_params(labels::MANAGER_ROLLOUT);
-    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-
-    match change {
-        Change::Records => annotate_stateful_set(client, namespace, object, labels::MANAGER_ROLLOUT, patch).await?,
-        // These change the spec: `Restart` the pod template, and `Release` (the end of protection) the update strategy.
-        Change::Restart | Change::Release => {
-            let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
-            deadline(sets.patch_metadata(object, &params, &Patch::Merge(patch))).await?;
-        }
-        Change::Pod => {
-            deadline(pods.patch_metadata(object, &params, &Patch::Merge(patch))).await?;
-        }
-        Change::Watch(stateful_set_uid) => {
-            label_uncached_pod(&pods, object, stateful_set_uid, patch).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Applies `patch`, which adds the label by which the operator watches a user-managed pod.
-///
-/// Without that label the pod is not in the snapshot, so its owner and version are read from the API server.
-async fn label_uncached_pod(
-    pods: &Api<Pod>,
-    name: &str,
-    stateful_set_uid: &str,
-    patch: &Value,
-) -> Result<(), ApplyError> {
-    let Some(pod) = deadline(pods.get_metadata_opt(name)).await? else {
-        return Ok(());
-    };
-    let belongs_to_set = pod
-        .owner_references()
-        .iter()
-        .any(|owner| owner.controller == Some(true) && owner.uid == stateful_set_uid);
-    if belongs_to_set && !pod.labels().contains_key(labels::JOINED) {
-        let mut patch = patch.clone();
-        patch["metadata"]["resourceVersion"] = json!(pod.resource_version());
-        deadline(pods.patch_metadata(name, &patch_params(labels::MANAGER_ROLLOUT), &Patch::Merge(patch))).await?;
-    }
-    Ok(())
 }
 
 /// Marks a slot as returned unused. The annotation changes the StatefulSet's resource version, so an operator replica
@@ -453,7 +401,7 @@ async fn apply_template(
     let running_replicas = workload.replicas.min(1);
     objects.stateful_set["spec"]["replicas"] = json!(objects.replicas.max(running_replicas));
 
-    let seen = Preconditions {
+    let preconditions = Preconditions {
         uid: stored.metadata.uid.clone(),
         resource_version: Some(workload.resource_version.clone()),
     };
@@ -465,10 +413,10 @@ async fn apply_template(
 
     // The config is written before the template, so that the new pod finds it. If the template were then rejected, the
     // next pod would combine the old template with the new config. The dry run detects that rejection in advance.
-    apply_object_with(&api, &objects.stateful_set, &dry_run, Some(&seen)).await?;
+    apply_object_with(&api, &objects.stateful_set, &dry_run, Some(&preconditions)).await?;
     let config_maps = Api::namespaced(client.clone(), namespace);
     ensure_config_map(&config_maps, &objects.config_map).await?;
-    apply_object_with(&api, &objects.stateful_set, &params, Some(&seen)).await
+    apply_object_with(&api, &objects.stateful_set, &params, Some(&preconditions)).await
 }
 
 /// Takes the next step to replace a non-voting pod with a pod that reports its ledger for a comparison.
@@ -516,52 +464,6 @@ pub(super) async fn stop_for_inspection(
         delete_pod(client, namespace, &pod.name, &pod.uid, &pod.resource_version).await?;
     }
     Ok(false)
-}
-
-/// Touches a pod so that the kubelet refreshes the annotations that it mounts as files, such as the start permit.
-///
-/// Further calls within the same [`REMINDER_INTERVAL`] write the same value, and so have no effect.
-pub(super) async fn remind_pod(
-    client: &Client,
-    namespace: &str,
-    pod: &snapshot::Pod,
-    now: Timestamp,
-) -> Result<(), ApplyError> {
-    let period = now.as_second().unsigned_abs() / REMINDER_INTERVAL.as_secs();
-    annotate_pod(
-        client,
-        namespace,
-        pod,
-        json!({ labels::START_REMINDER: period.to_string() }),
-    )
-    .await
-}
-
-/// Annotates a waiting pod with its permission to start.
-pub(super) async fn write_start_permit(
-    client: &Client,
-    pod: &snapshot::Pod,
-    permit: &IssuedPermit,
-) -> Result<(), ApplyError> {
-    let annotations = json!({
-        labels::START: json_annotation(Some(&permit.permit))?,
-        labels::START_PEERS: json_annotation(permit.peers.as_ref())?,
-    });
-    annotate_pod(client, &permit.node.namespace, pod, annotations).await
-}
-
-/// Patches a pod's annotations, provided that the pod has not changed since the snapshot.
-pub(super) async fn annotate_pod(
-    client: &Client,
-    namespace: &str,
-    pod: &snapshot::Pod,
-    annotations: Value,
-) -> Result<(), ApplyError> {
-    let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    let mut patch = json!({ "metadata": { "resourceVersion": pod.resource_version } });
-    patch["metadata"]["annotations"] = annotations;
-    deadline(api.patch_metadata(&pod.name, &patch_params(labels::MANAGER_ROLLOUT), &Patch::Merge(&patch))).await?;
-    Ok(())
 }
 
 /// Deletes a pod that Kubernetes would not replace, with its normal grace period.

@@ -7,34 +7,35 @@
 //! Here, a *report* is discovery's part of a node's status, and a *finding* is one condition in a report. A *departing*
 //! validator is suspended, but must keep running while a generated quorum set needs its vote.
 
-use std::borrow::Cow;
+mod membership;
+mod node_reports;
+mod quorum_status;
+mod settings;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ahash::AHashMap;
 use jiff::Timestamp;
 
 use super::causes::{self, QuorumBlockers};
 use super::rollouts::RolloutPlanner;
-use super::{backup, confine, group_metrics, horizon_rpc, machines, probing, problems, shared_seeds, starting, wipes};
+use super::{confine, group_metrics, horizon_rpc, machines, probing, problems, shared_seeds, starting, wipes};
 use crate::controller::model::budget::ExpectedPods;
-use crate::controller::model::conditions::{PeersReady, PodBlocked};
+use crate::controller::model::conditions::PeersReady;
 use crate::controller::model::ledger_condition::LedgerReason;
 use crate::controller::model::options::Options;
 use crate::controller::model::problems::Problem;
-use crate::controller::model::published_settings::PublishedSettings;
 use crate::controller::model::roster::Roster;
-use crate::controller::model::snapshot::{AssumedLoad, ListId, MemberRecord, PublishedList, Snapshot, Validator};
+use crate::controller::model::snapshot::{AssumedLoad, ListId, MemberRecord, Snapshot, Validator};
 use crate::controller::model::times;
 use crate::controller::observe::observed::Observed;
 use crate::controller::organisation::OrganisationPlan;
 use crate::controller::peering::budgets::BudgetStep;
-use crate::controller::peering::departing::{self, DepartingValidators};
+use crate::controller::peering::departing::DepartingValidators;
 use crate::controller::peering::first_quorum;
 use crate::controller::peering::groups::{self, Group};
 use crate::controller::peering::lists::ListAction;
-use crate::controller::peering::quorum::{Blocker, GeneratedSet, Generator, change_window_end};
-use crate::controller::peering::tally::is_in_set;
+use crate::controller::peering::quorum::{Generator, change_window_end};
 use crate::controller::recovery::{self, Input, Recovery, restarts};
 use crate::controller::resources;
 use crate::controller::rollout::gate::Gate;
@@ -42,14 +43,15 @@ use crate::controller::rollout::needs::{self, Need};
 use crate::controller::rollout::plan::{RolloutPlan, SlotPlan};
 use crate::controller::rollout::{generated_sets, older_sets};
 use crate::controller::status::peers::{self, PeersReport};
-use crate::controller::status::readiness::pod_matches_spec;
-use crate::controller::status::report::Report;
 use crate::controller::upgrades::{self, UpgradePlan};
 use crate::controller::user_managed::{self, GroupDecisions, UserManagedPlan};
-use crate::crd::{AddedStatus, Network};
+use crate::crd::Network;
 use crate::metrics::GroupMetrics;
 use crate::peers::{NodeId, View, Views};
 use crate::util::retry::INITIAL_RETRY_DELAY;
+use membership::record_update;
+use quorum_status::report_quorum;
+pub(super) use settings::lists_with_outdated_settings;
 
 pub use crate::released::decide;
 
@@ -121,6 +123,9 @@ pub struct ListRemoval {
 }
 
 /// Builds the plan for one discovery cycle.
+///
+/// The groups are planned first, then network upgrades, diagnoses and the writes to user-managed nodes. Finally, the
+/// writes and reports that depend on a namespace whose caches have not caught up are removed.
 pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     // The pattern lists every field, so that a new input fails to compile until it is considered here.
     let Observed {
@@ -213,7 +218,8 @@ struct PlannedGroups {
 /// The reasons why each validator needs a restart.
 type RestartNeeds = BTreeMap<NodeId, Vec<Need>>;
 
-/// Plans the peer lists, recoveries, restarts and quorum sets of all groups.
+/// Plans all groups: first peer lists, then recoveries and quorum sets, then restart slots and budgets, and finally the
+/// reports that describe these decisions.
 fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
     let Observed {
         roster,
@@ -387,58 +393,6 @@ impl Plan {
         self.reports = reports.into_iter().collect();
     }
 
-    /// Extends an entry of `reports` with the rest of the node's status, such as its recovery, upgrades and backup.
-    pub(crate) fn complete_report(
-        &self,
-        node: &NodeId,
-        validator: Option<&Validator>,
-        base: PeersReport,
-        observed: &Observed,
-    ) -> Report {
-        let upgrades = self.upgrades.statuses.get(node).cloned().unwrap_or_default();
-
-        // A pod that this operator did not build may be Ready without voting, and the status should say so. But if
-        // another operator manages all StellarNodes (`--no-node-controller`), that operator's probes are trusted.
-        let manages_stellar_nodes = base.tells_progress;
-        let has_foreign_probe = manages_stellar_nodes && validator.is_some_and(Validator::has_foreign_pod);
-
-        Report {
-            is_pod_being_replaced: validator
-                .is_some_and(|validator| !validator.is_wanted() || !pod_matches_spec(validator, &base.conditions)),
-            has_foreign_probe,
-            base,
-            ledger: self.recovery.conditions.get(node).cloned(),
-            upgraded: upgrades.condition,
-            problems: self.problems.get(node).cloned().unwrap_or_default(),
-            added: AddedStatus {
-                ledger: upgrades.ledger,
-                recovery: self.recovery.statuses.get(node).cloned(),
-                organisation: self.organisations.statuses.get(node).cloned(),
-                backup: validator.and_then(|validator| backup::backup_status(validator, observed)),
-                restore: validator.and_then(|validator| backup::restore_status(validator, observed)),
-            },
-            observed_recovery: observed.stored_recovery(node).cloned(),
-        }
-    }
-
-    /// Takes the complete report of each node out of the plan.
-    pub(crate) fn take_reports(&mut self, observed: &Observed) -> BTreeMap<NodeId, Report> {
-        let validators: AHashMap<&NodeId, &Validator> = observed
-            .snapshot
-            .validators
-            .iter()
-            .map(|validator| (&validator.id, &**validator))
-            .collect();
-
-        std::mem::take(&mut self.reports)
-            .into_iter()
-            .map(|(node, base)| {
-                let report = self.complete_report(&node, validators.get(&node).copied(), base, observed);
-                (node, report)
-            })
-            .collect()
-    }
-
     /// Builds the PodDisruptionBudget for an entry of `budgets`.
     pub(crate) fn build_budget(&self, snapshot: &Snapshot, list: &ListId, evictions: u32) -> serde_json::Value {
         let pods = ExpectedPods::new(&snapshot.validators).count(list);
@@ -461,114 +415,6 @@ impl Plan {
             self.wake = Some(time);
         }
     }
-
-    fn changes_list(&self, id: &ListId) -> bool {
-        self.lists.iter().any(|write| write.id == *id) || self.removals.iter().any(|removal| removal.id == *id)
-    }
-}
-
-/// Returns the peer lists that should get `settings`, the annotation in which this operator publishes its options.
-///
-/// Lists that this plan changes are left for the next cycle. Settings published by an operator in another namespace
-/// are kept, because two operators that watch the same list would otherwise overwrite each other forever.
-pub(super) fn lists_with_outdated_settings<'a>(
-    snapshot: &'a Snapshot,
-    plan: &Plan,
-    settings: &str,
-) -> Vec<(&'a ListId, &'a PublishedList)> {
-    let local_operator = operator_namespace(settings);
-
-    let mut outdated = Vec::new();
-    for (id, list) in &snapshot.lists {
-        let is_valid_operator_list = list.ours && list.list.is_some();
-        if !is_valid_operator_list || list.settings.as_deref() == Some(settings) {
-            continue;
-        }
-
-        let publisher = list.settings.as_deref().and_then(operator_namespace);
-        let is_from_other_operator = publisher.is_some() && publisher != local_operator;
-        if !is_from_other_operator && !plan.changes_list(id) {
-            outdated.push((id, &**list));
-        }
-    }
-
-    outdated
-}
-
-fn operator_namespace(annotation: &str) -> Option<String> {
-    PublishedSettings::parse(annotation).map(|settings| settings.operator_namespace)
-}
-
-/// Adds the group's generated quorum set, or the reason why there is none yet, to each validator that requests one.
-///
-/// `outcome` is that set or that reason. Returns the validators whose next set is blocked until the user acts.
-fn report_quorum(
-    group: &Group<'_>,
-    outcome: Option<&Result<GeneratedSet, String>>,
-    departing: &DepartingValidators,
-    reports: &mut BTreeMap<NodeId, PeersReport>,
-) -> QuorumBlockers {
-    let mut blockers = QuorumBlockers::new();
-
-    for validator in group.validators.iter().chain(&group.other_network) {
-        // Only a validator whose spec requests a generated set takes part.
-        let Some(quorum_request) = &validator.made_quorum else {
-            continue;
-        };
-        let Some(report) = reports.get_mut(&validator.id) else {
-            continue;
-        };
-
-        // The validator keeps its current set unless a new one is assigned below.
-        let current_set = &quorum_request.present;
-        report.peers.quorum.clone_from(current_set);
-        if validator.network != group.network {
-            continue;
-        }
-
-        match outcome {
-            Some(Ok(generated)) => {
-                assign_generated_set(validator, generated, departing, report);
-                if let Some(Blocker::NeedsUser(message)) = &generated.blocker {
-                    blockers.insert(validator.id.clone(), message.clone());
-                }
-            }
-            Some(Err(message)) => explain_missing_set(message, report),
-            None => {}
-        }
-    }
-
-    blockers
-}
-
-/// Puts the set in the validator's status, along with what the next change of the set is waiting for (`quorum_held`).
-fn assign_generated_set(
-    validator: &Validator,
-    generated: &GeneratedSet,
-    departing: &DepartingValidators,
-    report: &mut PeersReport,
-) {
-    let status = &mut report.peers;
-    if departing.contains(&validator.id) {
-        // Once removed from the set, a departing validator keeps its old set. The new set would restart the validator
-        // while the others still need its vote.
-        if is_in_set(validator, &generated.set) {
-            status.quorum = Some(generated.set.clone());
-        }
-        status.quorum_held = Some(departing::status_message(validator));
-    } else {
-        status.quorum = Some(generated.set.clone());
-        status.quorum_held = generated.blocker.as_ref().map(|blocker| blocker.message().to_owned());
-    }
-}
-
-fn explain_missing_set(message: &str, report: &mut PeersReport) {
-    report.peers.quorum_held = Some(message.to_owned());
-    for finding in &mut report.conditions {
-        if finding.reason == PodBlocked::AwaitsQuorumSet.into() {
-            finding.message = format!("the group's quorum set has not been generated yet: {message}").into();
-        }
-    }
 }
 
 /// Explains the pending restart of each follower with the message of its `Ledger` condition.
@@ -589,81 +435,6 @@ fn report_followers(recovery: &Recovery, observed: &Observed, reports: &mut BTre
             }
         }
     }
-}
-
-/// Returns the update for the validator's membership annotations, or `None` if they need no change.
-fn record_update(
-    snapshot: &Snapshot,
-    roster: &Roster,
-    options: &Options,
-    group: &Group<'_>,
-    validator: &Validator,
-) -> Option<RecordWrite> {
-    let workload = validator.workload.as_ref().filter(|workload| workload.ours)?;
-    let member = match group.member(validator) {
-        Some(member) => Some(Cow::Borrowed(&member.record)),
-        // A validator on a different network is not a member of this group, but keeps its record.
-        None => groups::membership_with(validator, roster, snapshot.now, options).map(Cow::Owned),
-    };
-    let pod_reports_loaded_peers = workload.reports;
-    let assumed = if pod_reports_loaded_peers || roster.is_user_managed(validator) {
-        None
-    } else {
-        assumed_load(snapshot, options, group, validator)
-    };
-
-    if member.as_deref() == workload.member.as_ref() && assumed == workload.assumed {
-        return None;
-    }
-
-    Some(RecordWrite {
-        node: validator.id.clone(),
-        workload: workload.name.clone(),
-        resource_version: workload.resource_version.clone(),
-        member: member.map(Cow::into_owned),
-        assumed,
-    })
-}
-
-/// Infers which peers a pod loaded at startup, for pods that do not report this themselves.
-///
-/// The pod is assumed to have the current view if it started after the peer list last changed, or was restarted to load
-/// that view. Otherwise it is assumed to know no peers. The result is kept for the lifetime of the pod.
-fn assumed_load(
-    snapshot: &Snapshot,
-    options: &Options,
-    group: &Group<'_>,
-    validator: &Validator,
-) -> Option<AssumedLoad> {
-    let workload = validator.workload.as_ref()?;
-    let recorded = workload.assumed.as_ref();
-    let Some(pod) = &validator.pod else {
-        return recorded.cloned();
-    };
-    let Some(started) = pod.started else {
-        return recorded.cloned();
-    };
-    if recorded.is_some_and(|recorded| recorded.pod_uid == pod.uid) {
-        return recorded.cloned();
-    }
-
-    let view = group.views.get(&validator.id)?;
-    let peer_list = snapshot.list(&group.id).and_then(|published| published.list.as_ref());
-    let started_after_change = peer_list.is_some_and(|list| {
-        // A peer list's version is the time of its last change.
-        let was_delivered_before_start = times::is_past(list.version, options.propagation, started);
-        was_delivered_before_start && list.view_of(&validator.id) == *view
-    });
-    let was_restarted_for_view = workload
-        .last_restart
-        .as_ref()
-        .is_some_and(|restart| restart.view == *view && restart.at <= started);
-    let has_current_view = started_after_change || was_restarted_for_view;
-
-    Some(AssumedLoad {
-        pod_uid: pod.uid.clone(),
-        view: if has_current_view { view.clone() } else { View::empty() },
-    })
 }
 
 /// Returns the earliest future time at which a grace period, a timeout or another wait ends.

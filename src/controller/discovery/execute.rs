@@ -5,6 +5,8 @@
 //! pods are read from the API server and the plan is computed a second time.
 
 mod pods;
+mod restarts;
+mod step_events;
 mod user_managed;
 
 use std::error::Error;
@@ -15,32 +17,24 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use kube::Client;
 use kube::runtime::events::EventType;
-use tokio::time::Instant;
 
-use super::apply::quorum_set_restart;
-use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, lists_with_outdated_settings, make_plan};
+use super::apply;
+use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite, lists_with_outdated_settings};
 use super::order::{self, Write, run_concurrently};
 use super::probing::ProbeResults;
 use super::write_failures::{self, FailureKind, Subject, lines};
-use super::{apply, diagnostics, identity_reports, maintenance, quorum_reports};
 use crate::controller::ControllerConfig;
-use crate::controller::apply::{ApplyError, StatusPatcher, recorder};
+use crate::controller::apply::{StatusPatcher, recorder};
 use crate::controller::model::options::Spacing;
 use crate::controller::model::published_settings::PublishedSettings;
-use crate::controller::model::snapshot::{Cause, ListId, PublishedList, Slot};
-use crate::controller::model::template;
+use crate::controller::model::snapshot::{ListId, PublishedList, Slot};
 use crate::controller::observe::caches::Caches;
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::budgets::BudgetStep;
-use crate::controller::peering::groups;
-use crate::controller::recovery::{hangs, lagging};
 use crate::controller::rollout::plan::{PlannedSlots, Step, VetoWrite};
 use crate::controller::status::events::{EventReason, Events, Reporting};
-use crate::controller::user_managed::{UserManagedWrite, restart_status};
 use crate::labels;
 use crate::ledger::to_text;
-use crate::peers::NodeId;
-use crate::util::error_chain;
 use crate::util::retry::Failures;
 
 /// How long the other writes wait for the membership records (annotations on the StatefulSets) to be written.
@@ -111,6 +105,7 @@ pub(super) struct Execution<'a> {
 }
 
 impl Execution<'_> {
+    /// Performs the plan's ordered writes. Settings and upgrade parameters are written concurrently with them.
     pub(super) async fn run(&self) {
         let plan = self.plan;
         if plan.lists.is_empty() {
@@ -133,7 +128,7 @@ impl Execution<'_> {
     /// Performs one write. [`Write`] has released variant names; the method in each arm says what the variant does.
     fn dispatch<'w>(&'w self, write: Write<'w>) -> BoxFuture<'w, ()> {
         match write {
-            Write::Record(record) => self.write_record(record).boxed(),
+            Write::Record(record) => self.write_membership(record).boxed(),
             Write::List(list) => self.write_peer_list(list).boxed(),
             Write::Removal(removal) => self.delete_peer_list(removal).boxed(),
             Write::Budget(step) => self.write_budget(step).boxed(),
@@ -147,7 +142,7 @@ impl Execution<'_> {
         }
     }
 
-    async fn write_record(&self, record: &RecordWrite) {
+    async fn write_membership(&self, record: &RecordWrite) {
         if let Err(error) = apply::record(&self.executor.client, record).await {
             write_failures::log(self.failures, &error, Subject::Validator(&record.node), &lines::RECORD);
         }
@@ -246,9 +241,9 @@ impl Execution<'_> {
     async fn write_slots(&self, network: &str, write: &PlannedSlots) {
         let stored = self.observed.snapshot.slots.get(network);
         let Executor { client, config, .. } = self.executor;
-        let record = self.plan.rollout.records.get(network);
+        let history = self.plan.rollout.records.get(network);
 
-        match apply::write_slots_with_record(client, &config.own_namespace, network, stored, write, record).await {
+        match apply::write_slots_with_record(client, &config.own_namespace, network, stored, write, history).await {
             Ok(()) => log_slot_changes(stored.map_or(&[], |lease| &lease.slots), &write.slots),
             Err(error) => {
                 let lease = labels::slots_lease_name(network);
@@ -295,232 +290,6 @@ impl Execution<'_> {
             Err(error) => self.report_failed_step(node, &error),
         }
     }
-
-    fn report_failed_step(&self, node: &NodeId, error: &ApplyError) {
-        let kind = write_failures::log(self.failures, error, Subject::Validator(node), &lines::STEP);
-        if kind != FailureKind::NewFailure {
-            return;
-        }
-
-        let message = format!(
-            "failed to restart the validator; the operator will retry: {}",
-            error_chain::on_one_line(error)
-        );
-        let reason = EventReason::RestartFailed.as_str();
-        self.events.report(node, EventType::Warning, reason, "Restart", message);
-    }
-
-    fn report_completed_step(&self, node: &NodeId, step: &Step) {
-        if let Step::Restart(slot) | Step::ApplyTemplate(slot) = step {
-            let ListId { namespace, name } = &slot.group;
-            let metrics = &self.executor.config.metrics;
-            metrics.restarted(namespace, name, slot.cause.as_str());
-
-            self.warn_if_restart_halts_network(node);
-        }
-
-        let Some(StepEvent {
-            reason,
-            action,
-            mut message,
-        }) = self.describe_step(step)
-        else {
-            tracing::info!(
-                validator = %node,
-                "rolling update: the validator released its restart slot without restarting"
-            );
-            return;
-        };
-        if let Step::Restart(slot) | Step::ApplyTemplate(slot) = step
-            && slot.voting
-            && quorum_reports::is_group_unresponsive(self.observed, self.plan, slot)
-        {
-            message.push_str(
-                "; no pod of the group told the operator which validators are voting, so the quorum was checked \
-                 against pod readiness and the specs instead",
-            );
-        }
-
-        let reason = reason.as_str();
-        tracing::info!(validator = %node, reason, "rolling update: {message}");
-        self.events.report(node, EventType::Normal, reason, action, message);
-    }
-
-    fn warn_if_restart_halts_network(&self, node: &NodeId) {
-        if let Some(warning) = self.plan.slots.values().find_map(|slots| slots.halting.get(node)) {
-            let reason = EventReason::NetworkHalts.as_str();
-            tracing::warn!(validator = %node, reason, "rolling update: {warning}");
-            self.events
-                .report(node, EventType::Warning, reason, "Halt", warning.clone());
-        }
-    }
-
-    /// Restarts the holder of `slot`, provided that a plan based on fresh pods and reports still contains `step`.
-    ///
-    /// The caches alone are not enough: while a watch is broken, a validator that went down still appears to vote.
-    async fn take_down(&self, step: &Step, slot: &Slot) -> Result<(), ApplyError> {
-        let mut fresh = self.observe_group_again(slot).await?;
-
-        // The holder's maintenance report shows whether its organisation's validators in other clusters are voting.
-        let requested_at = Instant::now();
-        let has_maintenance_report = maintenance::refresh_report(&mut fresh, &slot.uid).await;
-        let fresh_plan = make_plan(&fresh, &self.executor.config.options);
-        if !fresh_plan.slots.values().any(|slots| slots.steps.contains(step)) {
-            return Err(ApplyError::Outdated);
-        }
-
-        if slot.deletes_pod() {
-            return self.delete_user_managed_pod(&fresh, slot).await;
-        }
-
-        // If the plan relies on the maintenance report, abandon the restart once the report is too old. A late restart
-        // could overlap with that of a validator in another cluster.
-        let write = Box::pin(self.restart(slot));
-        let has_remote_org_members = fresh_plan.organisations.reporters.contains(&slot.node);
-        let depends_on_report = has_maintenance_report && has_remote_org_members;
-        if !depends_on_report {
-            return write.await;
-        }
-        maintenance::while_report_is_fresh(requested_at, write)
-            .await
-            .unwrap_or(Err(ApplyError::Outdated))
-    }
-
-    /// Returns this cycle's state with fresh pods and quorum reports for the group of `slot`.
-    ///
-    /// Fails if a user-managed node no longer matches the status recorded on its StatefulSet, which planning relies on.
-    async fn observe_group_again(&self, slot: &Slot) -> Result<Observed, ApplyError> {
-        let Executor {
-            client, caches, config, ..
-        } = self.executor;
-
-        // A group can span namespaces, and the pods of all of them are read again.
-        let groups = groups::form(&self.observed.snapshot, &config.options);
-        let namespaces = groups
-            .iter()
-            .filter(|group| group.includes(&slot.group))
-            .map(|group| group.id.namespace.as_str())
-            .chain([slot.node.namespace.as_str()])
-            .collect();
-        let now = self.observed.snapshot.now;
-
-        // Polling takes seconds if a port is blocked, so the pods are read afterwards to keep them fresh.
-        let quorum_reports = quorum_reports::refresh_group(self.observed, self.plan, slot).await;
-        let objects = caches.observe_with_fresh_pods(client, &namespaces, now).await?;
-        let mut fresh = self.observed.with_objects_from(objects);
-        fresh.quorum_reports = Some(quorum_reports.into());
-        self.executor.probe_results.mark_reachable_pods(&mut fresh.snapshot);
-
-        // A stellar-core that was hanging may have recovered, and then needs no restart.
-        diagnostics::refresh_hang(&mut fresh, &slot.node).await;
-
-        if !identity_reports::confirm_recorded_statuses(&fresh, slot, &namespaces).await {
-            return Err(ApplyError::Outdated);
-        }
-
-        Ok(fresh)
-    }
-
-    /// Restarts the holder of `slot` by updating its StatefulSet.
-    async fn restart(&self, slot: &Slot) -> Result<(), ApplyError> {
-        let Executor {
-            client, caches, config, ..
-        } = self.executor;
-
-        // If both a new generated quorum set and a spec change are waiting, the set gets a restart of its own first.
-        if self.observed.roster.get(&slot.node).loads_only_quorum_set(slot.cause) {
-            return Box::pin(quorum_set_restart::restart(
-                client,
-                &self.observed.snapshot,
-                self.plan,
-                slot,
-            ))
-            .await;
-        }
-        if slot.cause != Cause::SpecChanged {
-            return apply::restart(client, &self.observed.snapshot, self.plan, slot).await;
-        }
-
-        if let Some((validator, user_managed)) = self.observed.find_user_managed(&slot.uid) {
-            let write = UserManagedWrite::restart(validator, user_managed).ok_or(ApplyError::Outdated)?;
-            return apply::patch_user_managed(client, &write).await;
-        }
-
-        let node = caches.cached_node(&slot.node).ok_or(ApplyError::Outdated)?;
-        let node = node.as_node().map_err(|_| ApplyError::Outdated)?;
-        apply::roll_out(client, &self.observed.snapshot, slot, node, &config.settings).await
-    }
-
-    /// Returns the Event for a step that took a pod down.
-    fn describe_step(&self, step: &Step) -> Option<StepEvent> {
-        let (action, message) = match step {
-            Step::GiveBack(_) => return None,
-            Step::DeletePod { name, .. } => {
-                let message = format!("pod {name} is not Ready, so it was deleted to apply the new template");
-                return Some(StepEvent {
-                    reason: EventReason::PodDeleted,
-                    action: "DeletePod",
-                    message,
-                });
-            }
-            Step::Restart(slot) if self.plan.recovery.hang_restart(&slot.node).is_some() => {
-                ("RestartForHang", format!("{}: restarting the validator", hangs::CAUSE))
-            }
-            Step::Restart(slot) if self.plan.recovery.lagging.contains_key(&slot.node) => (
-                "RestartForCheckpoint",
-                format!(
-                    "{}: restarting the validator to fetch the last checkpoint",
-                    lagging::RESTART_MESSAGE
-                ),
-            ),
-            Step::Restart(slot) if slot.cause == Cause::NotLinked => (
-                "RestartForLinks",
-                "the group's validators are not all connected: restarting this validator to load the current peer \
-                 addresses"
-                    .to_owned(),
-            ),
-            Step::Restart(slot) if self.is_following(&slot.node) => (
-                "RestartForQuorumSet",
-                "the validator has caught up after a recovery: restarting it with its normal quorum set".to_owned(),
-            ),
-            Step::Restart(slot) if self.observed.roster.get(&slot.node).loads_only_quorum_set(slot.cause) => (
-                "RestartForQuorumSet",
-                "the group has a new quorum set: restarting the validator to load that set before applying the spec \
-                 change"
-                    .to_owned(),
-            ),
-            Step::Restart(_) => (
-                "RestartForPeers",
-                "the members of the group changed: restarting the validator to load the new peer list".to_owned(),
-            ),
-            Step::ApplyTemplate(slot) if slot.deletes_pod() => {
-                let (holder, _) = self.observed.find_user_managed(&slot.uid)?;
-                (
-                    "RestartForSpec",
-                    format!("{}: deleting the pod", restart_status::describe_cause(holder)),
-                )
-            }
-            Step::ApplyTemplate(slot) => {
-                let mut validators = self.observed.snapshot.validators.iter();
-                let holder = validators.find(|validator| validator.uid == slot.uid)?;
-                let message = format!("{}: rolling out the new pod template", template::reason(holder));
-                ("RestartForSpec", message)
-            }
-        };
-
-        Some(StepEvent {
-            reason: EventReason::Restarting,
-            action,
-            message,
-        })
-    }
-}
-
-struct StepEvent {
-    reason: EventReason,
-    /// Names the cause, because Events with the same action within minutes are merged under the first message.
-    action: &'static str,
-    message: String,
 }
 
 fn has_holder(slots: &[Slot], uid: &str) -> bool {

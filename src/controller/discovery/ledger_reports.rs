@@ -9,6 +9,8 @@
 //! A *full poll* of all pods runs every [`POLL_INTERVAL`]. A pod is *awaited* while a recovery or an upgrade depends on
 //! its next report. Faster rounds then run in between, which reuse the last reports of the other validators.
 
+mod selection;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +19,11 @@ use tokio::time::Instant;
 
 use super::ledger_progress::ProgressTracker;
 use super::sidecars::{self, Poller, SidecarAddress};
-use crate::controller::model::consumer::Consumer;
-use crate::controller::model::roster::Details;
 use crate::controller::model::snapshot::Validator;
-use crate::controller::model::starts::{LiveLedgers, StartState};
-use crate::controller::observe::observed::Observed;
+use crate::controller::model::starts::LiveLedgers;
 use crate::labels;
 use crate::ledger::live::{MAX_REQUESTED_LEDGERS, PATH, Report, find_forks};
+pub(super) use selection::targets;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -36,7 +36,7 @@ type Reports = BTreeMap<String, Report>;
 /// The UIDs of a group's pods that are waiting for a start permit. Shared, because hundreds may start at once.
 type WaitingPods = Arc<BTreeSet<String>>;
 
-/// Identifies the pods whose ledgers are compared with each other.
+/// Identifies a *group* in this module's sense: the pods whose ledgers are compared, whatever their peer lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct GroupKey {
     /// The namespace of a validator, or the full name of a Horizon or RPC node. Reports are untrusted, so a pod's
@@ -76,114 +76,6 @@ impl Target {
     fn is_consumer(&self) -> bool {
         let (_, port) = &self.address;
         *port == labels::CONSUMER_HEALTH_PORT
-    }
-}
-
-/// Returns the pods to poll.
-///
-/// User-managed, Horizon and RPC pods matter only for decisions about StellarNode validators. They are polled only if
-/// such a validator shares their namespace and network.
-pub(super) fn targets(observed: &Observed) -> Vec<Target> {
-    let groups = waiting_pods_by_group(observed);
-
-    let mut targets = Vec::new();
-    for validator in &observed.snapshot.validators {
-        targets.extend(validator_target(validator, observed.roster.get(&validator.id), &groups));
-    }
-    for consumer in &observed.consumers {
-        add_consumer_targets(consumer, &groups, &mut targets);
-    }
-
-    targets
-}
-
-/// Returns an entry, possibly empty, for each group in which a StellarNode validator has a pod with a sidecar.
-fn waiting_pods_by_group(observed: &Observed) -> BTreeMap<GroupKey, WaitingPods> {
-    let mut groups: BTreeMap<GroupKey, WaitingPods> = BTreeMap::new();
-
-    for validator in &observed.snapshot.validators {
-        let details = observed.roster.get(&validator.id);
-        if details.has_sidecar
-            && let Some(pod) = &validator.pod
-        {
-            let waiting_pods = groups.entry(GroupKey::for_validator(validator)).or_default();
-            if details.volume.start.as_ref().is_some_and(is_waiting_for_permit) {
-                Arc::make_mut(waiting_pods).insert(pod.uid.clone());
-            }
-        }
-    }
-
-    groups
-}
-
-/// Returns `true` if the pod has reported the ledger on its volume, and has neither received a permit nor started.
-fn is_waiting_for_permit(start: &StartState) -> bool {
-    start.report.is_some() && start.permit.is_none() && start.started.is_none()
-}
-
-fn validator_target(
-    validator: &Validator,
-    details: &Details,
-    groups: &BTreeMap<GroupKey, WaitingPods>,
-) -> Option<Target> {
-    // `details.has_sidecar` covers only StellarNodes.
-    let has_sidecar = details.has_sidecar || details.user_managed.as_ref().is_some_and(|node| !node.lacks_sidecar);
-    if !has_sidecar || !needs_report(validator, details) {
-        return None;
-    }
-
-    let pod = validator.pod.as_ref()?;
-    let is_stopping = pod.started.is_some() && (pod.deleting || !validator.is_wanted());
-    let serves_peer_port = pod.ready;
-    if !serves_peer_port && !is_stopping {
-        return None;
-    }
-
-    let ip = pod.ip.clone()?;
-    let group = GroupKey::for_validator(validator);
-    // A group without a StellarNode validator has no entry, and is not polled.
-    let waiting_pods = groups.get(&group)?;
-
-    Some(Target {
-        pod_uid: pod.uid.clone(),
-        node_uid: validator.uid.clone(),
-        address: (ip, labels::HEALTH_PORT),
-        waiting_pods: Arc::clone(waiting_pods),
-        group,
-        is_stopping,
-        awaits_upgrade: details.upgrades.is_pending(),
-    })
-}
-
-/// Returns `true` if the validator's ledger can affect a recovery or a network upgrade.
-fn needs_report(validator: &Validator, details: &Details) -> bool {
-    let uses_start_permits = details.volume.start.is_some();
-    let is_user_managed_on_private_network = details.user_managed.is_some() && validator.network.is_private();
-    is_user_managed_on_private_network || uses_start_permits || details.upgrades.desired.is_some()
-}
-
-fn add_consumer_targets(consumer: &Consumer, groups: &BTreeMap<GroupKey, WaitingPods>, targets: &mut Vec<Target>) {
-    let validator_group = GroupKey {
-        scope: consumer.node.namespace.clone(),
-        network: consumer.network.clone(),
-    };
-    let Some(waiting_pods) = groups.get(&validator_group) else {
-        return;
-    };
-
-    for (pod_uid, ip) in &consumer.pods {
-        let Some(ip) = ip else { continue };
-        targets.push(Target {
-            pod_uid: pod_uid.clone(),
-            node_uid: consumer.uid.clone(),
-            address: (ip.clone(), labels::CONSUMER_HEALTH_PORT),
-            waiting_pods: Arc::clone(waiting_pods),
-            group: GroupKey {
-                scope: consumer.node.to_string(),
-                network: consumer.network.clone(),
-            },
-            ..Target::default()
-        });
     }
 }
 
@@ -351,7 +243,7 @@ mod tests {
     use axum::routing::get;
 
     use super::*;
-    use crate::controller::model::consumer::PersistentData;
+    use crate::controller::model::consumer::{Consumer, PersistentData};
     use crate::controller::samples::{member, snapshot};
     use crate::ledger::live::SeenLedgers;
     use crate::ledger::{Ledger, to_text};

@@ -105,7 +105,7 @@ struct Background {
 
 /// What earlier cycles have already reported, so that it is not repeated in every cycle.
 #[derive(Debug, Default)]
-struct Logged {
+struct Reported {
     /// The failed writes, which also determine how soon the next cycle starts.
     failures: Failures,
     unreadable_nodes: BTreeSet<NodeId>,
@@ -182,6 +182,9 @@ async fn track_cache_sync(executor: &Executor, scopes: &[ScopePart], unsynced: &
     std::future::pending::<()>().await;
 }
 
+/// Runs cycles forever. A change starts the next cycle after the `settle` delay. Without a change, the loop backs off
+/// after a panic or failed write, retries soon after a conflict, and otherwise waits for the plan's next timer or the
+/// discovery interval, whichever ends first.
 async fn run_cycles(executor: &Executor, background: &Background) {
     // Wait until at least one namespace is in sync. This cannot fail, because the sender outlives this function.
     let scope_count = executor.config.scope.parts().len();
@@ -189,7 +192,7 @@ async fn run_cycles(executor: &Executor, background: &Background) {
     let _ = unsynced.wait_for(|names| names.len() < scope_count).await.is_ok();
 
     let max_delay = Duration::from_secs(executor.config.options.discovery_interval_secs);
-    let mut logged = Logged::default();
+    let mut reported = Reported::default();
     let mut volumes = VolumeReader::default();
     let mut failed_cycles: u32 = 0;
 
@@ -198,14 +201,14 @@ async fn run_cycles(executor: &Executor, background: &Background) {
         let span = tracing::info_span!("discovery");
         let started_at = Instant::now();
         // `survive` catches a panic, and then returns `None`.
-        let outcome = survive(run_cycle(executor, now, &mut volumes, &mut logged, background))
+        let outcome = survive(run_cycle(executor, now, &mut volumes, &mut reported, background))
             .instrument(span)
             .await;
 
         let has_panicked = outcome.is_none();
-        let has_failed = has_panicked || logged.failures.has_failure();
+        let has_failed = has_panicked || reported.failures.has_failure();
         // A write conflict is routine, so it shows in the metrics only after recurring in several consecutive cycles.
-        let is_complete = !has_failed && !logged.failures.has_lasting_conflict();
+        let is_complete = !has_failed && !reported.failures.has_lasting_conflict();
         executor.config.metrics.discovered(started_at.elapsed(), is_complete);
         failed_cycles = if has_failed { failed_cycles.saturating_add(1) } else { 0 };
 
@@ -214,7 +217,7 @@ async fn run_cycles(executor: &Executor, background: &Background) {
             retry_after(failed_cycles)
         } else if has_failed {
             retry_after(failed_cycles).min(max_delay)
-        } else if logged.failures.has_conflict() {
+        } else if reported.failures.has_conflict() {
             INITIAL_RETRY_DELAY.min(max_delay)
         } else if let Some(wake_at) = outcome.flatten() {
             delay_until(now, wake_at).min(max_delay)
@@ -238,24 +241,24 @@ async fn run_cycle(
     executor: &Executor,
     now: Timestamp,
     volumes: &mut VolumeReader,
-    logged: &mut Logged,
+    reported: &mut Reported,
     background: &Background,
 ) -> Option<Timestamp> {
     let observed = observe_and_set_poll_targets(executor, now, volumes, background);
-    log_observed(&observed.snapshot, logged);
+    log_observed(&observed.snapshot, reported);
 
     let mut plan = make_plan(&observed, &executor.config.options);
     set_planned_poll_targets(&observed, &plan, background);
 
     let reports = Arc::new(plan.take_reports(&observed));
     publish_metrics(executor, &observed.snapshot, &mut plan);
-    emit_user_managed_events(&plan.user_managed, now, logged, &background.events);
+    emit_user_managed_events(&plan.user_managed, now, reported, &background.events);
 
-    logged.failures.start_cycle();
+    reported.failures.start_cycle();
     let execution = Execution {
         executor,
         events: &background.events,
-        failures: &logged.failures,
+        failures: &reported.failures,
         plan: &plan,
         observed: &observed,
     };
@@ -342,8 +345,8 @@ fn publish_metrics(executor: &Executor, snapshot: &Snapshot, plan: &mut Plan) {
 }
 
 /// Emits an Event when a user-managed node becomes healthy or needs the user's attention.
-fn emit_user_managed_events(plan: &UserManagedPlan, now: Timestamp, logged: &mut Logged, events: &Events) {
-    let last_events = &mut logged.user_managed_events;
+fn emit_user_managed_events(plan: &UserManagedPlan, now: Timestamp, reported: &mut Reported, events: &Events) {
+    let last_events = &mut reported.user_managed_events;
     last_events.retain(|id, _| plan.statuses.contains_key(id));
 
     for (id, (status, _)) in &plan.statuses {
@@ -368,7 +371,7 @@ fn emit_user_managed_events(plan: &UserManagedPlan, now: Timestamp, logged: &mut
 }
 
 /// Logs the validators that are skipped, and warns once about each object that cannot be parsed.
-fn log_observed(snapshot: &Snapshot, logged: &mut Logged) {
+fn log_observed(snapshot: &Snapshot, reported: &mut Reported) {
     for validator in &snapshot.validators {
         if !validator.is_wanted() {
             tracing::debug!(
@@ -384,20 +387,20 @@ fn log_observed(snapshot: &Snapshot, logged: &mut Logged) {
         .filter(|(_, lease)| !lease.readable)
         .map(|(network, _)| labels::slots_lease_name(network))
         .collect();
-    for lease in unreadable_leases.difference(&logged.unreadable_leases) {
+    for lease in unreadable_leases.difference(&reported.unreadable_leases) {
         tracing::warn!(
             lease,
             "the Lease that stores the restart slots cannot be parsed, which blocks restarts; delete the Lease \
              once no validator is down"
         );
     }
-    logged.unreadable_leases = unreadable_leases;
+    reported.unreadable_leases = unreadable_leases;
 
-    for node in snapshot.unreadable.difference(&logged.unreadable_nodes) {
+    for node in snapshot.unreadable.difference(&reported.unreadable_nodes) {
         tracing::warn!(
             node = %node,
             "StellarNode cannot be parsed; discovery keeps its last known state until the spec is corrected"
         );
     }
-    logged.unreadable_nodes.clone_from(&snapshot.unreadable);
+    reported.unreadable_nodes.clone_from(&snapshot.unreadable);
 }

@@ -229,7 +229,7 @@ pub(super) fn report(findings: &BTreeMap<NodeId, Finding>, snapshot: &Snapshot, 
             continue;
         };
 
-        // A validator that serves its peer port but has not joined is waiting for a successful probe.
+        // A validator that serves its peer port but is not yet a member is waiting for a successful probe.
         for finding in &mut report.conditions {
             if finding.reason == Joined::NeverReady.into() {
                 finding.message =

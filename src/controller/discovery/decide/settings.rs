@@ -1,0 +1,45 @@
+//! Selects the peer lists whose settings annotation needs an update.
+//!
+//! The operator publishes its options and its own namespace on the valid peer lists that it manages (`ours`).
+
+use super::Plan;
+use crate::controller::model::published_settings::PublishedSettings;
+use crate::controller::model::snapshot::{ListId, PublishedList, Snapshot};
+
+impl Plan {
+    fn changes_list(&self, id: &ListId) -> bool {
+        self.lists.iter().any(|write| write.id == *id) || self.removals.iter().any(|removal| removal.id == *id)
+    }
+}
+
+/// Returns the peer lists that should get `settings`, the annotation in which this operator publishes its options.
+///
+/// Lists that this plan changes are left for the next cycle. Settings published by an operator in another namespace
+/// are kept, because two operators that watch the same list would otherwise overwrite each other forever.
+pub(crate) fn lists_with_outdated_settings<'a>(
+    snapshot: &'a Snapshot,
+    plan: &Plan,
+    settings: &str,
+) -> Vec<(&'a ListId, &'a PublishedList)> {
+    let local_operator = operator_namespace(settings);
+
+    let mut outdated = Vec::new();
+    for (id, list) in &snapshot.lists {
+        let is_valid_operator_list = list.ours && list.list.is_some();
+        if !is_valid_operator_list || list.settings.as_deref() == Some(settings) {
+            continue;
+        }
+
+        let publisher = list.settings.as_deref().and_then(operator_namespace);
+        let is_from_other_operator = publisher.is_some() && publisher != local_operator;
+        if !is_from_other_operator && !plan.changes_list(id) {
+            outdated.push((id, &**list));
+        }
+    }
+
+    outdated
+}
+
+fn operator_namespace(annotation: &str) -> Option<String> {
+    PublishedSettings::parse(annotation).map(|settings| settings.operator_namespace)
+}
