@@ -3,6 +3,7 @@
 use kube::core::DeserializeGuard;
 use serde_json::json;
 
+use super::ownership::select_stateful_set;
 use crate::controller::observe::assemble::*;
 
 #[test]

@@ -7,12 +7,11 @@
 //!
 //! A [`Blocked`] whose `passes` field is true is transient: it usually clears without any action from the user.
 
-use std::collections::HashMap;
-use std::net::Ipv6Addr;
-use std::sync::Arc;
+mod events;
 
-use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, Event};
+use std::net::Ipv6Addr;
+
+use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated};
 
 use super::starts::legacy_volume_report;
 use crate::controller::model::conditions::PodBlocked;
@@ -22,6 +21,7 @@ use crate::kubernetes::watched::{ContainerStatus, Pod, PodStatus};
 use crate::labels;
 use crate::ledger::start::find_fatal_error;
 use crate::util::text::{truncate, without_seeds};
+pub(crate) use events::{LastEvents, last_events, mount_failure};
 
 /// The maximum length of the text that a message quotes from Kubernetes or from a container.
 const MAX_DETAIL_CHARS: usize = 300;
@@ -48,6 +48,8 @@ pub(super) fn is_ready(pod: &Pod) -> bool {
 }
 
 /// Returns what prevents a pod from running, or `None` if the pod is Ready, terminating or starting normally.
+///
+/// A scheduling failure takes precedence, then the first blocked container, then a missing IPv4 address.
 pub(crate) fn find_blocker(pod: &Pod) -> Option<Blocked> {
     let status = pod.status.as_ref()?;
     if pod.metadata.deletion_timestamp.is_some() || is_ready(pod) {
@@ -130,78 +132,6 @@ fn missing_ipv4(status: &PodStatus) -> Option<Blocked> {
             "the pod has the address {address} but no IPv4 address, which stellar-core requires: configure the \
              cluster to assign both (dual stack)"
         ),
-        passes: false,
-    })
-}
-
-/// The time and content of the latest failure Event about each StatefulSet and pod, keyed by the object's UID.
-pub(crate) type LastEvents<'a> = HashMap<&'a str, (Timestamp, Blocked)>;
-
-/// Finds the latest failure Event about each object.
-pub(crate) fn last_events(events: &[Arc<Event>]) -> LastEvents<'_> {
-    let mut latest = LastEvents::new();
-    for event in events {
-        if let Some(uid) = event.involved_object.uid.as_deref()
-            && let Some(time) = last_occurrence(event)
-            && let Some(blocker) = event_blocker(event)
-            && latest.get(uid).is_none_or(|(previous_time, _)| *previous_time < time)
-        {
-            latest.insert(uid, (time, blocker));
-        }
-    }
-    latest
-}
-
-/// Returns the reason why one of the pod's volumes cannot be mounted. Kubernetes reports this only through Events.
-pub(crate) fn mount_failure(pod: &Pod, events: &LastEvents<'_>) -> Option<Blocked> {
-    let (_, failure) = events.get(pod.metadata.uid.as_deref()?)?;
-
-    // An Event outlives its cause. Once any container has started, the volumes must have been mounted.
-    let has_started = all_container_statuses(pod.status.as_ref()?)
-        .filter_map(|status| status.state.as_ref())
-        .any(|state| state.running.is_some() || state.terminated.is_some());
-    if has_started || pod.metadata.deletion_timestamp.is_some() {
-        return None;
-    }
-
-    Some(failure.clone())
-}
-
-/// Returns the latest of an Event's timestamps. Which of them are set depends on the API that wrote the Event.
-fn last_occurrence(event: &Event) -> Option<Timestamp> {
-    let last_timestamp = event.last_timestamp.as_ref().map(|time| time.0);
-    let event_time = event.event_time.as_ref().map(|time| time.0);
-    let series = event.series.as_ref();
-    let last_observed = series.and_then(|series| Some(series.last_observed_time.as_ref()?.0));
-
-    last_timestamp.max(last_observed).max(event_time)
-}
-
-/// Interprets a `FailedCreate` Event about a StatefulSet, or a `FailedMount` Event about a pod.
-///
-/// In Kubernetes, see `recordPodEvent` in `pkg/controller/statefulset/stateful_pod_control.go` and `FailedMountVolume`
-/// in `pkg/kubelet/events/event.go`.
-fn event_blocker(event: &Event) -> Option<Blocked> {
-    let message = event.message.as_deref().unwrap_or_default();
-
-    if event.involved_object.kind.as_deref() != Some("Pod") {
-        let api_error = message.split_once("failed error: ").map_or(message, |(_, error)| error);
-        return Some(Blocked {
-            reason: PodBlocked::PodRefused,
-            message: format!("the API server refuses the pod: {}", sanitise(api_error)),
-            passes: false,
-        });
-    }
-
-    // The first attempt often fails, for example because the kubelet has not yet seen a new ConfigMap.
-    let attempts = event.series.as_ref().and_then(|series| series.count).max(event.count);
-    if attempts.unwrap_or(1) < REPEATED_FAILURE_THRESHOLD {
-        return None;
-    }
-
-    Some(Blocked {
-        reason: PodBlocked::FailedMount,
-        message: format!("a volume cannot be mounted: {}", sanitise(message)),
         passes: false,
     })
 }

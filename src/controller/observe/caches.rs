@@ -10,6 +10,8 @@
 //! `SplitStore`, which keeps the objects of other applications out of the reflector store. Those objects are *packed*
 //! (compactly encoded), and are read only if a StellarNode or a peer list has their name or instance label.
 
+mod admission;
+
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
@@ -39,11 +41,10 @@ use super::stores::{for_part, is_complete, wait_for_stores};
 use super::trim::Cached as _;
 use super::voting_timer::VotingTimer;
 use super::watches::Watches;
-use crate::admission::context::Context;
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::scope::{Scope, ScopePart};
 use crate::controller::model::snapshot::Snapshot;
-use crate::crd::{GuardedNode, Network, NodeType, StellarNode, ValidatorConfig};
+use crate::crd::{GuardedNode, StellarNode, ValidatorConfig};
 use crate::kubernetes::api::{ApiError, watch_config};
 use crate::kubernetes::join::split_pod_name;
 use crate::kubernetes::list::list_in_parts;
@@ -351,17 +352,17 @@ impl Caches {
 
     /// Returns the StatefulSet of a user-managed node.
     pub(crate) fn user_managed_stateful_set(&self, id: &NodeId) -> Option<Arc<StatefulSet>> {
-        if let Some(set) = self.joined_stateful_set(&id.namespace, &id.name) {
+        if let Some(set) = self.stateful_set_with_join_label(&id.namespace, &id.name) {
             return Some(set);
         }
 
         // If each pod has its own seed, the nodes are named after the pods instead of the StatefulSet.
         let (set_name, _ordinal) = split_pod_name(&id.name)?;
-        self.joined_stateful_set(&id.namespace, set_name)
+        self.stateful_set_with_join_label(&id.namespace, set_name)
             .filter(|set| set.has_distinct_seeds())
     }
 
-    fn joined_stateful_set(&self, namespace: &str, name: &str) -> Option<Arc<StatefulSet>> {
+    fn stateful_set_with_join_label(&self, namespace: &str, name: &str) -> Option<Arc<StatefulSet>> {
         let reference = ObjectRef::new(name).within(namespace);
         self.stateful_sets
             .iter()
@@ -503,47 +504,4 @@ fn names_of_peer_lists(nodes: &[Arc<CachedNode>], sets: &[Arc<StatefulSet>], pod
     }
 
     names
-}
-
-/// Lets the admission rules look up other nodes.
-impl Context for Caches {
-    fn node(&self, namespace: &str, name: &str) -> Option<StellarNode> {
-        Self::node(self, &NodeId::new(namespace, name))
-    }
-
-    fn each_validator(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode)) {
-        for cached in self.nodes.iter().flat_map(Store::state) {
-            if let Some(node) = cached.parsed()
-                && node.spec.node_type == NodeType::Validator
-                && node.metadata.namespace.as_deref() == Some(namespace)
-            {
-                visit(node);
-            }
-        }
-    }
-
-    fn each_consumer(&self, namespace: &str, visit: &mut dyn FnMut(&StellarNode)) {
-        for cached in self.nodes.iter().flat_map(Store::state) {
-            if let Some(node) = cached.parsed()
-                && node.spec.node_type != NodeType::Validator
-                && node.metadata.namespace.as_deref() == Some(namespace)
-            {
-                visit(node);
-            }
-        }
-    }
-
-    fn ledger_protocol(&self, namespace: &str, network: &Network) -> Option<u32> {
-        let mut highest = None;
-        for cached in self.nodes.iter().flat_map(Store::state) {
-            if let Some(ledger) = &cached.added.status.ledger
-                && let Some(node) = cached.parsed()
-                && node.metadata.namespace.as_deref() == Some(namespace)
-                && Network::parse(&node.spec.network) == *network
-            {
-                highest = highest.max(Some(ledger.protocol_version));
-            }
-        }
-        highest
-    }
 }

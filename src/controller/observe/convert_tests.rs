@@ -1,7 +1,11 @@
 //! Tests: conversion of objects, and forged values.
 
-use crate::controller::observe::convert::*;
 use serde_json::{Value, json};
+
+use super::pods::{ipv4, loaded_peers};
+use crate::controller::observe::convert::*;
+use crate::kubernetes::watched::ContainerStatus;
+use crate::peers::Report;
 
 fn node(validator_config: &Value) -> StellarNode {
     serde_json::from_value(json!({
