@@ -230,6 +230,9 @@ pub struct Contest {
 
 impl Contest {
     /// Returns the conflict that prevents `node` from starting, if any. `stored` is the node's own StatefulSet.
+    ///
+    /// Rivals with priority are checked first, then existing pods and templates, then this process's claims. The caller
+    /// must check `is_under_way` separately.
     pub fn in_use(&self, node: &StellarNode, stored: Option<&StatefulSet>) -> Option<InUse> {
         let metadata = stored.map(|stored| &stored.metadata);
 

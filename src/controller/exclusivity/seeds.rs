@@ -4,7 +4,9 @@
 //! A StatefulSet with replicas can create a pod at any time, so its template counts as a running pod. Owners are
 //! identified by UID, because a name can be reused.
 
-use std::collections::{BTreeMap, HashMap};
+mod trim;
+
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::EnvVar;
@@ -17,11 +19,9 @@ use super::{
 use crate::controller::resources;
 use crate::core_config::pod_paths;
 use crate::crd::{GuardedNode, Network, SecretKeyRef, SeedSource, StellarNode};
-use crate::kubernetes::watched::{Container, Pod, PodSpec, PodStatus, PodTemplateSpec, StatefulSet, StatefulSetSpec};
+use crate::kubernetes::watched::{Pod, PodSpec, StatefulSet};
 use crate::labels;
-
-/// Maximum length of a label or annotation value to keep in memory. The longest expected value is a 64-character hash.
-const MAX_VALUE_LENGTH: usize = 256;
+use trim::{trim_pod, trim_stateful_set};
 
 /// The StatefulSets and pods that are present in the cluster and may be using a seed or a database.
 #[derive(Clone, Debug, Default)]
@@ -206,100 +206,6 @@ fn wants_pods(set: &StatefulSet) -> bool {
 fn has_terminated(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     matches!(phase, Some("Succeeded" | "Failed"))
-}
-
-fn trim_stateful_set(mut set: StatefulSet) -> Option<StatefulSet> {
-    let spec = set.spec.as_mut()?;
-    let template = PodTemplateSpec {
-        metadata: spec.template.metadata.take().map(trim_metadata),
-        spec: Some(trim_pod_spec(spec.template.spec.take()?)?),
-    };
-
-    set.spec = Some(StatefulSetSpec {
-        replicas: spec.replicas,
-        template,
-        ..StatefulSetSpec::default()
-    });
-    set.metadata = trim_metadata(set.metadata);
-    Some(set)
-}
-
-fn trim_pod(mut pod: Pod) -> Option<Pod> {
-    pod.spec = Some(trim_pod_spec(pod.spec.take()?)?);
-    pod.status = pod.status.map(|status| PodStatus {
-        phase: status.phase,
-        ..PodStatus::default()
-    });
-    pod.metadata = trim_metadata(pod.metadata);
-    Some(pod)
-}
-
-/// Keeps only the object's identity, owners and network. Tenants can write very large annotations.
-fn trim_metadata(metadata: ObjectMeta) -> ObjectMeta {
-    ObjectMeta {
-        name: metadata.name,
-        namespace: metadata.namespace,
-        uid: metadata.uid,
-        labels: Some(select_entries(metadata.labels, &[labels::INSTANCE, labels::NETWORK])),
-        annotations: Some(select_entries(metadata.annotations, &[labels::SPEC_HASH])),
-        owner_references: metadata.owner_references,
-        ..ObjectMeta::default()
-    }
-}
-
-fn select_entries(entries: Option<BTreeMap<String, String>>, names: &[&str]) -> BTreeMap<String, String> {
-    entries
-        .unwrap_or_default()
-        .into_iter()
-        .filter(|(name, value)| names.contains(&name.as_str()) && value.len() <= MAX_VALUE_LENGTH)
-        .collect()
-}
-
-/// Keeps only the parts of a pod spec that can refer to a seed or a database. Returns `None` if there are none.
-fn trim_pod_spec(pod: PodSpec) -> Option<PodSpec> {
-    let pod = PodSpec {
-        containers: trim_containers(pod.containers),
-        init_containers: pod.init_containers.map(trim_containers),
-        volumes: pod
-            .volumes
-            .map(|volumes| retain_and_shrink(volumes, |volume| volume.name == labels::SEED_VOLUME)),
-    };
-    if env_vars(&pod).next().is_none() && csi_seed(&pod).is_none() {
-        return None;
-    }
-
-    Some(pod)
-}
-
-/// Keeps only the variables that come from Secrets, and the arguments of the `render-config` init container, which can
-/// name a seed file.
-fn trim_containers(containers: Vec<Container>) -> Vec<Container> {
-    let mut trimmed = Vec::new();
-
-    for container in containers {
-        let is_render_config = container.name == labels::RENDER_CONTAINER;
-        let env = container
-            .env
-            .map(|env| retain_and_shrink(env, |variable| secret_reference(variable).is_some()));
-        let uses_secrets = env.as_ref().is_some_and(|env| !env.is_empty());
-        if uses_secrets || is_render_config {
-            trimmed.push(Container {
-                name: container.name,
-                args: if is_render_config { container.args } else { None },
-                env,
-                ..Container::default()
-            });
-        }
-    }
-
-    trimmed.shrink_to_fit();
-    trimmed
-}
-
-fn retain_and_shrink<T>(mut items: Vec<T>, keep: impl FnMut(&T) -> bool) -> Vec<T> {
-    items.retain(keep);
-    items.shrink_to_fit();
-    items
 }
 
 /// Returns `true` if the pod uses `resource`. Any variable can hold a database, but only one with a seed's conventional

@@ -4,6 +4,7 @@
 //! caches, and tests build them directly.
 //!
 //! A `spec_hash` identifies a pod template: the hash of the spec that it was built from, plus any restart request.
+//! For a user-managed node that is restarted by deleting its pod, the field can contain a fixed marker instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -205,6 +205,7 @@ impl UserManagedNode {
         if role == *proven { None } else { Some(role) }
     }
 
+    /// Returns whether the node is up. With the sidecar, that requires `pod` to be in sync in a known, unchanged role.
     pub(crate) fn availability(&self, pod: Option<&Pod>) -> Availability {
         // Without the sidecar, the user's readiness probe is the only evidence.
         if self.lacks_sidecar

@@ -1,0 +1,333 @@
+//! Decides the writes for a validator's Service, ConfigMap, StatefulSet and PVC.
+//!
+//! The pod template of a running validator is never changed here, because the restart needs a slot from discovery.
+//!
+//! `objects` is what the spec asks for, and `stored` is what exists. In both, `claim` is the PVC. `stored.contest` is
+//! filled in only if the validator is about to start using its seed or database. The contest says which of the two
+//! (`kinds`), and which other validators may be using them.
+
+use std::time::Duration;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::ResourceExt as _;
+use kube::runtime::controller::Action;
+use serde_json::Value;
+
+use super::{Decision, RETRY, Settings};
+use crate::controller::model::quorum::{declared_key, is_suspended_but_needed};
+use crate::controller::model::template;
+use crate::controller::node::stored::{Orphan, Stored};
+use crate::controller::node::volume::{self, PvcCreator};
+use crate::controller::node::workload::{DesiredWorkload, Part, WorkloadStep, extra_pods_warning};
+use crate::controller::node::write::{Write, ensure};
+use crate::controller::node::{drift, ledger};
+use crate::controller::resources::{self, BuildError, Obstacle, ValidatorObjects};
+use crate::controller::status::node::{in_use, invalid, name_conflict, not_ours};
+use crate::controller::status::validator::{Running, ready_replicas};
+use crate::crd::{Network, StellarNode};
+use crate::kubernetes::stored::runs;
+use crate::labels;
+
+/// The delay before checking again whether another validator has stopped using this validator's seed or database.
+const IN_USE_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+pub(super) fn decide_validator(
+    node: &StellarNode,
+    objects: &ValidatorObjects,
+    stored: &Stored,
+    settings: &Settings,
+) -> Decision {
+    let running = Running {
+        node,
+        replicas: objects.replicas,
+        spec_hash: &objects.spec_hash,
+        stored: stored.managed_stateful_set(),
+    };
+    let mut decision = Decision::report(running.report());
+
+    match add_validator_writes(node, objects, stored, settings, &mut decision) {
+        Ok(()) => decision,
+        Err(conflict) => decision.blocked(name_conflict(objects.replicas, &conflict), settings.look_again),
+    }
+}
+
+/// Refuses to start a pod on the PVC of another network. A running pod is left alone, unless the node is suspended.
+pub(super) fn decide_with_foreign_pvc(
+    node: &StellarNode,
+    stored: &Stored,
+    message: String,
+    settings: &Settings,
+) -> Decision {
+    let stateful_set = stored.managed_stateful_set();
+
+    let mut decision = Decision::nothing();
+    if node.spec.suspended
+        && let Some(stateful_set) = stateful_set
+    {
+        decision.writes.extend(scale(stateful_set, 0));
+    }
+
+    let replicas = stateful_set.and_then(spec_replicas).unwrap_or_default();
+    decision.blocked(not_ours(replicas, message), settings.look_again)
+}
+
+/// Adds a validator's writes to `decision`. Stops with an error at the first object that belongs to somebody else.
+///
+/// Adopting the StatefulSet takes a pass of its own. Otherwise, scaling down and the Service come first. The other
+/// objects are written only if no other validator contests the seed or database.
+fn add_validator_writes(
+    node: &StellarNode,
+    objects: &ValidatorObjects,
+    stored: &Stored,
+    settings: &Settings,
+    decision: &mut Decision,
+) -> Result<(), Obstacle> {
+    if let Some(stateful_set) = stored.managed_stateful_set() {
+        if let Some(adoption) = adoption(node, stateful_set)? {
+            decision.writes.push(adoption);
+            decision.again = true;
+            return Ok(());
+        }
+        // A suspended validator keeps running while a generated quorum set may still need its vote.
+        let should_stop = objects.replicas == 0 && !is_suspended_but_needed(node);
+        if should_stop {
+            // Scale down before any write that can fail, so that the user can always stop a validator.
+            decision.writes.extend(scale(stateful_set, 0));
+        }
+    }
+
+    decision
+        .writes
+        .extend(ensure(stored.service.as_ref(), &objects.service)?);
+
+    // Two validators must never run with the same seed or database. Wait while another is starting or using them.
+    let stateful_set = stored.stateful_set.as_ref();
+    if stored.contest.is_under_way {
+        decision.report = None;
+        decision.next = Action::requeue(RETRY);
+        return Ok(());
+    }
+    if let Some(conflict) = stored.contest.in_use(node, stateful_set) {
+        decision.report = Some(in_use(&conflict));
+        decision.next = Action::requeue(IN_USE_RETRY_DELAY);
+        return Ok(());
+    }
+
+    // The first quorum set is generated from public keys, which pods normally start early to report. If the user has
+    // declared the key instead, the StatefulSet is not needed until that set exists (`declared_key` is then `None`).
+    if stateful_set.is_none() && declared_key(node).is_some() {
+        return Ok(());
+    }
+
+    let acquires_seed_or_database = !stored.contest.kinds.is_empty();
+    decision.starts = acquires_seed_or_database;
+    match stateful_set {
+        Some(stateful_set) => add_updates(node, objects, stored, stateful_set, settings, &mut decision.writes),
+        None => create_stateful_set(node, objects, stored, decision),
+    }
+}
+
+/// Adds the writes for the ConfigMap, StatefulSet and PVC of a validator whose StatefulSet exists.
+fn add_updates(
+    node: &StellarNode,
+    objects: &ValidatorObjects,
+    stored: &Stored,
+    stateful_set: &StatefulSet,
+    settings: &Settings,
+    writes: &mut Vec<Write>,
+) -> Result<(), Obstacle> {
+    resources::check_ours(stateful_set)?;
+
+    let desired = DesiredWorkload {
+        replicas: objects.replicas,
+        spec_hash: &objects.spec_hash,
+        template: &template::of_node(node, &objects.spec_hash),
+        operator_image: &settings.operator_image,
+    };
+    let step = WorkloadStep::new(stateful_set, desired);
+    if step.may_update_config {
+        writes.extend(ensure(stored.config_map.as_ref(), &objects.config_map)?);
+    }
+    writes.extend(update_stateful_set(
+        node,
+        objects,
+        stored,
+        stateful_set,
+        step.part,
+        settings,
+    ));
+    writes.extend(update_pvc(node, objects, stored, stateful_set)?);
+
+    Ok(())
+}
+
+/// Returns the write for an existing StatefulSet, if any. `part` says how much can change without restarting a
+/// validator.
+fn update_stateful_set(
+    node: &StellarNode,
+    objects: &ValidatorObjects,
+    stored: &Stored,
+    stateful_set: &StatefulSet,
+    part: Part,
+    settings: &Settings,
+) -> Option<Write> {
+    // The volume may have been replaced while the validator was stopped. A new *volume name* (a token in the template,
+    // not the PVC's name) marks it as unverified, so that the next pod reports its ledger before it starts.
+    let is_resuming = objects.replicas > 0 && !runs(stateful_set);
+    let uses_start_permits = resources::awaits_ledger(&objects.stateful_set);
+    if is_resuming && uses_start_permits {
+        let volume_name = ledger::next_volume_name(node, stored.claim.as_ref(), Some(stateful_set));
+        if resources::stored_volume_name(stateful_set) != Some(&volume_name) {
+            return Some(reapply_stateful_set(objects, stateful_set, Some(&volume_name)));
+        }
+    }
+
+    match part {
+        Part::Whole => Some(reapply_stateful_set(objects, stateful_set, None)),
+        // Once the replica count is right, record any changes that another program made to the pod template.
+        Part::Replicas(replicas) => scale(stateful_set, replicas)
+            .or_else(|| drift::record(stateful_set, &objects.stateful_set, &settings.operator_image)),
+        Part::Nothing => None,
+    }
+}
+
+fn reapply_stateful_set(objects: &ValidatorObjects, existing: &StatefulSet, volume_name: Option<&str>) -> Write {
+    let mut desired = objects.stateful_set.clone();
+    resources::keep_what_never_changes(&mut desired, existing);
+    if let Some(volume_name) = volume_name {
+        resources::set_volume_name(&mut desired, volume_name);
+    }
+
+    Write::apply(desired, labels::MANAGER, Some(existing))
+}
+
+/// Returns at most one write for the PVC, because a second write would carry a stale resource version.
+fn update_pvc(
+    node: &StellarNode,
+    objects: &ValidatorObjects,
+    stored: &Stored,
+    stateful_set: &StatefulSet,
+) -> Result<Option<Write>, Obstacle> {
+    let Some(desired) = &objects.claim else {
+        return Ok(None);
+    };
+    let pvc = stored.claim.as_ref();
+    let node_uid = node.uid().unwrap_or_default();
+
+    let update = volume::ensure(pvc, desired, &node_uid, PvcCreator::StatefulSet)?;
+    let is_expansion = update.as_ref().is_some_and(|write| write.may_fail);
+    if update.is_some() && !is_expansion {
+        return Ok(update);
+    }
+
+    // The ledger record notes on the PVC that the validator has voted. The record goes before an expansion, which the
+    // storage class may reject forever.
+    let ledger_record = pvc.and_then(|pvc| ledger::record(node, &objects.spec_hash, stateful_set, pvc));
+    Ok(ledger_record.or(update))
+}
+
+/// Creates the StatefulSet. If an orphaned pod is still running, its template is reused so that it is not restarted.
+fn create_stateful_set(
+    node: &StellarNode,
+    objects: &ValidatorObjects,
+    stored: &Stored,
+    decision: &mut Decision,
+) -> Result<(), Obstacle> {
+    let mut desired = objects.stateful_set.clone();
+    // Only a new validator gets the default resource requests. A validator with a PVC has run before, perhaps on a
+    // machine that is too small for them.
+    if stored.claim.is_none() {
+        resources::request_defaults(&mut desired, &Network::parse(&node.spec.network));
+    }
+    let volume_name = ledger::next_volume_name(node, stored.claim.as_ref(), None);
+    resources::set_volume_name(&mut desired, &volume_name);
+
+    let log = match &stored.orphan {
+        Some(Orphan::Template(template)) => {
+            desired["spec"]["template"] = template.clone();
+            "StatefulSet created with the template of its running pod"
+        }
+        Some(Orphan::Unknown) => {
+            "StatefulSet created; the template of its running pod is not known, so Kubernetes may replace the pod"
+        }
+        None => "StatefulSet created",
+    };
+
+    // The ConfigMap must match the pod template. If an older template is reused, discovery updates both later, in the
+    // validator's restart slot.
+    if template_spec_hash(&desired) == template_spec_hash(&objects.stateful_set) {
+        let config = ensure(stored.config_map.as_ref(), &objects.config_map)?;
+        decision.writes.extend(config);
+    }
+
+    let write = Write::apply::<StatefulSet>(desired, labels::MANAGER, None);
+    decision.writes.push(write.with_log(log));
+    Ok(())
+}
+
+fn template_spec_hash(stateful_set: &Value) -> Option<&str> {
+    resources::built_from(&stateful_set["spec"]["template"])
+}
+
+fn spec_replicas(stateful_set: &StatefulSet) -> Option<i32> {
+    stateful_set.spec.as_ref()?.replicas
+}
+
+/// Handles an invalid spec by leaving the validator as it is.
+///
+/// A suspension is still honoured, so that the user can stop a validator whose spec a newer operator rejects.
+pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Stored) -> Decision {
+    let without_pods = || Decision::report(invalid(error, 0, 0));
+    let Some(stateful_set) = stored.managed_stateful_set() else {
+        return without_pods();
+    };
+    let Ok(adoption) = adoption(node, stateful_set) else {
+        return without_pods();
+    };
+
+    let replicas = if node.spec.suspended {
+        0
+    } else {
+        spec_replicas(stateful_set).unwrap_or(1)
+    };
+    let mut decision = Decision::report(invalid(error, replicas, ready_replicas(stateful_set)));
+
+    if let Some(adoption) = adoption {
+        decision.writes.push(adoption);
+        decision.again = true;
+    } else if node.spec.suspended {
+        decision.writes.extend(scale(stateful_set, 0));
+    }
+
+    decision
+}
+
+/// Returns the write that makes the node own its StatefulSet, so that both are deleted together.
+///
+/// Returns `None` if the node is already the owner, and an error if something else is.
+fn adoption(node: &StellarNode, stateful_set: &StatefulSet) -> Result<Option<Write>, Obstacle> {
+    let missing_metadata = resources::belonging(stateful_set, node).map_err(|owner| Obstacle::Owned {
+        object: format!("StatefulSet {}", stateful_set.name_any()),
+        owner,
+    })?;
+
+    Ok(missing_metadata.map(|metadata| {
+        Write::metadata(metadata, labels::MANAGER_REPLICAS, stateful_set)
+            .with_log("StatefulSet adopted; its pod template is kept until the validator gets a restart slot")
+    }))
+}
+
+/// Returns the write that scales the StatefulSet, or `None` if it already has that many replicas.
+fn scale(stateful_set: &StatefulSet, replicas: i32) -> Option<Write> {
+    if spec_replicas(stateful_set) == Some(replicas) {
+        return None;
+    }
+
+    let namespace = stateful_set.namespace().unwrap_or_default();
+    let object = resources::scale(&stateful_set.name_any(), &namespace, replicas);
+    let write = Write::apply(object, labels::MANAGER_REPLICAS, Some(stateful_set));
+    Some(Write {
+        second_pods: extra_pods_warning(stateful_set, replicas),
+        ..write.with_log(format!("StatefulSet scaled to {replicas}"))
+    })
+}
