@@ -18,9 +18,11 @@
 //! - [`window`] assigns the windows.
 //! - [`timing`] waits for the window, and until the previously restarted member has voted for long enough.
 //! - [`interrupted`] handles a validator that stops voting while its change is waiting.
+//! - [`eviction`] finds the missing members that must block the validator's eviction.
 //!
 //! [`OrganisationGuard`] combines these for the gate and the status. Nothing here does I/O.
 
+mod eviction;
 mod interrupted;
 mod members;
 #[cfg(test)]
@@ -32,14 +34,13 @@ mod window_tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::model::budget;
 use super::model::options::Spacing;
 use super::model::organisation::{MaintenancePoll, OrgMembership};
 use super::model::roster::Roster;
 use super::model::severity::Severity;
 use super::model::snapshot::{Cause, ListId, Slot, Snapshot, Validator};
 use crate::crd::OrganisationStatus;
-use crate::ledger::maintenance::{MAX_MEMBERS, Presence};
+use crate::ledger::maintenance::Presence;
 use crate::peers::NodeId;
 use members::{Directory, Location, OrgMember};
 
@@ -94,6 +95,9 @@ impl<'a> OrganisationGuard<'a> {
     }
 
     /// Checks that the other members are in consensus and not restarting. `slots` are the other validators' slots.
+    ///
+    /// The first problem wins: an absent member, a restarting member, a change of members, a member in an unknown
+    /// state, or differing member lists. A validator that is not voting gets only [`Self::check_non_voter`].
     pub(crate) fn check_members(&self, validator: &Validator, cause: Cause, slots: &[&Slot]) -> Option<Blocker> {
         let org = self.organisation(validator)?;
 
@@ -351,57 +355,5 @@ impl Organisation<'_> {
         }
 
         status
-    }
-
-    /// Returns the names of the missing members that the validator's PodDisruptionBudget cannot count by itself.
-    ///
-    /// A budget only counts the pods that it selects. If a member in another cluster is down, Kubernetes would still
-    /// allow this validator's eviction, so the operator has to block it.
-    fn members_blocking_eviction(&self) -> Vec<String> {
-        if !self.eviction_may_cost_a_vote() {
-            return Vec::new();
-        }
-        if self.awaits_first_report() {
-            // A new leader keeps the previous leader's result.
-            return self.membership.stored_status.missing.clone();
-        }
-
-        self.members
-            .iter()
-            .filter(|member| !self.is_counted_by_budget(member) && self.may_be_missing(member))
-            .take(MAX_MEMBERS)
-            .map(OrgMember::name)
-            .collect()
-    }
-
-    /// Returns `true` if the pod is running and may be voting.
-    fn eviction_may_cost_a_vote(&self) -> bool {
-        let is_running = self
-            .validator
-            .pod
-            .as_ref()
-            .is_some_and(|pod| pod.running && !pod.deleting);
-        if !is_running {
-            return false;
-        }
-
-        // A report has a ledger only while the validator is voting. Without a report, a vote cannot be ruled out.
-        self.validator.is_voting() || self.poll.report().is_none_or(|report| report.ledger.is_some())
-    }
-
-    fn is_counted_by_budget(&self, member: &OrgMember<'_>) -> bool {
-        member
-            .node()
-            .is_some_and(|node| node.list == self.validator.list && node.is_wanted() && budget::covers(node))
-    }
-
-    fn may_be_missing(&self, member: &OrgMember<'_>) -> bool {
-        if let Some(is_in_consensus) = member.is_in_consensus() {
-            return !is_in_consensus;
-        }
-
-        // A member that the pod does not monitor would stay unknown for ever, so it must not block drains.
-        let monitored_keys = self.membership.monitored_keys.as_ref();
-        monitored_keys.is_some_and(|keys| keys.contains(member.key))
     }
 }

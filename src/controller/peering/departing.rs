@@ -6,6 +6,13 @@
 //!
 //! A *candidate* is a suspended validator that has not been stopped yet, and counts as departing while it is needed. A
 //! *staying* validator is neither suspended nor being deleted.
+//!
+//! A new set reaches each validator's status first (`recorded_set`), then its pod template, then its pod. The *newest*
+//! set is the latest in any status of the group, and every other set is *older*. Three tests track this progress:
+//!
+//! - `is_built_with`: the status, template and pod all have the set, or need no update.
+//! - `has_older_quorum_set`: the pod actually uses another set, because it is outdated or is a follower.
+//! - `runs_with`: the first holds and the second does not.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -23,9 +30,9 @@ pub(crate) struct DepartingValidators(BTreeMap<NodeId, Stage>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The validator is still in the current set.
+    /// The validator is still in the newest set.
     InTheSet,
-    /// The validator has been removed from the set, but others may still be running with the previous one.
+    /// The validator has been removed from the newest set, but others may still be running with an older set.
     Removed,
 }
 
@@ -108,7 +115,11 @@ fn is_candidate(validator: &Validator) -> bool {
     is_member && !has_lasting_problem && recorded_set(validator).is_some_and(|set| is_in_set(validator, set))
 }
 
-/// Returns the group's candidates that are still needed.
+/// Returns the group's candidates that are still needed. Provided that some validator stays, a candidate is needed if:
+///
+/// - It is in the newest set, and a quorum depends on the candidates, or its vote lets the others restart in turn.
+/// - It has been removed from the newest set, but that set is not in effect yet.
+/// - It votes, and a member of the newest set still uses another set.
 fn find_in_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stage)> {
     let Some(set) = newest_set(group) else {
         return Vec::new();
@@ -126,7 +137,7 @@ fn find_in_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stag
     let needed_as_spare = shrinking_needs_spare(set, &set_members);
     let set_is_in_effect =
         is_quorum(group, set, Validator::is_voting) && set_members.iter().all(|member| is_built_with(member, set));
-    // A follower, or a pod with an earlier set, may need any voting validator, because earlier sets are not recorded.
+    // The snapshot shows that a pod uses another set, but not who is in that set, so the pod may need any voter.
     let older_set_in_use = set_members
         .iter()
         .any(|member| member.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set));
@@ -138,13 +149,13 @@ fn find_in_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stag
         } else {
             Stage::Removed
         };
-        let needed_by_newest_set = match stage {
+        let needed_for_transition = match stage {
             Stage::InTheSet => needed_for_quorum || (needed_as_spare && candidate.is_voting()),
             Stage::Removed => !set_is_in_effect,
         };
         let needed_by_older_set = older_set_in_use && candidate.is_voting();
 
-        if needed_by_newest_set || needed_by_older_set {
+        if needed_for_transition || needed_by_older_set {
             departing.push((candidate.id.clone(), stage));
         }
     }
@@ -167,8 +178,9 @@ fn quorum_needs_candidates(
         return true;
     }
 
-    // The network is halted, perhaps only for a restart. If the staying validators are too few for a quorum even when
-    // all of them are back, the halt can end only with the candidates' votes.
+    // The network is halted. If a restart explains the halt, and the staying validators are too few for a quorum even
+    // when all are back, the halt can end only with the candidates' votes. Any other halt exists although the
+    // candidates have not been stopped, and has no end in sight, so it does not delay their suspension.
     let is_restarting = set_members
         .iter()
         .any(|member| !runs_with(member, set) || has_slot(snapshot, member));

@@ -9,6 +9,9 @@
 //! In the snapshot, `unreadable` lists the StellarNodes that cannot be parsed, a `workload` is a StatefulSet, and `ours`
 //! marks an object that the operator manages. `is_credible` rejects a timestamp that lies too far in the future.
 
+mod member_record;
+mod network_choice;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,13 +23,14 @@ use jiff::Timestamp;
 use super::agreement::Agreement;
 use super::links::{self, Links};
 use super::lists::{self, ListAction};
-use crate::controller::model::options::{AddressMode, Options};
+use crate::controller::model::options::Options;
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{ListId, MemberRecord, PublishedList, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, is_past, later};
 use crate::crd::Network;
-use crate::labels;
-use crate::peers::{NodeId, PeerList, Views};
+use crate::peers::{PeerList, Views};
+pub(crate) use member_record::{address_mode, dns_address, membership_with};
+use network_choice::{elect_network, network_of_unreadable_member};
 
 /// The validators of one ConfigMap and one network.
 #[derive(Debug)]
@@ -58,7 +62,7 @@ pub struct Group<'a> {
     pub links: Links,
 }
 
-/// A validator that has joined its group and not left it.
+/// A validator that is a member of its group.
 #[derive(Debug)]
 pub struct Member<'a> {
     pub validator: &'a Validator,
@@ -311,156 +315,9 @@ fn build_group<'a>(
     group
 }
 
-/// Returns the published list's network if one of its local members has a StellarNode that cannot be parsed.
-///
-/// That member is not counted in [`elect_network`]. Another network could then win the list, which would drop the
-/// member (rule R5).
-fn network_of_unreadable_member(snapshot: &Snapshot, id: &ListId, published: &PublishedList) -> Option<Network> {
-    let list = published.list.as_ref()?;
-    let has_unreadable_member = list
-        .members
-        .iter()
-        .any(|record| record.node.namespace == id.namespace && snapshot.unreadable.contains(&record.node));
-    if !has_unreadable_member {
-        return None;
-    }
-
-    list.network.as_deref().map(Network::parse)
-}
-
-/// Chooses the network of a peer list, which never mixes networks.
-///
-/// The published network stays while any validator uses it. Otherwise the network with the most members wins, and the
-/// oldest validator breaks a tie.
-fn elect_network(
-    validators: &[&Validator],
-    published: Option<&PublishedList>,
-    now: Timestamp,
-    options: &Options,
-) -> Option<Network> {
-    let recorded = published.and_then(|published| published.network.as_deref());
-    if let Some(validator) = validators
-        .iter()
-        .find(|validator| Some(validator.network.short_hash()) == recorded)
-    {
-        return Some(validator.network.clone());
-    }
-
-    let mut member_counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for validator in validators {
-        if membership(validator, now, options).is_some() {
-            *member_counts.entry(validator.network.passphrase()).or_default() += 1;
-        }
-    }
-
-    validators
-        .iter()
-        .min_by_key(|validator| {
-            let count = member_counts
-                .get(validator.network.passphrase())
-                .copied()
-                .unwrap_or_default();
-            (std::cmp::Reverse(count), validator.created, &validator.uid)
-        })
-        .map(|validator| validator.network.clone())
-}
-
 /// Returns the validator's up-to-date membership record, or `None` if it is not a member.
 pub fn membership(validator: &Validator, now: Timestamp, options: &Options) -> Option<MemberRecord> {
     membership_with(validator, &Roster::default(), now, options)
-}
-
-/// Like [`membership`], but uses the roster to tell user-managed nodes from StellarNodes.
-pub(crate) fn membership_with(
-    validator: &Validator,
-    roster: &Roster,
-    now: Timestamp,
-    options: &Options,
-) -> Option<MemberRecord> {
-    let should_run = validator.is_wanted();
-    if !should_run {
-        return None;
-    }
-
-    // The record is stored on the StatefulSet, and mirrored in the status in case the StatefulSet is deleted.
-    let previous = validator
-        .workload
-        .as_ref()
-        .and_then(|workload| workload.member.as_ref())
-        .or(validator.mirror.as_ref());
-    let mode = address_mode(validator, roster, options);
-    if previous.is_none() && !may_join(validator, mode, options) {
-        return None;
-    }
-
-    let pod = validator.pod.as_ref();
-    let (address, port) = match mode {
-        AddressMode::PodIp => match pod.and_then(|pod| pod.address(validator.spec_port)) {
-            Some(address_and_port) => address_and_port,
-            None => return previous.map(|record| mark_address_lost(record, now)),
-        },
-        AddressMode::Dns => {
-            let port = match pod {
-                Some(pod) => pod.port.unwrap_or(validator.spec_port),
-                None => previous.map_or(validator.spec_port, |record| record.port),
-            };
-            (dns_address(validator, &options.cluster_domain, port), port)
-        }
-    };
-
-    let since = match previous {
-        Some(record) if record.address == address => record.since,
-        _ => now,
-    };
-    Some(MemberRecord {
-        joined: previous.map_or(now, |record| record.joined),
-        port,
-        address,
-        since,
-        lost: None,
-        never_voted: previous.is_none_or(|record| record.never_voted) && !validator.is_voting(),
-    })
-}
-
-/// Returns `true` if a validator that is not yet a member is ready to become one.
-fn may_join(validator: &Validator, mode: AddressMode, options: &Options) -> bool {
-    let pod = validator.pod.as_ref();
-    let serves_peer_port = pod.is_some_and(|pod| pod.ready);
-    let responds_to_probes = pod.is_some_and(|pod| pod.ready && pod.answers);
-    if options.probe_before_listing && !responds_to_probes {
-        return false;
-    }
-
-    match mode {
-        AddressMode::PodIp => serves_peer_port,
-        AddressMode::Dns => validator.workload.is_some(),
-    }
-}
-
-/// Returns the record of a member that no longer has a pod IP, noting when that was first seen.
-fn mark_address_lost(record: &MemberRecord, now: Timestamp) -> MemberRecord {
-    let lost_at = record.lost.filter(|lost_at| is_credible(*lost_at, now)).unwrap_or(now);
-    MemberRecord {
-        lost: Some(lost_at),
-        ..record.clone()
-    }
-}
-
-/// Returns how the validator is addressed in peer lists.
-///
-/// A user-managed node is always listed by IP. Pods accept a DNS name only if it belongs to a Service that the operator
-/// has created, and a user-managed node has no such Service.
-pub(crate) fn address_mode(validator: &Validator, roster: &Roster, options: &Options) -> AddressMode {
-    if roster.is_user_managed(validator) {
-        AddressMode::PodIp
-    } else {
-        options.address_mode
-    }
-}
-
-pub(crate) fn dns_address(validator: &Validator, domain: &str, port: u16) -> String {
-    let NodeId { namespace, name } = &validator.id;
-    format!("{}.svc.{domain}:{port}", labels::pod_host(name, namespace))
 }
 
 /// Returns the member's address, unless it has been lost for longer than the grace period.

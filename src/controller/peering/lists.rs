@@ -62,8 +62,8 @@ pub(crate) fn desired_list<'a>(
         return Cow::Borrowed(list);
     }
 
-    let records = desired_records(snapshot, members, previous);
-    let mut list = PeerList::new(next_version(previous_with_valid_version, snapshot.now), records);
+    let entries = desired_entries(snapshot, members, previous);
+    let mut list = PeerList::new(next_version(previous_with_valid_version, snapshot.now), entries);
     list.network = Some(network.passphrase().to_owned());
     if let Some(previous) = previous_with_valid_version
         && previous.members == list.members
@@ -74,45 +74,45 @@ pub(crate) fn desired_list<'a>(
     Cow::Owned(list)
 }
 
-fn desired_records(snapshot: &Snapshot, members: &[Member<'_>], previous: Option<&PeerList>) -> Vec<PeerRecord> {
-    let previous_records: AHashMap<&NodeId, &PeerRecord> = previous
+fn desired_entries(snapshot: &Snapshot, members: &[Member<'_>], previous: Option<&PeerList>) -> Vec<PeerRecord> {
+    let previous_entries: AHashMap<&NodeId, &PeerRecord> = previous
         .iter()
         .flat_map(|list| &list.members)
-        .map(|record| (&record.node, record))
+        .map(|entry| (&entry.node, entry))
         .collect();
-    let mut records: Vec<PeerRecord> = members
+    let mut entries: Vec<PeerRecord> = members
         .iter()
         .map(|member| {
-            desired_record(
+            desired_entry(
                 member,
-                previous_records.get(&member.validator.id).copied(),
+                previous_entries.get(&member.validator.id).copied(),
                 snapshot.now,
             )
         })
         .collect();
 
     // A StellarNode that cannot be parsed neither joins nor leaves.
-    for &record in previous_records.values() {
-        if snapshot.unreadable.contains(&record.node) {
-            records.push(record.clone());
+    for &entry in previous_entries.values() {
+        if snapshot.unreadable.contains(&entry.node) {
+            entries.push(entry.clone());
         }
     }
 
-    records
+    entries
 }
 
 /// Returns the member's entry in the peer list. An unchanged entry keeps its timestamp.
-fn desired_record(member: &Member<'_>, previous: Option<&PeerRecord>, now: Timestamp) -> PeerRecord {
-    if let Some(record) = previous
-        && record_matches(record, member, now)
+fn desired_entry(member: &Member<'_>, previous: Option<&PeerRecord>, now: Timestamp) -> PeerRecord {
+    if let Some(entry) = previous
+        && entry_matches(entry, member, now)
     {
-        return record.clone();
+        return entry.clone();
     }
 
     // The port of the history archive comes from the StatefulSet. While that is missing, keep the published port.
     let history = match &member.validator.workload {
         Some(workload) => workload.history,
-        None => previous.and_then(|record| record.history),
+        None => previous.and_then(|entry| entry.history),
     };
     PeerRecord {
         node: member.validator.id.clone(),
@@ -139,16 +139,16 @@ fn is_up_to_date(list: &PeerList, network: &Network, members: &[Member<'_>], now
             .members
             .iter()
             .zip(members)
-            .all(|(record, member)| record_matches(record, member, now))
+            .all(|(entry, member)| entry_matches(entry, member, now))
 }
 
-fn record_matches(record: &PeerRecord, member: &Member<'_>, now: Timestamp) -> bool {
+fn entry_matches(entry: &PeerRecord, member: &Member<'_>, now: Timestamp) -> bool {
     let workload = member.validator.workload.as_ref();
-    record.node == member.validator.id
-        && record.port == member.record.port
-        && record.address == member.address
-        && workload.is_none_or(|workload| workload.history == record.history)
-        && is_credible(record.since, now)
+    entry.node == member.validator.id
+        && entry.port == member.record.port
+        && entry.address == member.address
+        && workload.is_none_or(|workload| workload.history == entry.history)
+        && is_credible(entry.since, now)
 }
 
 /// Returns `true` if someone has edited the list's version.

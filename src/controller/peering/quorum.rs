@@ -14,8 +14,9 @@
 #[cfg(test)]
 #[path = "quorum_tests.rs"]
 mod tests;
+mod uncertainty;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -35,8 +36,7 @@ use crate::controller::model::volumes::Volumes;
 use crate::core_config::QuorumSet;
 use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::QuorumStatus;
-use crate::labels;
-use crate::peers::NodeId;
+use uncertainty::{KeyIndex, find_uncertainty};
 
 /// The quorum set that the validators of a group should have now.
 #[derive(Clone, Debug, PartialEq)]
@@ -159,6 +159,9 @@ impl<'a> Generator<'a> {
     }
 
     /// Returns the set that follows `current`, or `None` if no change is needed.
+    ///
+    /// A lost quorum is handled by [`Self::after_lost_quorum`]. Any other step waits, in this order, for the change
+    /// window (only if the set shrinks), for all validators to use `current`, and for [`find_step_blocker`].
     fn next_set(
         &self,
         group: &Group<'_>,
@@ -353,27 +356,6 @@ fn find_step_blocker(
     Some(format!("{} has a new seed, and is not voting with it yet", rekeyed.id))
 }
 
-/// Returns a status message if the operator cannot be sure which validators the group has.
-fn find_uncertainty(snapshot: &Snapshot, group: &Group<'_>, staying: &[&Validator]) -> Option<String> {
-    let namespace = &group.id.namespace;
-    // IDs sort by namespace first, so the empty name marks the start of this namespace.
-    let mut unreadable = snapshot.unreadable.range(NodeId::new(namespace, "")..);
-    if let Some(node) = unreadable.next().filter(|node| node.namespace == *namespace) {
-        return Some(format!("the StellarNode {node} cannot be parsed"));
-    }
-
-    let mut by_key: BTreeMap<&str, &Validator> = BTreeMap::new();
-    for validator in staying {
-        if let Some(key) = &validator.public_key
-            && let Some(other) = by_key.insert(key, validator)
-        {
-            return Some(describe_duplicate_key(other, validator));
-        }
-    }
-
-    None
-}
-
 /// Describes the halt, and how to bring back the first validator of `current` that is missing.
 fn describe_lost_quorum(
     group: &Group<'_>,
@@ -401,84 +383,6 @@ fn describe_lost_quorum(
         total = current.validators.len(),
         remaining = keys_where(staying, |validator| is_in_set(validator, current)).len()
     )
-}
-
-fn describe_duplicate_key(first: &Validator, second: &Validator) -> String {
-    if first.workload.is_some() && second.workload.is_some() {
-        return format!("{} and {} have the same seed", first.id, second.id);
-    }
-
-    // Without a StatefulSet, the key may come from an annotation instead of a pod's report.
-    format!(
-        "{first} and {second} have the same seed, or the same {annotation} annotation: each validator needs its own \
-         key",
-        first = first.id,
-        second = second.id,
-        annotation = labels::PUBLIC_KEY
-    )
-}
-
-/// Records where each public key is in use. Entries are keyed by namespace and public key, so that a group cannot be
-/// affected by what other namespaces report.
-#[derive(Debug, Default)]
-struct KeyIndex<'a> {
-    /// The peer lists of the staying validators with each key. At most two are kept, which is enough to tell whether the
-    /// key is used outside any given list.
-    lists: BTreeMap<(&'a str, &'a str), BTreeSet<&'a ListId>>,
-    /// The keys of pods whose StellarNode no longer exists.
-    without_node: BTreeSet<(&'a str, &'a str)>,
-}
-
-impl<'a> KeyIndex<'a> {
-    /// Builds the index. It is left empty if no validator uses a generated set.
-    fn new(snapshot: &'a Snapshot) -> Self {
-        let mut index = Self::default();
-        if snapshot
-            .validators
-            .iter()
-            .all(|validator| validator.made_quorum.is_none())
-        {
-            return index;
-        }
-
-        for validator in &snapshot.validators {
-            let Some(key) = &validator.public_key else { continue };
-            let lists = index.lists.entry((&validator.id.namespace, key)).or_default();
-            if is_staying(validator) && lists.len() < 2 {
-                lists.insert(&validator.list);
-            }
-        }
-        for (namespace, key) in &snapshot.keys_without_node {
-            index.without_node.insert((namespace, key));
-        }
-
-        index
-    }
-
-    /// Returns a status message if a validator in `set` runs outside the group, where it would keep using that set.
-    ///
-    /// This happens while validators move to another peer list, or when a pod outlives its StellarNode on an unreachable
-    /// machine.
-    fn find_outside_group(&self, list: &ListId, set: &QuorumStatus) -> Option<String> {
-        for key in &set.validators {
-            let entry = (list.namespace.as_str(), key.as_str());
-            if let Some(lists) = self.lists.get(&entry)
-                && let Some(other) = lists.iter().find(|other| **other != list)
-            {
-                return Some(format!(
-                    "the validator {key} is in this group's quorum set, but uses a different peer list, {peer_list}",
-                    peer_list = other.name
-                ));
-            }
-            if self.without_node.contains(&entry) {
-                return Some(format!(
-                    "the StellarNode of validator {key} has been deleted, but its pod has not terminated"
-                ));
-            }
-        }
-
-        None
-    }
 }
 
 /// Returns the keys of the next set on the way from `current` to `desired`.
