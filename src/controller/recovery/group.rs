@@ -4,12 +4,13 @@
 //! namespace are *local*, and those in joined namespaces are *remote*. Most methods are queries. Those that take a
 //! [`Recovery`] add an action to it, which the operator carries out after planning.
 //!
-//! A starting pod reports the last ledger on its volume, and its `await-ledger` init container waits for a start permit.
-//! The pod skips both steps if the *volume name* in its template matches the marker file on its volume. By changing that
-//! name, the operator both replaces a pod and makes the next pod report and wait. Doing so for a comparison is called
-//! stopping the pod *for inspection*.
+//! A pod is *waiting* if it has reported the last ledger on its volume and has no start permit yet. [`inspection`]
+//! replaces pods to get such reports, and [`permit_peers`] lists the peers for the permits.
 //!
 //! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
+
+mod inspection;
+mod permit_peers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,29 +19,16 @@ use jiff::Timestamp;
 
 use super::participant::Participant;
 use super::start_gate::Clause;
-use super::{Input, Recovery, StopForInspection};
+use super::{Input, Recovery};
 use crate::controller::model::ledger_condition::{self, LedgerCondition, LedgerReason};
-use crate::controller::model::options::{AddressMode, RestartMode};
+use crate::controller::model::options::RestartMode;
 use crate::controller::model::snapshot::{ListId, Validator};
-use crate::controller::model::starts::{inspected_volume_name, volume_name};
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::Volume;
-use crate::controller::peering::groups::{address_mode, dns_address};
 use crate::controller::peering::{first_quorum, tally};
 use crate::controller::rollout::wait::wait_if_paused;
 use crate::core_config::QuorumSet;
-use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::{Network, QuorumStatus};
-use crate::peers::{PeerList, PeerRecord};
-
-/// How long the containers after `await-ledger` are given to start before their pod may be replaced.
-///
-/// A container's first process ignores SIGTERM until it has installed a handler. A pod that is deleted too early can
-/// therefore linger for its whole grace period.
-const CONTAINER_START_DELAY: Duration = Duration::from_secs(30);
-
-/// Like [`CONTAINER_START_DELAY`], but for `await-ledger` itself, which starts after the pod has reported its volume.
-const AWAIT_LEDGER_START_DELAY: Duration = Duration::from_secs(5);
 
 /// The validators whose volumes are compared with each other.
 #[derive(Debug)]
@@ -303,128 +291,10 @@ impl<'a> RecoveryGroup<'a> {
         }
     }
 
-    /// Returns the peer list to send with start permits, or `None` if the group is too large for that.
-    ///
-    /// Each validator has the address that the published list will give it. Validators that start together can then
-    /// connect at once, and need no restart when that list appears.
-    pub(super) fn starting_peers(&self) -> Option<PeerList> {
-        if !self.fits_in_permit() {
-            return None;
-        }
-
-        // The filter leaves out watchers and other nodes that are on no peer list.
-        let user_managed = self
-            .user_managed
-            .iter()
-            .map(|participant| &participant.validator)
-            .filter(|validator| self.input.roster.is_user_managed(validator));
-        let records = self
-            .validators
-            .iter()
-            .chain(user_managed)
-            .chain(self.remote)
-            .filter_map(|validator| self.peer_record(validator));
-        Some(PeerList::new(self.input.snapshot.now, records.collect()))
-    }
-
-    /// Returns the peer list entry of an active validator whose pod is running or waiting for a permit.
-    fn peer_record(&self, validator: &Validator) -> Option<PeerRecord> {
-        let Input {
-            snapshot,
-            options,
-            roster,
-            ..
-        } = self.input;
-        let participant = Participant::new(validator, roster);
-        let pod = participant.pod?;
-        let is_starting_or_running = participant.is_waiting() || participant.is_running();
-        if !participant.is_active() || !is_starting_or_running {
-            return None;
-        }
-
-        let port = pod.port.unwrap_or(validator.spec_port);
-        let address = match address_mode(validator, roster, options) {
-            AddressMode::PodIp => format!("{}:{port}", pod.ip.as_ref()?),
-            AddressMode::Dns => dns_address(validator, &options.cluster_domain, port),
-        };
-        Some(PeerRecord {
-            node: validator.id.clone(),
-            port,
-            address: Some(address),
-            since: snapshot.now,
-            history: None,
-        })
-    }
-
-    /// Returns `true` if the group is small enough for a start permit to list all of its validators.
-    pub(super) fn fits_in_permit(&self) -> bool {
-        self.validators.len() + self.user_managed.len() + self.remote.len() <= MAX_GENERATED_VALIDATORS
-    }
-
     /// Returns all validators of joined namespaces, whether or not a local quorum set names them.
     pub(super) fn remote_participants(&self) -> impl Iterator<Item = Participant<'a>> {
         let remote = self.remote.iter();
         remote.map(|validator| Participant::new(validator, self.input.roster))
-    }
-
-    /// Replaces a waiting local pod to get a fresh report. Each pod reports only once.
-    pub(super) fn request_new_report(&self, participant: &Participant<'_>, recovery: &mut Recovery) {
-        let is_remote = participant.validator.list != *self.list;
-        if is_remote || !participant.is_replaceable() {
-            return;
-        }
-        let (Some(pod), Some(start)) = (participant.pod, participant.start) else {
-            return;
-        };
-
-        // Any new volume name replaces the pod. An inspection's name also tells later cycles that the operator, and not
-        // the user, stopped the validator. Keep the same kind of name, so that this fact is not lost.
-        let volume = if start.is_for_inspection() {
-            inspected_volume_name(&pod.uid)
-        } else {
-            volume_name(&pod.uid)
-        };
-
-        // A stop that was planned earlier in this cycle would restore the old volume name.
-        let node = participant.id().clone();
-        recovery.stops.retain(|stop| stop.node != node);
-        recovery.stops.push(StopForInspection { node, volume });
-    }
-
-    /// Replaces the validator's pod. The new pod has the current spec, reports its volume and waits for a permit.
-    ///
-    /// Does nothing if the operator cannot update the pod template, for example because the spec is invalid.
-    pub(super) fn stop_for_inspection(&self, participant: &Participant<'_>, recovery: &mut Recovery) {
-        let Some(pod) = participant.pod else { return };
-        if !participant.is_replaceable() || !self.can_stop_promptly(participant, recovery) {
-            return;
-        }
-
-        let volume = match participant.start {
-            // A pod from an older release (format 3) may lose its report, and so has to be replaced even if its spec is
-            // current. The suffix serves only to change the template.
-            Some(start) if !participant.is_running() && start.is_legacy => format!("{}.4", start.volume_name),
-            // stellar-core has not started. With the same name, the pod is replaced only if its template is outdated.
-            Some(start) if !participant.is_running() => start.volume_name.clone(),
-            // A new name makes the next pod report and wait.
-            _ => inspected_volume_name(&pod.uid),
-        };
-        let node = participant.id().clone();
-        recovery.stops.push(StopForInspection { node, volume });
-    }
-
-    /// Returns `false`, and requeues the group, if one of the pod's containers may be too young to handle SIGTERM.
-    fn can_stop_promptly(&self, participant: &Participant<'_>, recovery: &mut Recovery) -> bool {
-        if let Some((_, started_at)) = participant.started()
-            && !participant.is_serving()
-        {
-            return self.elapsed_or_requeue(*started_at, CONTAINER_START_DELAY, recovery);
-        }
-        if let Some((_, reported_at)) = participant.waiting_report() {
-            return self.elapsed_or_requeue(*reported_at, AWAIT_LEDGER_START_DELAY, recovery);
-        }
-
-        true
     }
 }
 

@@ -18,6 +18,8 @@
 //!
 //! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
+mod loss;
+
 use std::collections::BTreeSet;
 
 use super::group::{RecoveryGroup, every_slice_has, is_satisfied, matching_keys};
@@ -29,8 +31,8 @@ use crate::controller::peering::{approval, tally};
 use crate::core_config::QuorumSet;
 use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::{RecoveryPlan, RecoveryRole};
-use crate::labels;
 use crate::ledger::Ledger;
+use loss::{LossAssessment, assess_loss};
 
 /// Maximum length of each list of names in the status.
 const MAX_NAMES: usize = 10;
@@ -67,15 +69,6 @@ enum Coverage {
     NextLedger,
 }
 
-/// What a plan may lose.
-struct LossAssessment {
-    is_lossless: bool,
-    /// The highest ledger number that a running node has reported, if the plan does not keep that ledger.
-    lost_up_to: Option<u32>,
-    /// The names of the validators and PVCs that the comparison leaves out.
-    not_compared: BTreeSet<String>,
-}
-
 impl<'a, 'b> Plan<'a, 'b> {
     /// Builds a plan from the ledgers reported so far, or returns `None` if there are none.
     ///
@@ -99,6 +92,9 @@ impl<'a, 'b> Plan<'a, 'b> {
     }
 
     /// Builds a plan that resumes from `backup` if given, and otherwise from the newest ledger on a volume.
+    ///
+    /// The roles are chosen first. They determine the [`Coverage`] and the possible loss, and finally whether the user
+    /// must confirm.
     fn build(
         group: &'b RecoveryGroup<'a>,
         volumes: &[&Volume],
@@ -217,32 +213,6 @@ impl<'a, 'b> Plan<'a, 'b> {
     }
 }
 
-/// Works out whether resuming from `newest` may lose a ledger that has closed.
-fn assess_loss(group: &RecoveryGroup<'_>, volumes: &[&Volume], newest: Ledger, coverage: Coverage) -> LossAssessment {
-    let last_kept_number = match coverage {
-        Coverage::Unknown | Coverage::NewestLedger => newest.number,
-        Coverage::NextLedger => newest.number.saturating_add(1),
-    };
-    let lost_up_to = highest_live_ledger(group)
-        .filter(|number| *number > last_kept_number && Clause::NothingHigherReported.applies());
-
-    let history_is_complete = coverage != Coverage::Unknown;
-    let not_compared = not_compared(group, volumes, history_is_complete);
-    let all_intact = group.active().all(counts_as_intact) || !Clause::NextLedgerKept.applies();
-    let covers_all_closed_ledgers = match coverage {
-        Coverage::Unknown => false,
-        // If every volume is present and intact, no validator can have closed the ledger after `newest`.
-        Coverage::NewestLedger => not_compared.is_empty() && all_intact,
-        Coverage::NextLedger => true,
-    };
-
-    LossAssessment {
-        is_lossless: covers_all_closed_ledgers && lost_up_to.is_none(),
-        lost_up_to,
-        not_compared,
-    }
-}
-
 /// Returns `true` if the validator can resume from the ledger on its own volume.
 fn can_continue(participant: &Participant<'_>, newest: Ledger, drops_votes: bool) -> bool {
     let Some(ledger) = participant.ledger() else {
@@ -268,17 +238,6 @@ fn has_edited_quorum_set(group: &RecoveryGroup<'_>) -> bool {
         .local()
         .any(|participant| participant.is_intact() && participant.has_edited_set())
         && Clause::UneditedSets.applies()
-}
-
-/// Returns the highest ledger number that a validator, Horizon or RPC node has reported while running.
-fn highest_live_ledger(group: &RecoveryGroup<'_>) -> Option<u32> {
-    let from_validators = group
-        .participants
-        .iter()
-        .chain(&group.user_managed)
-        .filter_map(Participant::last_live_ledger);
-    let from_consumers = consumers::in_group(group).filter_map(|consumer| consumer.last_ledger);
-    from_validators.chain(from_consumers).map(|ledger| ledger.number).max()
 }
 
 /// Returns the keys of the active validators that must follow the source for the network to have a quorum.
@@ -355,14 +314,14 @@ fn choose_source<'a, 'b>(group: &'b RecoveryGroup<'a>, newest: Ledger) -> Option
         .filter(|participant| participant.ledger() == Some(newest) || can_restore(participant, Some(newest)))
         .min_by_key(|participant| {
             let needs_restore = participant.ledger() != Some(newest);
-            let is_departing = group.has_left_generated_set(participant);
+            let has_left_set = group.has_left_generated_set(participant);
             let serves_no_archive = participant
                 .validator
                 .workload
                 .as_ref()
                 .is_none_or(|workload| workload.history.is_none());
             // `false` sorts first, so this lists the drawbacks from the most to the least serious.
-            (needs_restore, is_departing, serves_no_archive, participant.id())
+            (needs_restore, has_left_set, serves_no_archive, participant.id())
         })
 }
 
@@ -383,36 +342,6 @@ fn current_and_earlier_keys<'a>(
     }
 
     keys
-}
-
-/// Names the validators in the quorum sets whose volumes are not part of the comparison.
-///
-/// Unless the history is known to be complete, this also names every other PVC that may contain a ledger.
-fn not_compared(group: &RecoveryGroup<'_>, volumes: &[&Volume], history_is_complete: bool) -> BTreeSet<String> {
-    let compared_keys = current_and_earlier_keys(group, |_| true);
-    let absent_keys: BTreeSet<&str> = group
-        .quorum_sets()
-        .into_iter()
-        .flat_map(|set| matching_keys(set, |key| !compared_keys.contains(key)))
-        .collect();
-
-    let mut names: BTreeSet<String> = absent_keys.iter().map(|key| display_name(group, key)).collect();
-    if history_is_complete {
-        return names;
-    }
-
-    for volume in volumes {
-        let owner = group.local().find(|participant| participant.id().name == volume.node);
-        let is_compared = owner.is_some_and(Participant::is_active);
-        let is_already_named = owner
-            .and_then(Participant::key)
-            .is_some_and(|key| absent_keys.contains(key));
-        if !is_compared && !is_already_named {
-            names.insert(format!("the PVC {}", labels::pod_claim_name(&volume.node)));
-        }
-    }
-
-    names
 }
 
 /// Names the absent validators of each quorum set that the `active` keys cannot satisfy.

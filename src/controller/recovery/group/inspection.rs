@@ -1,0 +1,94 @@
+//! Replaces pods so that recovery learns the last ledger on their volumes.
+//!
+//! A starting pod reports that ledger, and its `await-ledger` init container waits for a start permit. The pod skips
+//! both steps if the *volume name* in its template matches the marker file on its volume. By changing that name, the
+//! operator both replaces a pod and makes the next pod report and wait. Doing so for a comparison is called stopping
+//! the pod *for inspection*.
+//!
+//! The stops are only added to [`Recovery`] here. The operator carries them out after planning.
+
+use std::time::Duration;
+
+use super::RecoveryGroup;
+use crate::controller::model::starts::{inspected_volume_name, volume_name};
+use crate::controller::recovery::participant::Participant;
+use crate::controller::recovery::{Recovery, StopForInspection};
+
+/// How long the containers after `await-ledger` are given to start before their pod may be replaced.
+///
+/// A container's first process ignores SIGTERM until it has installed a handler. A pod that is deleted too early can
+/// therefore linger for its whole grace period.
+const CONTAINER_START_DELAY: Duration = Duration::from_secs(30);
+
+/// Like [`CONTAINER_START_DELAY`], but for `await-ledger` itself, which starts after the pod has reported its volume.
+const AWAIT_LEDGER_START_DELAY: Duration = Duration::from_secs(5);
+
+impl RecoveryGroup<'_> {
+    /// Replaces a waiting local pod to get a fresh report. Each pod reports only once.
+    pub(in crate::controller::recovery) fn request_new_report(
+        &self,
+        participant: &Participant<'_>,
+        recovery: &mut Recovery,
+    ) {
+        let is_remote = participant.validator.list != *self.list;
+        if is_remote || !participant.is_replaceable() {
+            return;
+        }
+        let (Some(pod), Some(start)) = (participant.pod, participant.start) else {
+            return;
+        };
+
+        // Any new volume name replaces the pod. An inspection's name also tells later cycles that the operator, and not
+        // the user, stopped the validator. Keep the same kind of name, so that this fact is not lost.
+        let volume = if start.is_for_inspection() {
+            inspected_volume_name(&pod.uid)
+        } else {
+            volume_name(&pod.uid)
+        };
+
+        // A stop that was planned earlier in this cycle would restore the old volume name.
+        let node = participant.id().clone();
+        recovery.stops.retain(|stop| stop.node != node);
+        recovery.stops.push(StopForInspection { node, volume });
+    }
+
+    /// Replaces the validator's pod. The new pod has the current spec, reports its volume and waits for a permit.
+    ///
+    /// Does nothing if the operator cannot update the pod template, for example because the spec is invalid.
+    pub(in crate::controller::recovery) fn stop_for_inspection(
+        &self,
+        participant: &Participant<'_>,
+        recovery: &mut Recovery,
+    ) {
+        let Some(pod) = participant.pod else { return };
+        if !participant.is_replaceable() || !self.can_stop_promptly(participant, recovery) {
+            return;
+        }
+
+        let volume = match participant.start {
+            // A pod from an older release (format 3) may lose its report, and so has to be replaced even if its spec is
+            // current. The suffix serves only to change the template.
+            Some(start) if !participant.is_running() && start.is_legacy => format!("{}.4", start.volume_name),
+            // stellar-core has not started. With the same name, the pod is replaced only if its template is outdated.
+            Some(start) if !participant.is_running() => start.volume_name.clone(),
+            // A new name makes the next pod report and wait.
+            _ => inspected_volume_name(&pod.uid),
+        };
+        let node = participant.id().clone();
+        recovery.stops.push(StopForInspection { node, volume });
+    }
+
+    /// Returns `false`, and requeues the group, if one of the pod's containers may be too young to handle SIGTERM.
+    fn can_stop_promptly(&self, participant: &Participant<'_>, recovery: &mut Recovery) -> bool {
+        if let Some((_, started_at)) = participant.started()
+            && !participant.is_serving()
+        {
+            return self.elapsed_or_requeue(*started_at, CONTAINER_START_DELAY, recovery);
+        }
+        if let Some((_, reported_at)) = participant.waiting_report() {
+            return self.elapsed_or_requeue(*reported_at, AWAIT_LEDGER_START_DELAY, recovery);
+        }
+
+        true
+    }
+}

@@ -1,0 +1,100 @@
+//! Decides whether a recovery plan is *lossless*, and tells the user what the plan may lose.
+//!
+//! The plan resumes from the ledger `newest`. Its [`Coverage`] says whether intact volumes prove nothing, the history
+//! up to `newest`, or also the next ledger, which saved votes would reproduce. A lossless plan covers every ledger that
+//! can have closed, and no node has reported a later ledger. `volumes` are the PVCs that may contain a ledger of this
+//! network.
+//!
+//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
+
+use std::collections::BTreeSet;
+
+use super::{Coverage, counts_as_intact, current_and_earlier_keys, display_name};
+use crate::controller::model::volumes::Volume;
+use crate::controller::recovery::consumers;
+use crate::controller::recovery::group::{RecoveryGroup, matching_keys};
+use crate::controller::recovery::participant::Participant;
+use crate::controller::recovery::start_gate::Clause;
+use crate::labels;
+use crate::ledger::Ledger;
+
+/// What a plan may lose.
+pub(super) struct LossAssessment {
+    pub(super) is_lossless: bool,
+    /// The highest ledger number that a running node has reported, if the plan does not keep that ledger.
+    pub(super) lost_up_to: Option<u32>,
+    /// The names of the validators and PVCs that the comparison leaves out.
+    pub(super) not_compared: BTreeSet<String>,
+}
+
+/// Works out whether resuming from `newest` may lose a ledger that has closed.
+pub(super) fn assess_loss(
+    group: &RecoveryGroup<'_>,
+    volumes: &[&Volume],
+    newest: Ledger,
+    coverage: Coverage,
+) -> LossAssessment {
+    let last_kept_number = match coverage {
+        Coverage::Unknown | Coverage::NewestLedger => newest.number,
+        Coverage::NextLedger => newest.number.saturating_add(1),
+    };
+    let lost_up_to = highest_live_ledger(group)
+        .filter(|number| *number > last_kept_number && Clause::NothingHigherReported.applies());
+
+    let history_is_complete = coverage != Coverage::Unknown;
+    let not_compared = not_compared(group, volumes, history_is_complete);
+    let all_intact = group.active().all(counts_as_intact) || !Clause::NextLedgerKept.applies();
+    let covers_all_closed_ledgers = match coverage {
+        Coverage::Unknown => false,
+        // If every volume is present and intact, no validator can have closed the ledger after `newest`.
+        Coverage::NewestLedger => not_compared.is_empty() && all_intact,
+        Coverage::NextLedger => true,
+    };
+
+    LossAssessment {
+        is_lossless: covers_all_closed_ledgers && lost_up_to.is_none(),
+        lost_up_to,
+        not_compared,
+    }
+}
+
+/// Returns the highest ledger number that a validator, Horizon or RPC node has reported while running.
+fn highest_live_ledger(group: &RecoveryGroup<'_>) -> Option<u32> {
+    let from_validators = group
+        .participants
+        .iter()
+        .chain(&group.user_managed)
+        .filter_map(Participant::last_live_ledger);
+    let from_consumers = consumers::in_group(group).filter_map(|consumer| consumer.last_ledger);
+    from_validators.chain(from_consumers).map(|ledger| ledger.number).max()
+}
+
+/// Names the validators in the quorum sets whose volumes are not part of the comparison.
+///
+/// Unless the history is known to be complete, this also names every other PVC that may contain a ledger.
+fn not_compared(group: &RecoveryGroup<'_>, volumes: &[&Volume], history_is_complete: bool) -> BTreeSet<String> {
+    let compared_keys = current_and_earlier_keys(group, |_| true);
+    let absent_keys: BTreeSet<&str> = group
+        .quorum_sets()
+        .into_iter()
+        .flat_map(|set| matching_keys(set, |key| !compared_keys.contains(key)))
+        .collect();
+
+    let mut names: BTreeSet<String> = absent_keys.iter().map(|key| display_name(group, key)).collect();
+    if history_is_complete {
+        return names;
+    }
+
+    for volume in volumes {
+        let owner = group.local().find(|participant| participant.id().name == volume.node);
+        let is_compared = owner.is_some_and(Participant::is_active);
+        let is_already_named = owner
+            .and_then(Participant::key)
+            .is_some_and(|key| absent_keys.contains(key));
+        if !is_compared && !is_already_named {
+            names.insert(format!("the PVC {}", labels::pod_claim_name(&volume.node)));
+        }
+    }
+
+    names
+}
