@@ -11,31 +11,30 @@
 //!
 //! A [`Workload`] is the snapshot's summary of a StatefulSet.
 
+mod reconnect;
+mod spec_change;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-pub use super::wait::{Need, Wait};
 use super::wait::{
-    link_hash, pending_hash, pending_until, restartable, wait_for_generated_quorum, wait_if_manual_strategy,
-    wait_if_not_convertible, wait_if_not_serving, wait_if_paused,
+    pending_hash, pending_until, restartable, wait_if_manual_strategy, wait_if_not_serving, wait_if_paused,
 };
-use crate::controller::model::options::{AddressMode, Options, RestartMode};
+use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Cause, Pod, Snapshot, Validator, Workload};
 use crate::controller::model::times::{is_credible, is_past};
 use crate::controller::peering::groups::{Group, Member};
-use crate::controller::peering::lists::ListAction;
 use crate::peers::{NodeId, Report, View};
+
+pub use super::wait::{Need, Wait};
 
 /// Message for a missing approval by [`APPROVE_RESTART`](crate::labels::APPROVE_RESTART).
 const NOT_APPROVED: &str =
     "waiting for approval: set the annotation stellar.org/approve-restart to the value of status.peers.pendingHash";
-
-/// Message for a validator whose new seed is still in use elsewhere.
-const SEED_HELD: &str = "the new seed is still used by another validator's pod or pod template";
 
 /// Message for a restart that has to load a peer list that is not stored yet.
 const LIST_NOT_WRITTEN: &str = "waiting for the operator to write the peer list";
@@ -143,33 +142,7 @@ impl<'a> Context<'a> {
         context
     }
 
-    /// Returns the disconnected members that the operator can reconnect with a restart, in restart order.
-    fn disconnected_members(&self) -> Vec<&'a Validator> {
-        let mut disconnected = Vec::new();
-        let disconnected_indices = &self.group.links.needy;
-        for &index in disconnected_indices {
-            let validator = self.group.members[index].validator;
-            let Some((workload, pod)) = restartable(validator) else {
-                continue;
-            };
-            let has_reported_view = workload.reports && pod.report.is_some();
-            let mounts_wrong_list = pod.mounts_another(&validator.list);
-            // Without a report, the pod's peers are uncertain. With the wrong list, a restart would not help.
-            if has_reported_view && !mounts_wrong_list {
-                disconnected.push(validator);
-            }
-        }
-
-        // Members that cannot restart now go last, so that they do not block the others (rule R2).
-        disconnected.sort_by_cached_key(|validator| {
-            self.wait_for_user(validator, &link_hash(validator)).is_some()
-                || wait_if_not_serving(validator).is_some()
-                || self.limit_reconnect_restarts(validator).is_some()
-        });
-        disconnected
-    }
-
-    /// Returns the validator's needs, most urgent first.
+    /// Returns the validator's needs, most urgent first. A wait for the user replaces any other wait.
     fn needs(&self, validator: &Validator) -> Vec<Need> {
         let mut needs = Vec::new();
 
@@ -261,120 +234,6 @@ impl<'a> Context<'a> {
         None
     }
 
-    /// Returns a need if the member has to restart to reconnect to its group.
-    fn reconnect_need(&self, member: &Member<'_>) -> Option<Need> {
-        let validator = member.validator;
-        let position = self
-            .reconnect_order
-            .iter()
-            .position(|other| other.uid == validator.uid)?;
-
-        let mut wait = self
-            .wait_for_published_list()
-            .or_else(|| self.wait_for_addresses_to_be_tried())
-            .or_else(|| wait_if_not_serving(validator))
-            .or_else(|| self.limit_reconnect_restarts(validator));
-        if wait.is_none() && position > 0 {
-            wait = Some(Wait::For(
-                format!("waiting for {} to restart first", self.reconnect_order[0].id).into(),
-            ));
-        }
-
-        Some(Need {
-            cause: Cause::NotLinked,
-            hash: link_hash(validator),
-            wait,
-        })
-    }
-
-    /// Delays a disconnected member's restart until the current addresses have reached the kubelets (`--propagation`)
-    /// and the sidecars have tried them.
-    fn wait_for_addresses_to_be_tried(&self) -> Option<Wait> {
-        if let Some(node) = self.being_replaced {
-            let message = format!("waiting for {node}, whose pod is being replaced");
-            return Some(Wait::For(message.into()));
-        }
-
-        let factor = if self.has_stale_read { 2 } else { 1 };
-        let propagation = self.options.propagation * factor;
-        let message = "waiting for the latest peer list to reach every machine";
-        if let Some(wait) = self.timed_wait(self.last_list_activity, propagation, message) {
-            return Some(wait);
-        }
-
-        let message = "waiting to see whether the validators reconnect without a restart";
-        self.timed_wait(self.last_list_activity, propagation + self.reconnect_grace, message)
-    }
-
-    /// Returns a need if the spec has changed, or someone else has edited the pod template (*drift*).
-    fn spec_need(&self, validator: &Validator) -> Option<Need> {
-        let workload = validator.workload.as_ref()?;
-        let is_managed_by_operator = workload.ours;
-        if self.options.no_node_controller || !is_managed_by_operator || !validator.is_wanted() {
-            return None;
-        }
-
-        let desired_hash = validator.spec_hash.as_ref()?;
-        let template_differs = workload.spec_hash.as_ref() != Some(desired_hash) || workload.drift.is_some();
-        // With a manual update strategy, the pod stays outdated after the template has been written.
-        let awaits_manual_restart = workload.waits_for_person && validator.is_outdated();
-        if !template_differs && !awaits_manual_restart {
-            return None;
-        }
-
-        let hash = match &workload.drift {
-            Some(drift) => pending_hash("drift", &drift.fields),
-            None => pending_hash("spec", desired_hash),
-        };
-        let wait = wait_if_not_convertible(workload)
-            .or_else(|| wait_for_generated_quorum(validator))
-            .or_else(|| self.limit_drift_restarts(workload))
-            .or_else(|| validator.seed_held_by.as_ref().map(|_| Wait::For(SEED_HELD.into())))
-            .or_else(|| self.wait_for_related_spec_edits(validator));
-        Some(Need {
-            cause: Cause::SpecChanged,
-            hash,
-            wait,
-        })
-    }
-
-    /// Prevents a restart loop when another program keeps editing the pod template.
-    fn limit_drift_restarts(&self, workload: &Workload) -> Option<Wait> {
-        let drift = workload.drift.as_ref()?;
-        let message = "the operator updated the StatefulSet a short time ago, and is waiting to avoid a restart loop";
-        self.timed_wait(drift.applied, self.options.restart_fuse, message)
-    }
-
-    /// Delays a voter's spec change, so that the same restart picks up any validators that were added with it.
-    ///
-    /// A validator that is not voting does not wait, because the change may be what fixes it.
-    fn wait_for_related_spec_edits(&self, validator: &Validator) -> Option<Wait> {
-        let is_in_group = self.group.network == validator.network;
-        if !validator.is_voting() || !is_in_group || !self.restarts_for_changed_peers() {
-            return None;
-        }
-
-        let validators = self.group.validators.iter().chain(&self.group.remote_members);
-        let Some(last_edit) = validators.filter_map(|other| other.changed).max() else {
-            return self.newcomer_wait.clone();
-        };
-
-        // Kubernetes timestamps are in whole seconds, so up to a second of the window is lost.
-        let message = "specs in the group have just changed; waiting briefly so that one restart covers all changes";
-        if let Some(wait) = self.timed_wait(last_edit, self.options.change_window, message) {
-            return Some(wait);
-        }
-        if let Some(wait) = &self.newcomer_wait {
-            return Some(wait.clone());
-        }
-
-        // This wait is limited, because a peer list that cannot be written must not block a new version for ever.
-        if matches!(self.group.action, ListAction::Write { .. }) {
-            return self.timed_wait(last_edit, self.options.join_wait, LIST_NOT_WRITTEN);
-        }
-        None
-    }
-
     fn wait_for_published_list(&self) -> Option<Wait> {
         if self.group.is_published() {
             return None;
@@ -395,40 +254,6 @@ impl<'a> Context<'a> {
 
         let message = "the validator was recently restarted for the same peers; waiting to avoid a restart loop";
         self.timed_wait(last_restart.at, self.options.restart_fuse, message)
-    }
-
-    /// Like [`Self::limit_repeated_restarts`], but allows another restart if a peer has since changed its address.
-    fn limit_reconnect_restarts(&self, validator: &Validator) -> Option<Wait> {
-        let workload = validator.workload.as_ref()?;
-        let wait = self.limit_repeated_restarts(validator, workload)?;
-
-        let restarted_at = workload.last_restart.as_ref()?.at;
-        let mut peers = self
-            .group
-            .members
-            .iter()
-            .filter(|member| member.validator.uid != validator.uid);
-        if peers.any(|peer| self.has_moved_since(peer, restarted_at)) {
-            return None;
-        }
-        Some(wait)
-    }
-
-    /// Returns `true` if the member got a new address (or, with DNS addresses, a new pod) after `time`.
-    ///
-    /// Moves caused by the operator do not count, or two members that cannot connect would restart each other for ever.
-    fn has_moved_since(&self, member: &Member<'_>, time: Timestamp) -> bool {
-        let workload = member.validator.workload.as_ref();
-        let last_restart = workload.and_then(|workload| workload.last_restart.as_ref());
-        if last_restart.is_some_and(|restart| restart.at > time) {
-            return false;
-        }
-
-        let moved_at = match self.options.address_mode {
-            AddressMode::PodIp => Some(member.record.since),
-            AddressMode::Dns => member.validator.pod.as_ref().and_then(|pod| pod.rendered),
-        };
-        moved_at.is_some_and(|moved_at| moved_at > time && is_credible(moved_at, self.snapshot.now))
     }
 
     /// Returns a wait that ends `duration` after `start`, unless that time has passed.

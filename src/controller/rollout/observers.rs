@@ -91,7 +91,7 @@ pub(super) struct Proposal<'p> {
 }
 
 impl<'a> Observers<'a> {
-    /// Selects observers from the group's voters and from `non_voters`, which are other nodes that are in sync.
+    /// Selects observers from the group's voters and from `other_nodes`, which are in sync and run the sidecar.
     ///
     /// `deleted` contains the keys of deleted validators.
     pub(super) fn new(
@@ -99,7 +99,7 @@ impl<'a> Observers<'a> {
         snapshot: &Snapshot,
         options: &Options,
         group: Option<&'a Group<'a>>,
-        non_voters: &[&'a Validator],
+        other_nodes: &[&'a Validator],
         deleted: &[&'a str],
     ) -> Self {
         let validators = group
@@ -115,7 +115,7 @@ impl<'a> Observers<'a> {
             let has_sidecar = observed.roster.get(&node.id).runs_sidecar();
             observers.add(observed, node, has_sidecar);
         }
-        for node in non_voters.iter().take(MAX_OBSERVERS) {
+        for node in other_nodes.iter().take(MAX_OBSERVERS) {
             let has_sidecar = true;
             observers.add(observed, node, has_sidecar);
         }
@@ -155,7 +155,7 @@ impl<'a> Observers<'a> {
             }
         }
 
-        // The spec matters only if a validator is gone for good. The `quorums` module covers those that will return.
+        // The spec matters only if a key is gone. The `quorums` module covers validators that may return.
         let is_any_gone = self.down.keys().any(|key| self.is_gone(key));
         if is_any_gone && let Some(set) = &node.quorum_set {
             self.all.push(Observer {

@@ -7,7 +7,7 @@
 //! cluster or was deleted. The operator cannot see whether such a validator runs, so `external_presence` has to guess.
 //!
 //! A pod loads the quorum set in its spec only when it starts. While a voter still has an older set, the analysis is
-//! unavailable and callers count voting members instead.
+//! unavailable for up to `--rollout-deadline`, and callers count voting members instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(super) const HALT_WARNING: &str = "the network halts until this validator is
 /// The effect that restarting a voting validator has on the other validators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Every quorum set can still be met.
+    /// No other voter's quorum set needs the validator.
     Spared,
     /// The network would halt, but waiting for absent validators would avoid or shorten the halt.
     Waits(String),
@@ -92,13 +92,13 @@ impl<'a> Outlook<'a> {
 
 /// A validator in this cluster, and whether it is voting.
 #[derive(Clone, Copy)]
-struct LocalValidator<'a> {
+struct AnalysedValidator<'a> {
     validator: &'a Validator,
     group: &'a Group<'a>,
     presence: Presence,
 }
 
-impl LocalValidator<'_> {
+impl AnalysedValidator<'_> {
     fn describe_absence(&self, snapshot: &Snapshot, options: &Options) -> String {
         match self.group.member(self.validator) {
             Some(member) => describe_absence(snapshot, options, member),
@@ -107,22 +107,22 @@ impl LocalValidator<'_> {
     }
 }
 
-/// Finds the local validator behind each key of a quorum set.
+/// Finds the analysed validator behind each key of a quorum set.
 struct KeyIndex<'a> {
-    by_key: AHashMap<&'a str, LocalValidator<'a>>,
+    by_key: AHashMap<&'a str, AnalysedValidator<'a>>,
     /// A starting validator that has not reported its key yet. Any external key may turn out to belong to it.
-    without_key: Option<LocalValidator<'a>>,
+    without_key: Option<AnalysedValidator<'a>>,
 }
 
 impl<'a> KeyIndex<'a> {
-    fn insert(&mut self, local: LocalValidator<'a>) {
-        if let Some(key) = local.validator.public_key.as_deref() {
-            let entry = self.by_key.entry(key).or_insert(local);
-            if local.presence < entry.presence {
-                *entry = local;
+    fn insert(&mut self, analysed: AnalysedValidator<'a>) {
+        if let Some(key) = analysed.validator.public_key.as_deref() {
+            let entry = self.by_key.entry(key).or_insert(analysed);
+            if analysed.presence < entry.presence {
+                *entry = analysed;
             }
-        } else if local.presence == Presence::Returning {
-            self.without_key.get_or_insert(local);
+        } else if analysed.presence == Presence::Returning {
+            self.without_key.get_or_insert(analysed);
         }
     }
 
@@ -140,7 +140,7 @@ impl<'a> KeyIndex<'a> {
     fn down_keys(&self, keys: &[&'a str], down_from: Presence, external: Presence) -> BTreeSet<&'a str> {
         keys.iter()
             .copied()
-            .filter(|key| self.by_key.get(key).map_or(external, |local| local.presence) >= down_from)
+            .filter(|key| self.by_key.get(key).map_or(external, |analysed| analysed.presence) >= down_from)
             .collect()
     }
 
@@ -161,10 +161,10 @@ impl<'a> KeyIndex<'a> {
     }
 
     /// Returns the first temporarily absent validator that has, or may have, one of `keys`.
-    fn first_returning(&self, keys: &[&'a str]) -> Option<&LocalValidator<'a>> {
+    fn first_returning(&self, keys: &[&'a str]) -> Option<&AnalysedValidator<'a>> {
         keys.iter()
             .filter_map(|key| self.by_key.get(key))
-            .find(|local| local.presence == Presence::Returning)
+            .find(|analysed| analysed.presence == Presence::Returning)
             .or(self.without_key.as_ref())
     }
 }
@@ -251,7 +251,7 @@ impl<'a> Quorums<'a> {
         let mut owners_by_set: BTreeMap<*const QuorumSet, (&QuorumSet, Vec<&Validator>)> = BTreeMap::new();
         for (validator, group) in validators {
             let presence = presence(snapshot, options, validator, group, other_slots);
-            index.insert(LocalValidator {
+            index.insert(AnalysedValidator {
                 validator,
                 group,
                 presence,
@@ -286,7 +286,7 @@ impl<'a> Quorums<'a> {
                 assumes_external_down,
                 now: Outlook::new(set, index.down_now(&keys, external)),
                 after_return: Outlook::new(set, index.down_after_return(&keys, external)),
-                awaited: awaited.map(|local| local.describe_absence(snapshot, options)),
+                awaited: awaited.map(|analysed| analysed.describe_absence(snapshot, options)),
             });
         }
 
@@ -455,7 +455,7 @@ fn presence(
         return Presence::Voting;
     }
 
-    let is_awaited = match group.member(validator) {
+    let may_return = match group.member(validator) {
         // A member that has voted before is awaited indefinitely, and any other member for `--join-wait`.
         Some(member) => !member.is_given_up(options.join_wait, snapshot.now),
         None => {
@@ -464,7 +464,7 @@ fn presence(
             later(began, options.join_wait) > snapshot.now
         }
     };
-    if is_awaited {
+    if may_return {
         Presence::Returning
     } else {
         Presence::Gone

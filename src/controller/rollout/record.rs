@@ -1,59 +1,45 @@
 //! Maintains the [`RolloutRecord`], which is stored in each network's Lease and so outlives the validators in it.
 //!
-//! The record has three lists:
+//! This file maintains the record's *changed validators*, which have received a new pod template in the current
+//! rollout. While the [`outcome`] of any of them is in doubt, the gate blocks further template changes in the group
+//! (rule R18). A voter's *entry* is added in the same write that grants its slot. The entry is removed once the
+//! validator votes and the group has no more pending templates, when the user approves continuing without the
+//! validator, or when the whole group is deleted.
 //!
-//! - **Changed validators** have received a new pod template in the current rollout. While the [`outcome`] of any of
-//!   them is in doubt, the gate blocks further template changes in the group (rule R18). A voter is added in the same
-//!   write that grants its slot. It is removed once it votes and the group has no more pending templates, when the user
-//!   approves continuing without it, or when the whole group is deleted.
-//! - **Deleted validators** are still named in a quorum set. Without the record, their keys would be mistaken for
-//!   validators outside the cluster.
-//! - **Held changes** were already pending while their validators voted, and so are no fix for a later outage.
-//!
-//! The record also keeps the *software hash* of each validator that restarts for a generated quorum set. That hash
-//! covers the sidecars' image, any restart request, and the spec apart from its peers and quorum set.
+//! The modules [`deleted`], [`held`] and [`software`] build the other parts of the record.
 //!
 //! A slot is *renewed* if its holder gets several in a row. `slot.since` is then the start of the latest slot, and
 //! `slot.began()` the start of the first. The field `slot.began` is set only after a renewal.
 
+mod deleted;
+mod held;
+mod outcomes;
+mod software;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use jiff::Timestamp;
-
-use super::gate::{Change, Gate, held_change};
-use super::observers::VoteStatus;
+use super::gate::{Change, Gate};
 use super::progress::is_triggered;
-use super::wait::{Need, pending_hash, pending_until};
-use crate::controller::model::rollout::{ChangedValidator, DeletedValidator, HeldChange, RolloutRecord};
+use super::wait::{Need, pending_hash};
+use crate::controller::model::rollout::{ChangedValidator, RolloutRecord};
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Validator};
 use crate::controller::model::template::spec_hash_part;
 use crate::controller::model::user_managed::Protection;
-use crate::controller::observe::observed::Observed;
-use crate::controller::peering::groups::Group;
 use crate::peers::NodeId;
+pub(super) use deleted::deleted_keys;
+use deleted::next_deleted;
+use held::next_held;
+pub(super) use held::was_held_while_voting;
+pub(super) use outcomes::{Outcome, outcome};
+pub(super) use software::keeps_software;
+use software::software_before_restart;
 
 /// The maximum number of entries per namespace in each list. All tenants of a network share its Lease.
 const MAX_ENTRIES: usize = 32;
 
 /// The maximum length of a recorded key or hash. Tenants control these values.
 const MAX_VALUE_LENGTH: usize = 64;
-
-/// How long observers may take to notice a stopped validator: the pod's grace period, plus a few slow ledgers.
-const MAX_DETECTION_DELAY: Duration = Duration::from_secs(120);
-
-/// The state of a validator after it received a changed template.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
-    /// The validator has been voting for at least `--min-ready`.
-    Voting,
-    /// The validator is voting, and will reach `--min-ready` at this time.
-    ProvenAt(Timestamp),
-    NotVoting,
-    /// The validator was suspended, scaled to 0 or deleted.
-    Stopped,
-}
 
 /// Returns the changed validators in all Leases, because user-managed pods can switch Leases during a rollout.
 pub(super) fn changed_validators<'a>(gate: &Gate<'a>) -> impl Iterator<Item = Cow<'a, ChangedValidator>> {
@@ -161,57 +147,6 @@ pub(super) fn approval_hash(changed: &ChangedValidator) -> String {
     pending_hash("failed", &format!("{} {}", changed.node, changed.since))
 }
 
-/// Determines whether a changed validator has resumed voting.
-pub(super) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
-    let active: Vec<&Validator> = nodes_of_entry(gate, changed)
-        .filter(|validator| validator.is_wanted() && !has_uncheckable_key(gate, changed, validator))
-        .collect();
-    if active.is_empty() {
-        return outcome_from_observers(gate, changed);
-    }
-
-    let since = active
-        .iter()
-        .filter_map(|validator| voting_since(gate, changed, validator))
-        .min();
-    since.map_or(Outcome::NotVoting, |since| outcome_for_voter(gate, since))
-}
-
-/// Determines the outcome when there is no local pod to judge by. The validator's key may be voting somewhere else.
-fn outcome_from_observers(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
-    let key = changed.key.as_deref();
-    if changed.has_left {
-        // The validator was voting when the operator stopped managing it, so only a report can show otherwise.
-        return match gate.vote_status(&changed.group, key) {
-            VoteStatus::Missing => Outcome::NotVoting,
-            VoteStatus::ReceivedSince(_) | VoteStatus::Unknown => Outcome::Voting,
-        };
-    }
-
-    // Otherwise, the observers must confirm its votes.
-    match voting_elsewhere_since(gate, &changed.group, key) {
-        Some(since) => outcome_for_voter(gate, since),
-        None => Outcome::Stopped,
-    }
-}
-
-fn outcome_for_voter(gate: &Gate<'_>, voting_since: Timestamp) -> Outcome {
-    match pending_until(voting_since, gate.options.min_ready, gate.snapshot.now) {
-        Some(end) => Outcome::ProvenAt(end),
-        None => Outcome::Voting,
-    }
-}
-
-/// Returns `true` if the user recreated the StatefulSet before the operator had learnt the validator's key.
-///
-/// Neither the entry nor the new StatefulSet then says which key is right, so the new pod's votes prove nothing.
-fn has_uncheckable_key(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> bool {
-    let node = gate.details(validator).user_managed.as_ref();
-    let was_recreated = changed.uid.as_ref().is_some_and(|uid| *uid != validator.uid);
-    // A pod that still lacks the sidecar reports no key, and is judged by its readiness alone.
-    changed.key.is_none() && was_recreated && node.is_some_and(|node| !node.lacks_sidecar)
-}
-
 /// Returns the nodes that the entry now refers to: those with the same name, or with the same key and peer list.
 fn nodes_of_entry<'a>(gate: &Gate<'a>, changed: &ChangedValidator) -> impl Iterator<Item = &'a Validator> {
     all_nodes(gate).filter(|node| {
@@ -222,57 +157,8 @@ fn nodes_of_entry<'a>(gate: &Gate<'a>, changed: &ChangedValidator) -> impl Itera
 
 /// Returns all validators, followed by the user-managed nodes that are in no peer list.
 fn all_nodes<'a>(gate: &Gate<'a>) -> impl Iterator<Item = &'a Validator> + use<'a> {
-    let unlisted = gate.observed.roster.unlisted.iter().map(|record| &record.validator);
+    let unlisted = gate.observed.roster.unlisted.iter().map(|node| &node.validator);
     gate.snapshot.validators.iter().chain(unlisted).map(|node| &**node)
-}
-
-/// Returns when the validator began voting with the expected key, according to both its pod and the observers.
-fn voting_since(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> Option<Timestamp> {
-    let since = match &gate.details(validator).user_managed {
-        // There is no key to compare, so it is enough for the user-managed pod to be up.
-        Some(node) if changed.key.is_none() || node.lacks_sidecar => {
-            node.availability(validator.pod.as_ref()).up_since()?
-        }
-        // A user-managed pod's new key may be a mistake in its config. A StellarNode's new key is intended, because the
-        // spec names the seed.
-        Some(_) if validator.public_key != changed.key => return None,
-        _ => validator.pod.as_ref()?.voting_since?,
-    };
-
-    match gate.vote_status(&changed.group, validator.public_key.as_deref()) {
-        VoteStatus::ReceivedSince(received_since) => Some(since.max(received_since)),
-        VoteStatus::Unknown => Some(since),
-        VoteStatus::Missing => None,
-    }
-}
-
-/// Returns when a key that has left the peer list began voting somewhere else.
-///
-/// No local pod can confirm this, so all observers must agree, and must have had time to notice the old pod stopping.
-fn voting_elsewhere_since(gate: &Gate<'_>, list: &ListId, key: Option<&str>) -> Option<Timestamp> {
-    if !gate.group(list)?.is_published() || gate.unsettled_until(list, MAX_DETECTION_DELAY).is_some() {
-        return None;
-    }
-    gate.enforced_observers(list)?.received_by_all_since(key?)
-}
-
-/// Returns the keys of the list's deleted validators: those in the record, and those whose pods are still terminating.
-pub(super) fn deleted_keys<'a>(observed: &'a Observed, list: &ListId) -> Vec<&'a str> {
-    let recorded = observed
-        .rollouts
-        .values()
-        .flatten()
-        .flat_map(|record| &record.deleted)
-        .filter(|deleted| deleted.group == *list)
-        .map(|deleted| deleted.key.as_str());
-    let terminating = observed
-        .snapshot
-        .keys_without_node
-        .iter()
-        .filter(|(namespace, _)| *namespace == list.namespace)
-        .map(|(_, key)| key.as_str());
-
-    recorded.chain(terminating).collect()
 }
 
 /// Builds the record to store in the Lease together with the planned `slots`.
@@ -290,6 +176,9 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
 }
 
 /// Builds the record's list of changed validators.
+///
+/// The stored entries are updated from the stored slots, and then from the planned `slots`. Resolved entries are
+/// dropped last, unless their restart is still under way or their group may be incomplete.
 fn next_changed(
     gate: &Gate<'_>,
     lease: &str,
@@ -328,41 +217,10 @@ fn next_changed(
     changed
 }
 
-/// Returns the software hash that the holder had before its restart, if the slot is for a generated quorum set.
-fn software_before_restart(gate: &Gate<'_>, lease: &str, slot: &Slot) -> Option<String> {
-    let holder = gate.holder(slot)?;
-    if is_triggered(slot, holder) {
-        // The new template is already written, so only the record still has the old hash.
-        return stored_record(gate, lease)?.software.get(&slot.uid).cloned();
-    }
-
-    if gate.classify_change(holder, slot.cause) != Change::GeneratedQuorumSet {
-        return None;
-    }
-    bounded(gate.details(holder).software_hash.as_deref())
-}
-
-/// Returns `true` if the restart in `slot` has changed nothing but the holder's peers or its generated quorum set.
-pub(super) fn keeps_software(gate: &Gate<'_>, lease: &str, slot: &Slot, holder: &Validator) -> bool {
-    // A renewed slot may have begun with any change, and the operator cannot see the config of a user-managed node.
-    let details = gate.details(holder);
-    let was_renewed = slot.began.is_some();
-    if was_renewed || details.user_managed.is_some() {
-        return false;
-    }
-    if slot.cause != Cause::SpecChanged {
-        return true;
-    }
-
-    // The template was built anew. After an upgrade of the operator, it has new sidecars even if the spec is the same.
-    let before = software_before_restart(gate, lease, slot);
-    before.is_some() && before.as_deref() == details.software_hash.as_deref()
-}
-
 /// Returns `true` if the validator was voting when the operator stopped managing its restarts.
 ///
 /// That happens when the validator moves elsewhere, or the user ends its protection. The result is stored in the entry,
-/// because [`voting_elsewhere_since`] cannot confirm the votes for a while after each change to the peer list.
+/// because the quorum observers cannot confirm the votes for a while after each change to the peer list.
 fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
     let is_still_managed = nodes_of_entry(gate, entry).any(|validator| match gate.user_managed.get(validator) {
         // A user-managed node that the operator restarts by deleting its pod.
@@ -445,110 +303,6 @@ fn is_resolved(gate: &Gate<'_>, entry: &ChangedValidator, needs: &BTreeMap<NodeI
         .filter(|other| is_in_group(&other.group))
         .map(|other| approval_hash(&other))
         .any(|hash| members.iter().any(|member| member.approved.as_ref() == Some(&hash)))
-}
-
-/// Returns `true` if the validator's pending spec change was already being held back while the validator voted.
-pub(super) fn was_held_while_voting(gate: &Gate<'_>, validator: &Validator) -> bool {
-    let record = stored_record(gate, validator.network.short_hash());
-    let (Some(record), Some(update)) = (record, &gate.details(validator).pending_update) else {
-        return false;
-    };
-    record
-        .held
-        .iter()
-        .any(|held| held.uid == validator.uid && held.hash == update.to)
-}
-
-/// Builds the record's list of held changes.
-fn next_held(gate: &Gate<'_>, lease: &str) -> Vec<HeldChange> {
-    let mut held: Vec<HeldChange> = stored_record(gate, lease)
-        .into_iter()
-        .flat_map(|record| &record.held)
-        .filter(|entry| may_be_incomplete(gate, &entry.group))
-        .cloned()
-        .collect();
-
-    for group in gate.groups {
-        if group.network.short_hash() != lease || may_be_incomplete(gate, &group.id) {
-            continue;
-        }
-
-        let used_entries = held
-            .iter()
-            .filter(|entry| entry.group.namespace == group.id.namespace)
-            .count();
-        let entries = group
-            .nodes
-            .iter()
-            .filter_map(|validator| held_entry(gate, group, validator));
-        held.extend(entries.take(MAX_ENTRIES.saturating_sub(used_entries)));
-    }
-
-    held
-}
-
-fn held_entry(gate: &Gate<'_>, group: &Group<'_>, validator: &Validator) -> Option<HeldChange> {
-    let update = gate.observed.roster.get(&validator.id).pending_update.as_ref()?;
-    let was_pending_while_voting = validator.is_voting() || was_held_while_voting(gate, validator);
-    if !was_pending_while_voting || !held_change::applies(gate, group, validator) {
-        return None;
-    }
-
-    Some(HeldChange {
-        group: group.id.clone(),
-        uid: validator.uid.clone(),
-        hash: update.to.clone(),
-    })
-}
-
-/// Builds the record's list of deleted validators.
-fn next_deleted(gate: &Gate<'_>, lease: &str) -> Vec<DeletedValidator> {
-    // Groups that may be incomplete keep their stored entries. The entries of all other groups are rebuilt.
-    let mut deleted: Vec<DeletedValidator> = stored_record(gate, lease)
-        .into_iter()
-        .flat_map(|record| &record.deleted)
-        .filter(|entry| may_be_incomplete(gate, &entry.group))
-        .cloned()
-        .collect();
-
-    for group in gate.groups {
-        if group.network.short_hash() != lease || may_be_incomplete(gate, &group.id) {
-            continue;
-        }
-
-        let mut keys = deleted_keys(gate.observed, &group.id);
-        let being_deleted = group.validators.iter().filter(|validator| validator.deleting);
-        keys.extend(being_deleted.filter_map(|validator| validator.public_key.as_deref()));
-        keys.sort_unstable();
-        keys.dedup();
-
-        let used_entries = deleted
-            .iter()
-            .filter(|entry| entry.group.namespace == group.id.namespace)
-            .count();
-        let absent_keys = keys
-            .into_iter()
-            .filter(|key| is_named_but_absent(gate, group, key))
-            .take(MAX_ENTRIES.saturating_sub(used_entries));
-        deleted.extend(absent_keys.map(|key| DeletedValidator {
-            group: group.id.clone(),
-            key: key.to_owned(),
-        }));
-    }
-
-    deleted
-}
-
-/// Returns `true` if a quorum set in the group still names `key`, and no other validator has taken the key over.
-fn is_named_but_absent(gate: &Gate<'_>, group: &Group<'_>, key: &str) -> bool {
-    let mut remaining = group.validators.iter().filter(|validator| !validator.deleting);
-    let is_in_quorum_set = remaining
-        .clone()
-        .filter_map(|validator| validator.quorum_set.as_ref())
-        .any(|set| set.keys().contains(&key));
-    let is_reused = remaining.any(|validator| validator.public_key.as_deref() == Some(key));
-
-    is_in_quorum_set && !is_reused && voting_elsewhere_since(gate, &group.id, Some(key)).is_none()
 }
 
 /// Trims each namespace to [`MAX_ENTRIES`], removing the oldest entries of voting validators first.

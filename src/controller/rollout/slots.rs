@@ -15,7 +15,10 @@
 //! This module only plans these writes, and does no I/O.
 
 mod deletions;
+mod granting;
+mod renewal;
 mod trial;
+mod yielding;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,14 +30,11 @@ use super::guard::Guard;
 use super::needs::{Need, Wait};
 use super::observers::VoteStatus;
 use super::plan::{PlannedSlots, RolloutPlan, SlotPlan, Step};
-use super::progress::{
-    awaits_manual_restart, deadline, is_replaced, is_triggered, mark_as_voting, recently_returned_slot,
-    recently_served, serves_without_voting,
-};
+use super::progress::{awaits_manual_restart, deadline, is_triggered, mark_as_voting, recently_served};
 use super::record;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, ListId, Pod, Slot, SlotLease, Snapshot, Validator, Workload};
-use crate::controller::model::times::{is_past, later};
+use crate::controller::model::times::later;
 use crate::controller::model::user_managed::Availability;
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
@@ -147,7 +147,7 @@ struct Planner<'a, 'b> {
 }
 
 impl<'a> Planner<'a, '_> {
-    /// Advances each slot in the Lease, and returns the slots that are still held.
+    /// Advances each slot in the Lease, and returns the slots that have not been released.
     fn advance_stored_slots(&mut self, lease: &SlotLease) -> Vec<Slot> {
         let mut slots: Vec<Slot> = Vec::new();
         for stored in &lease.slots {
@@ -204,7 +204,10 @@ impl<'a> Planner<'a, '_> {
         has_changed
     }
 
-    /// Returns the next state of a stored slot, or `None` to release it.
+    /// Returns the next state of a stored slot, or `None` to release the slot.
+    ///
+    /// The first checks cover a holder that cannot be read, should no longer run or has given the slot back. Any other
+    /// slot is unused (stage 2) until its restart is visible, and then awaits the new pod (stage 3).
     fn advance(&mut self, slot: &Slot, all_slots: &[Slot]) -> Option<Slot> {
         // A holder whose StellarNode or StatefulSet cannot be read may be down, so it keeps its slot.
         if self.snapshot.unreadable.contains(&slot.node) {
@@ -291,31 +294,6 @@ impl<'a> Planner<'a, '_> {
         Some(slot.clone())
     }
 
-    /// Returns a need that may fix the holder's broken pod, and for which the slot should be renewed.
-    fn need_for_renewal(&mut self, slot: &Slot, validator: &Validator, workload: &Workload) -> Option<&'a Need> {
-        let pod = validator.pod.as_ref();
-        let voting_since = pod.and_then(|pod| pod.voting_since);
-
-        // If the new pod does not vote, or its votes reach nobody, a reverted or corrected template reuses the slot.
-        if (voting_since.is_none() || self.are_votes_missing(validator))
-            && let Some(need) = self.ready_need(validator, Cause::SpecChanged)
-            && self.may_renew_for_template(slot, validator, need)
-        {
-            return Some(need);
-        }
-
-        // A new pod that neither votes nor is linked to its peers reuses the slot to reconnect. Its peer port need not
-        // be open, because a hung stellar-core eventually stops accepting connections.
-        if voting_since.is_none()
-            && pod.is_some_and(|pod| is_replaced(slot, workload, pod))
-            && let Some(need) = self.ready_need(validator, Cause::NotLinked)
-        {
-            return Some(need);
-        }
-
-        None
-    }
-
     /// Plans the deletion of an outdated pod that is not Ready, which Kubernetes might otherwise never replace.
     fn delete_pod_if_stuck(&mut self, holder: &Validator, workload: &Workload, pod: &Pod) {
         let has_manual_update_strategy = workload.waits_for_person;
@@ -329,29 +307,6 @@ impl<'a> Planner<'a, '_> {
         }
     }
 
-    /// Returns `true` if the slot may be renewed to apply a changed template.
-    fn may_renew_for_template(&mut self, slot: &Slot, holder: &Validator, need: &Need) -> bool {
-        // A renewal is meant for a broken pod, but no pod votes straight after a restart. A voter that restarted only
-        // for its peers therefore first gets the `--propagation` period to reconnect.
-        if slot.voting && slot.cause != Cause::SpecChanged {
-            self.wake_at(later(slot.since, self.options.propagation));
-            if !is_past(slot.since, self.options.propagation, self.snapshot.now) {
-                return false;
-            }
-        }
-
-        // A change that has failed on another validator must not spread through a renewal (rule R18).
-        if self.gate.is_blocked_by_failed_change(holder, need, self.network) {
-            return false;
-        }
-        // A change that the gate was already blocking when the holder stopped is not a fix for the new pod.
-        if let Some(hold) = self.gate.check_held_change(holder, need, self.network) {
-            self.record_hold(holder, hold);
-            return false;
-        }
-        true
-    }
-
     /// Returns `true` if the holder should keep its slot until it has published its checkpoints.
     ///
     /// A pending spec change ends the wait, because it may fix the uploads and needs a new slot.
@@ -362,83 +317,6 @@ impl<'a> Planner<'a, '_> {
     /// Returns `true` if the holder reports voting but no observer receives its votes, as happens when it is too slow.
     fn are_votes_missing(&self, holder: &Validator) -> bool {
         holder.is_voting() && self.gate.vote_status(&holder.list, holder.public_key.as_deref()) == VoteStatus::Missing
-    }
-
-    /// Returns `true` if the holder's new pod may be unable to vote until other members have been reconnected.
-    ///
-    /// Releasing the slot for them is safe. The holder still counts as not voting, so no voter is stopped meanwhile.
-    fn yields_to_reconnection(&self, slot: &Slot, holder: &Validator) -> bool {
-        if !serves_without_voting(slot, holder) {
-            return false;
-        }
-        let Some(group) = self.gate.group(&slot.group) else {
-            return false;
-        };
-
-        group.validators.iter().chain(&group.remote_members).any(|other| {
-            other.uid != holder.uid && !other.is_voting() && self.ready_need(other, Cause::NotLinked).is_some()
-        })
-    }
-
-    /// Returns `true` if the group is halted, and another validator needs the slot for a template that may end the
-    /// halt.
-    ///
-    /// That template is either a new quorum set or the correction of a failed change. For example, if a bad version has
-    /// broken A, and the holder B cannot vote without A, then B must release the slot so that A can be reverted.
-    fn yields_to_template_change(&mut self, slot: &Slot, holder: &Validator) -> bool {
-        let Some(group) = self.gate.group(&slot.group) else {
-            return false;
-        };
-        let mut validators = group.validators.iter().chain(&group.remote_members);
-        if !serves_without_voting(slot, holder) || validators.clone().any(|other| other.is_voting()) {
-            return false;
-        }
-
-        let another_needs_slot = validators.any(|other| other.uid != holder.uid && self.may_end_halt(other, slot));
-        if !another_needs_slot {
-            return false;
-        }
-
-        // Give the holder some time first. A network with no validator to spare also halts during a normal restart.
-        let Some(started) = holder.pod.as_ref().and_then(|pod| pod.started) else {
-            return false;
-        };
-        self.wake_at(later(started, self.options.propagation));
-        is_past(started, self.options.propagation, self.snapshot.now)
-    }
-
-    /// Returns `true` if the pending restart of `other` may end the halt in which the holder of `slot` is stuck.
-    fn may_end_halt(&self, other: &Validator, slot: &Slot) -> bool {
-        // A generated quorum set that goes ahead of a spec change is loaded by a restart for peers.
-        if self.gate.details(other).loads_quorum_set_first() && self.ready_need(other, Cause::PeersChanged).is_some() {
-            return true;
-        }
-
-        let Some(need) = self.ready_need(other, Cause::SpecChanged) else {
-            return false;
-        };
-        if self.gate.check_held_change(other, need, self.network).is_some() {
-            return false;
-        }
-
-        let gets_new_quorum_set = other.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
-        gets_new_quorum_set || self.may_have_caused_halt(other, slot)
-    }
-
-    /// Returns `true` if the halt may be due to an earlier change of `other`, rather than to the restart in `slot`.
-    fn may_have_caused_halt(&self, other: &Validator, slot: &Slot) -> bool {
-        // If this slot is the holder's first attempt at a change, that change is the likelier cause.
-        let is_first_attempt = slot.began.is_none();
-        if is_first_attempt
-            && record::changed_validators(self.gate).any(|changed| record::was_changed_in(&changed, &[slot]))
-        {
-            return false;
-        }
-
-        let was_changed = record::changed_validators(self.gate).any(|changed| changed.node == other.id);
-        // The record omits templates applied during a suspension, so after the deadline any validator is a suspect.
-        let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
-        was_changed || is_overdue
     }
 
     /// Returns the validator's need with this cause, unless that need has to wait.
@@ -460,14 +338,14 @@ impl<'a> Planner<'a, '_> {
         // In a renewed slot, a user-managed pod that is already down skips the gate. The gate would wait for the other
         // validators, which may be unable to vote until this pod is repaired.
         let was_renewed = slot.began.is_some();
-        let has_stopped = was_renewed
+        let is_repair_of_down_pod = was_renewed
             && self
                 .user_managed_pod(validator)
                 .is_some_and(|pod| !pod.availability.is_up() && !pod.votes_with_unconfirmed_key());
         let others: Vec<&Slot> = all_slots.iter().filter(|other| other.uid != slot.uid).collect();
-        if !has_stopped && let Some(hold) = self.gate.check_restart(validator, need, self.network, &others) {
+        if !is_repair_of_down_pod && let Some(hold) = self.gate.check_restart(validator, need, self.network, &others) {
             let keeps_slot = hold.remedy == Remedy::WaitBriefly;
-            self.record_hold(validator, hold);
+            self.report_hold(validator, hold);
             return keeps_slot;
         }
 
@@ -478,94 +356,9 @@ impl<'a> Planner<'a, '_> {
         true
     }
 
-    /// Grants as many new slots as the gate allows.
-    fn grant_slots(&mut self, slots: &mut Vec<Slot>) {
-        for validator in self.candidates() {
-            if slots.iter().any(|slot| slot.uid == validator.uid) {
-                continue;
-            }
-            let others: Vec<&Slot> = slots.iter().collect();
-            if let Some(need) = self.first_allowed_need(validator, &others) {
-                self.move_to_back_of_queue(&validator.id);
-                slots.push(self.new_slot(validator, validator.list.clone(), need));
-            }
-        }
-    }
-
-    /// Returns the validator's first need that may go ahead now. If there is none, records why the validator is
-    /// waiting.
-    fn first_allowed_need(&mut self, validator: &Validator, others: &[&Slot]) -> Option<&'a Need> {
-        let mut first_wait = None;
-        let mut first_hold: Option<Hold> = None;
-
-        for need in self.needs.get(&validator.id)? {
-            if let Some(wait) = &need.wait {
-                self.wake_for(wait);
-                first_wait.get_or_insert(wait);
-                continue;
-            }
-
-            let Some(hold) = self.gate.check_restart(validator, need, self.network, others) else {
-                return Some(need);
-            };
-            self.wake_for(&hold.wait);
-            match &mut first_hold {
-                None => first_hold = Some(hold),
-                // A veto is a quorum observer's objection, which is stored for programs that do not poll pods. Keep a
-                // later need's veto too, or such a program would conclude that this need may go ahead.
-                Some(first) if first.veto.is_none() => first.veto = hold.veto,
-                Some(_) => {}
-            }
-        }
-
-        if let Some(wait) = first_hold.as_ref().map(|hold| &hold.wait).or(first_wait) {
-            self.plan.waiting.insert(validator.id.clone(), wait.reason().to_owned());
-        }
-        if let Some(hold) = first_hold {
-            self.record_hold(validator, hold);
-        }
-        None
-    }
-
-    fn record_hold(&mut self, validator: &Validator, hold: Hold) {
+    fn report_hold(&mut self, validator: &Validator, hold: Hold) {
         self.wake_for(&hold.wait);
         self.rollout.holds.insert(validator.id.clone(), hold);
-    }
-
-    /// Returns the network's validators that need a restart, sorted by these priorities:
-    ///
-    /// 1. Validators that have not recently given a slot back, so that a refused write cannot take every slot.
-    /// 2. The namespace that has waited longest, so that one tenant cannot take every slot.
-    /// 3. Validators that are not voting, because restarting them costs no vote.
-    fn candidates(&self) -> Vec<&'a Validator> {
-        let mut candidates = self.user_managed_candidates();
-        for group in self.groups {
-            for &validator in group.validators.iter().chain(&group.other_network) {
-                let needs_slot =
-                    validator.network.short_hash() == self.network && self.needs.contains_key(&validator.id);
-                if needs_slot && self.user_managed_pod(validator).is_none() {
-                    candidates.push(validator);
-                }
-            }
-        }
-
-        candidates.sort_by_cached_key(|validator| {
-            let given_back = recently_returned_slot(validator, self.snapshot.now);
-            let served = self.served.get(&validator.id.namespace);
-            (given_back, served, validator.is_voting(), &validator.id)
-        });
-        candidates
-    }
-
-    /// Renews the slot for another need. The holder has been down throughout, so the original deadline still applies.
-    fn renewed(&mut self, slot: &Slot, validator: &Validator, need: &Need) -> Slot {
-        let renewed = Slot {
-            voting: slot.voting,
-            began: Some(slot.began()),
-            ..self.new_slot(validator, slot.group.clone(), need)
-        };
-        self.watch_deadline(&renewed);
-        renewed
     }
 
     fn new_slot(&self, validator: &Validator, group: ListId, need: &Need) -> Slot {

@@ -17,6 +17,7 @@ mod one_at_a_time;
 mod organisation;
 mod quorum;
 mod stop;
+mod stored_budget;
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -30,7 +31,6 @@ use super::observers::{Observers, PollTarget, VoteStatus};
 use super::user_managed_pods::UserManagedPods;
 use super::wait::{Need, Wait};
 use super::{record, wait};
-use crate::controller::model::budget::ExpectedPods;
 use crate::controller::model::options::{Options, QuorumGuard};
 use crate::controller::model::quorum_report::Veto;
 use crate::controller::model::roster::Details;
@@ -228,12 +228,12 @@ impl<'a> Gate<'a> {
     fn find_observers(&self, list: &ListId, group: Option<&'a Group<'a>>) -> Observers<'a> {
         // Watchers are not in the peer list, but they receive votes and can report which are missing.
         let mut extra_observers: Vec<&Validator> = Vec::new();
-        for record in &self.observed.roster.unlisted {
-            let watcher = &*record.validator;
+        for unlisted in &self.observed.roster.unlisted {
+            let watcher = &*unlisted.validator;
             if watcher.list != *list || group.is_some_and(|group| group.network != watcher.network) {
                 continue;
             }
-            if let Some(node) = &record.details.user_managed
+            if let Some(node) = &unlisted.details.user_managed
                 && node.is_sidecar_running
                 && node.availability(watcher.pod.as_ref()).is_up()
             {
@@ -389,44 +389,11 @@ impl<'a> Gate<'a> {
     /// Returns the roster's details for any node, including watchers and other nodes that are in no peer list.
     pub(super) fn details(&self, validator: &Validator) -> &'a Details {
         let roster = &self.observed.roster;
-        let unlisted = roster
-            .unlisted
-            .iter()
-            .find(|record| record.validator.uid == validator.uid);
+        let unlisted = roster.unlisted.iter().find(|node| node.validator.uid == validator.uid);
         match unlisted {
-            Some(record) => &record.details,
+            Some(node) => &node.details,
             None => roster.get(&validator.id),
         }
-    }
-
-    /// Returns `true` if `list` has a stored PodDisruptionBudget that would let a drain evict a validator.
-    fn has_open_budget(&self, list: &ListId) -> bool {
-        self.snapshot.budgets.contains_key(list)
-            && self.list(list).covered_validators().next().is_some()
-            && !self.is_budget_closed(list)
-    }
-
-    /// Returns `true` if the stored PodDisruptionBudget of `list` allows no eviction.
-    fn is_budget_closed(&self, list: &ListId) -> bool {
-        // A budget that covers user-managed pods sets `minAvailable`, and is closed if that requires every pod.
-        if let Some(&min_available) = self.observed.user_managed_budgets.get(list) {
-            let user_managed_pods = self
-                .user_managed
-                .lists
-                .get(list)
-                .map_or(0, |pods| pods.covered().count());
-            let stellar_node_pods = ExpectedPods::new(&self.snapshot.validators).count(list) as usize;
-            return min_available as usize >= stellar_node_pods + user_managed_pods;
-        }
-
-        // Any other budget is observed as the number of evictions that it allows. That number is in `strict_budgets` if
-        // the budget also protects unready pods, and otherwise in the snapshot.
-        let max_unavailable = self
-            .snapshot
-            .budgets
-            .get(list)
-            .and_then(|budget| budget.max_unavailable);
-        max_unavailable == Some(0) || self.observed.strict_budgets.get(list) == Some(&0)
     }
 }
 

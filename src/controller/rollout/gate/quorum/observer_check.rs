@@ -1,0 +1,237 @@
+//! Asks the quorum observers whether a pod may stop (rule R17).
+//!
+//! The stop is put to the observers as a [`Proposal`]. An observer *vetoes* the proposal if the observer would lose its
+//! quorum, and waiting for an absent validator would help. An absent validator is *excused* if the stop need not wait
+//! for its return. Without a veto, the stop may still wait briefly for fresh reports.
+//!
+//! A [`Stop`] is either a restart by the operator or an eviction by a drain. Refusing an eviction *closes* the peer
+//! list's PodDisruptionBudget (its *budget*), which then allows no eviction.
+//!
+//! A *repair of a voter* replaces a user-managed pod that votes, but with a key that the user has not confirmed.
+
+use std::collections::BTreeSet;
+
+use super::is_counted_by_budget;
+use crate::controller::model::options::QuorumGuard;
+use crate::controller::model::quorum_report::Veto;
+use crate::controller::model::snapshot::Validator;
+use crate::controller::model::user_managed::Availability;
+use crate::controller::rollout::gate::stop::{Change, ListContext, Stop};
+use crate::controller::rollout::gate::{Refusal, Remedy};
+use crate::controller::rollout::observers::{Down, Observers, Proposal, VoteStatus};
+use crate::controller::rollout::quorums::HALT_WARNING;
+use crate::controller::rollout::wait::Wait;
+use crate::core_config::QuorumSet;
+use crate::util::text::plain;
+
+/// Refuses a stop that would cost a quorum observer its quorum.
+///
+/// Unlike the specs, observers reveal failed validators outside the peer list, and pods that wrongly report voting.
+pub(in crate::controller::rollout::gate) fn observers(stop: &Stop<'_, '_>) -> Option<Refusal> {
+    let gate = stop.gate;
+    let observers = stop.list.observers?;
+    let is_enforced = gate.options.quorum_guard == QuorumGuard::Hold;
+    if !is_enforced {
+        return None;
+    }
+    // Observers can object to an eviction only while some validator is absent.
+    let may_have_absence = observers.know_of_absence() || observers.unpolled.is_some();
+    if stop.is_eviction() && !may_have_absence {
+        return None;
+    }
+    if !costs_a_vote(stop, observers) {
+        return None;
+    }
+
+    if let Some(veto) = find_veto(stop, observers).or_else(|| stored_veto(stop)) {
+        return Some(refusal_for_veto(veto));
+    }
+    wait_for_first_poll(stop, observers).or_else(|| wait_after_list_change(stop, observers))
+}
+
+fn refusal_for_veto(veto: Veto) -> Refusal {
+    let message = plain(&veto.why).into();
+    let wait = if veto.needs_person {
+        Wait::ForPerson(message)
+    } else {
+        Wait::For(message)
+    };
+    Refusal {
+        wait,
+        remedy: Remedy::Override,
+        veto: Some(veto),
+    }
+}
+
+/// Delays a stop until this leader has polled every observer.
+fn wait_for_first_poll(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Option<Refusal> {
+    let observer = observers.unpolled?;
+    // The lack of a report keeps a closed budget closed, but is no reason to close an open budget.
+    if stop.is_eviction() && !stop.gate.is_budget_closed(stop.list.id) {
+        return None;
+    }
+
+    let message = format!("waiting for the operator to check which votes {} receives", observer.id);
+    Some(Refusal::waiting(message, Remedy::WaitBriefly))
+}
+
+/// Delays a new template until a peer list with user-managed pods has been unchanged for `--quiet`.
+///
+/// The list may have changed because the user deleted a StatefulSet, and with it the record of its key. Only the
+/// observers can then show that a vote is missing, and they take time to notice.
+fn wait_after_list_change(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Option<Refusal> {
+    let applies =
+        stop.list.user_managed.is_some() && stop.change() == Some(Change::Template) && observers.have_reported();
+    if !applies {
+        return None;
+    }
+
+    let end = stop.gate.unsettled_until(stop.list.id, stop.gate.options.quiet)?;
+    let message = "the peer list has just changed; waiting for the validators to report any missing votes";
+    Some(Refusal::new(Wait::Until(end, message.into()), Remedy::WaitBriefly))
+}
+
+/// Returns `true` if stopping the pod may remove a vote. The observers' reports take precedence over the pod's status.
+fn costs_a_vote(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> bool {
+    let repairs_non_voter = stop.is_repair() && !stop.is_repair_of_a_voter();
+    if repairs_non_voter || stop.is_reconnecting() {
+        return false;
+    }
+
+    let may_vote = match stop.user_managed {
+        Some(pod) => pod.node.is_expected_to_vote() && pod.availability != Availability::Down,
+        None if stop.validator_group().is_none() => return false,
+        None => stop.validator.is_voting(),
+    };
+
+    let Some(key) = stop.validator.public_key.as_deref() else {
+        return may_vote;
+    };
+    match observers.vote_status(key) {
+        VoteStatus::ReceivedSince(_) => true,
+        VoteStatus::Missing => false,
+        VoteStatus::Unknown => may_vote,
+    }
+}
+
+/// Returns the objection of the first observer that cannot spare the validator.
+fn find_veto(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Option<Veto> {
+    let next_keys = stop.validator.quorum_set.as_deref().map(QuorumSet::keys);
+    let change = stop.change();
+    let mut proposal = Proposal {
+        is_excused: &|key| {
+            let is_dropped = next_keys.as_ref().is_some_and(|keys| !keys.contains(&key));
+            change.is_some_and(|change| is_excused(stop.validator, change, observers, key, is_dropped))
+        },
+        ..proposal_to_stop(stop.validator.public_key.as_deref())
+    };
+
+    if stop.is_eviction() {
+        proposal.assumed_present = keys_subtracted_from_budget(stop.list, observers);
+    } else {
+        proposal.stopping = stop
+            .active_slots()
+            .into_iter()
+            .filter_map(|slot| stop.gate.holder(slot)?.public_key.as_deref())
+            .collect();
+    }
+
+    observers.veto(&proposal, |key| display_name(stop.list, key))
+}
+
+/// Returns `true` if the validator's restart need not wait for the absent `key` to vote again.
+///
+/// `is_dropped` says whether the validator's next quorum set omits the key.
+fn is_excused(validator: &Validator, change: Change, observers: &Observers<'_>, key: &str, is_dropped: bool) -> bool {
+    // After a validator has changed its seed, its old key never votes again. A generated set drops that key only after
+    // the pending restarts, so waiting for the key would be a deadlock.
+    let has_generated_set = validator.made_quorum.is_some();
+    let is_retired = observers.is_replaced(key) && (has_generated_set || is_dropped);
+
+    // A key is *gone* if it will not return without the user's help, as after a suspension or deletion. The group must
+    // still be able to update its peers and quorum sets in that case.
+    match change {
+        Change::Peers => observers.is_gone(key),
+        // The template is from an older release, so the change may include more than the written set, such as a new
+        // version. As for any other template change, a key that is merely gone is not excused.
+        Change::QuorumSetOrMore if !has_generated_set => is_dropped || is_retired,
+        Change::GeneratedQuorumSet | Change::WrittenQuorumSet | Change::QuorumSetOrMore => {
+            observers.is_gone(key) || is_dropped || is_retired
+        }
+        Change::Template => is_retired,
+    }
+}
+
+/// Returns the veto that the leader stored on the pod, if this process does not poll pods for quorum reports itself.
+fn stored_veto(stop: &Stop<'_, '_>) -> Option<Veto> {
+    if stop.gate.observed.quorum_reports.is_some() || stop.is_eviction() {
+        return None;
+    }
+    stop.gate.details(stop.validator).veto.as_deref().cloned()
+}
+
+/// Returns a proposal to stop `key` alone, with no absent validator excused.
+fn proposal_to_stop(key: Option<&str>) -> Proposal<'_> {
+    Proposal {
+        key,
+        stopping: BTreeSet::new(),
+        assumed_present: BTreeSet::new(),
+        is_excused: &|_| false,
+    }
+}
+
+/// Returns the keys of the stopped validators that Kubernetes already subtracts from the budget.
+fn keys_subtracted_from_budget<'a>(list: &ListContext<'_, '_>, observers: &Observers<'a>) -> BTreeSet<&'a str> {
+    let counted = observers.down.iter().filter(|(_, down)| match down {
+        Down::Returns(validator) | Down::Gone(validator) => {
+            validator.is_wanted() && is_counted_by_budget(list, validator)
+        }
+        Down::Deleted => false,
+    });
+    counted.map(|(key, _)| *key).collect()
+}
+
+/// Returns the name of the group's validator with this key, or else the key itself.
+fn display_name(list: &ListContext<'_, '_>, key: &str) -> String {
+    let mut validators = list
+        .group
+        .iter()
+        .flat_map(|group| group.validators.iter().chain(&group.remote_members));
+    match validators.find(|validator| validator.public_key.as_deref() == Some(key)) {
+        Some(validator) => validator.id.to_string(),
+        None => key.to_owned(),
+    }
+}
+
+/// Returns how many pods may be evicted at once, up to `limit`.
+///
+/// A budget is only a number, so the observers must be able to spare that many validators, whichever they are.
+pub(in crate::controller::rollout::gate) fn max_concurrent_evictions(list: &ListContext<'_, '_>, limit: u32) -> u32 {
+    let Some(observers) = list.observers else { return limit };
+    if limit <= 1 || list.gate.options.quorum_guard != QuorumGuard::Hold {
+        return limit;
+    }
+
+    let proposal = Proposal {
+        assumed_present: keys_subtracted_from_budget(list, observers),
+        ..proposal_to_stop(None)
+    };
+    let spare = observers.spare(&proposal).and_then(|spare| u32::try_from(spare).ok());
+    spare.map_or(limit, |spare| spare.clamp(1, limit))
+}
+
+/// Returns a warning if the observers cannot spare the holder of a slot.
+///
+/// Such a restart goes ahead if the absent validator was excused, the user overrode the check, or the guard only warns.
+pub(in crate::controller::rollout::gate) fn halt_warning(
+    list: &ListContext<'_, '_>,
+    holder: &Validator,
+) -> Option<String> {
+    if !holder.is_voting() {
+        return None;
+    }
+
+    let proposal = proposal_to_stop(holder.public_key.as_deref());
+    let veto = list.observers?.veto(&proposal, str::to_owned);
+    veto.map(|_| format!("{HALT_WARNING}: another validator in the quorum sets is not voting"))
+}

@@ -1,0 +1,86 @@
+//! Finds the need to restart a validator whose pod template no longer matches its spec.
+//!
+//! The need waits while the new template cannot be applied yet, or could start a restart loop. If changed peers also
+//! cause restarts, a voter then waits for related edits, so that one restart covers them all.
+//!
+//! [`Context`] has the facts about the validator's group. Its `newcomer_wait` lasts while new validators are expected
+//! to join, and `timed_wait` returns `None` once the given period is over.
+
+use super::{Context, LIST_NOT_WRITTEN, Need, Wait};
+use crate::controller::model::snapshot::{Cause, Validator, Workload};
+use crate::controller::peering::lists::ListAction;
+use crate::controller::rollout::wait::{pending_hash, wait_for_generated_quorum, wait_if_not_convertible};
+
+/// Message for a validator whose new seed is still in use elsewhere.
+const SEED_HELD: &str = "the new seed is still used by another validator's pod or pod template";
+
+impl Context<'_> {
+    /// Returns a need if the spec has changed, or someone else has edited the pod template (*drift*).
+    pub(super) fn spec_need(&self, validator: &Validator) -> Option<Need> {
+        let workload = validator.workload.as_ref()?;
+        let is_managed_by_operator = workload.ours;
+        if self.options.no_node_controller || !is_managed_by_operator || !validator.is_wanted() {
+            return None;
+        }
+
+        let desired_hash = validator.spec_hash.as_ref()?;
+        let template_differs = workload.spec_hash.as_ref() != Some(desired_hash) || workload.drift.is_some();
+        // With a manual update strategy, the pod stays outdated after the template has been written.
+        let awaits_manual_restart = workload.waits_for_person && validator.is_outdated();
+        if !template_differs && !awaits_manual_restart {
+            return None;
+        }
+
+        let hash = match &workload.drift {
+            Some(drift) => pending_hash("drift", &drift.fields),
+            None => pending_hash("spec", desired_hash),
+        };
+        let wait = wait_if_not_convertible(workload)
+            .or_else(|| wait_for_generated_quorum(validator))
+            .or_else(|| self.limit_drift_restarts(workload))
+            .or_else(|| validator.seed_held_by.as_ref().map(|_| Wait::For(SEED_HELD.into())))
+            .or_else(|| self.wait_for_related_spec_edits(validator));
+        Some(Need {
+            cause: Cause::SpecChanged,
+            hash,
+            wait,
+        })
+    }
+
+    /// Prevents a restart loop when another program keeps editing the pod template.
+    fn limit_drift_restarts(&self, workload: &Workload) -> Option<Wait> {
+        let drift = workload.drift.as_ref()?;
+        let message = "the operator updated the StatefulSet a short time ago, and is waiting to avoid a restart loop";
+        self.timed_wait(drift.applied, self.options.restart_fuse, message)
+    }
+
+    /// Delays a voter's spec change, so that the same restart picks up any validators that were added with it.
+    ///
+    /// A validator that is not voting does not wait, because the change may be what fixes it.
+    fn wait_for_related_spec_edits(&self, validator: &Validator) -> Option<Wait> {
+        let is_in_group = self.group.network == validator.network;
+        if !validator.is_voting() || !is_in_group || !self.restarts_for_changed_peers() {
+            return None;
+        }
+
+        let validators = self.group.validators.iter().chain(&self.group.remote_members);
+        let Some(last_edit) = validators.filter_map(|other| other.changed).max() else {
+            return self.newcomer_wait.clone();
+        };
+
+        // Kubernetes timestamps are in whole seconds, so up to a second of the window is lost.
+        let message = "specs in the group have just changed; waiting briefly so that one restart covers all changes";
+        if let Some(wait) = self.timed_wait(last_edit, self.options.change_window, message) {
+            return Some(wait);
+        }
+        if let Some(wait) = &self.newcomer_wait {
+            return Some(wait.clone());
+        }
+
+        // This wait is limited, because a peer list that cannot be written must not block a new version for ever.
+        if matches!(self.group.action, ListAction::Write { .. }) {
+            return self.timed_wait(last_edit, self.options.join_wait, LIST_NOT_WRITTEN);
+        }
+        None
+    }
+}

@@ -1,0 +1,115 @@
+//! Determines whether a validator votes again after receiving a changed template (rule R18).
+//!
+//! The validator's *entry* in the rollout record, a [`ChangedValidator`], has the name, UID and key from the time of
+//! the change. The user may since have renamed, recreated or moved the validator, so the entry refers to every node
+//! with that name, or with that key in the same peer list.
+//!
+//! If such a node is active, its pod must report voting, and the quorum observers must not contradict the pod.
+//! Otherwise, only the observers can tell.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::nodes_of_entry;
+use crate::controller::model::rollout::ChangedValidator;
+use crate::controller::model::snapshot::{ListId, Validator};
+use crate::controller::rollout::gate::Gate;
+use crate::controller::rollout::observers::VoteStatus;
+use crate::controller::rollout::wait::pending_until;
+
+/// How long observers may take to notice a stopped validator: the pod's grace period, plus a few slow ledgers.
+const MAX_DETECTION_DELAY: Duration = Duration::from_secs(120);
+
+/// The state of a validator after it received a changed template.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// The validator has been voting for at least `--min-ready`.
+    Voting,
+    /// The validator is voting, and will reach `--min-ready` at this time.
+    ProvenAt(Timestamp),
+    NotVoting,
+    /// The validator was suspended, scaled to 0 or deleted.
+    Stopped,
+}
+
+/// Determines whether a changed validator has resumed voting.
+pub(crate) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
+    let active: Vec<&Validator> = nodes_of_entry(gate, changed)
+        .filter(|validator| validator.is_wanted() && !has_uncheckable_key(gate, changed, validator))
+        .collect();
+    if active.is_empty() {
+        return outcome_from_observers(gate, changed);
+    }
+
+    let since = active
+        .iter()
+        .filter_map(|validator| voting_since(gate, changed, validator))
+        .min();
+    since.map_or(Outcome::NotVoting, |since| outcome_for_voter(gate, since))
+}
+
+/// Determines the outcome when there is no local pod to judge by. The validator's key may be voting somewhere else.
+fn outcome_from_observers(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
+    let key = changed.key.as_deref();
+    if changed.has_left {
+        // The validator was voting when the operator stopped managing it, so only a report can show otherwise.
+        return match gate.vote_status(&changed.group, key) {
+            VoteStatus::Missing => Outcome::NotVoting,
+            VoteStatus::ReceivedSince(_) | VoteStatus::Unknown => Outcome::Voting,
+        };
+    }
+
+    // Otherwise, the observers must confirm its votes.
+    match voting_elsewhere_since(gate, &changed.group, key) {
+        Some(since) => outcome_for_voter(gate, since),
+        None => Outcome::Stopped,
+    }
+}
+
+fn outcome_for_voter(gate: &Gate<'_>, voting_since: Timestamp) -> Outcome {
+    match pending_until(voting_since, gate.options.min_ready, gate.snapshot.now) {
+        Some(end) => Outcome::ProvenAt(end),
+        None => Outcome::Voting,
+    }
+}
+
+/// Returns `true` if the user recreated the StatefulSet before the operator had learnt the validator's key.
+///
+/// Neither the entry nor the new StatefulSet then says which key is right, so the new pod's votes prove nothing.
+fn has_uncheckable_key(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> bool {
+    let node = gate.details(validator).user_managed.as_ref();
+    let was_recreated = changed.uid.as_ref().is_some_and(|uid| *uid != validator.uid);
+    // A pod that still lacks the sidecar reports no key, and is judged by its readiness alone.
+    changed.key.is_none() && was_recreated && node.is_some_and(|node| !node.lacks_sidecar)
+}
+
+/// Returns when the validator began voting with the expected key, according to both its pod and the observers.
+fn voting_since(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> Option<Timestamp> {
+    let since = match &gate.details(validator).user_managed {
+        // There is no key to compare, so it is enough for the user-managed pod to be up.
+        Some(node) if changed.key.is_none() || node.lacks_sidecar => {
+            node.availability(validator.pod.as_ref()).up_since()?
+        }
+        // A user-managed pod's new key may be a mistake in its config. A StellarNode's new key is intended, because the
+        // spec names the seed.
+        Some(_) if validator.public_key != changed.key => return None,
+        _ => validator.pod.as_ref()?.voting_since?,
+    };
+
+    match gate.vote_status(&changed.group, validator.public_key.as_deref()) {
+        VoteStatus::ReceivedSince(received_since) => Some(since.max(received_since)),
+        VoteStatus::Unknown => Some(since),
+        VoteStatus::Missing => None,
+    }
+}
+
+/// Returns when a key that has left the peer list began voting somewhere else.
+///
+/// No local pod can confirm this, so all observers must agree, and must have had time to notice the old pod stopping.
+pub(super) fn voting_elsewhere_since(gate: &Gate<'_>, list: &ListId, key: Option<&str>) -> Option<Timestamp> {
+    if !gate.group(list)?.is_published() || gate.unsettled_until(list, MAX_DETECTION_DELAY).is_some() {
+        return None;
+    }
+    gate.enforced_observers(list)?.received_by_all_since(key?)
+}

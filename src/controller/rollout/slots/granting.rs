@@ -1,0 +1,87 @@
+//! Chooses the validators that get a new restart slot.
+//!
+//! All tenants of a network compete for its slots, so the candidates are sorted for fairness. Each candidate gets a
+//! slot for its most urgent need that has no wait of its own and passes the gate. The gate sees the slots granted so
+//! far, and enforces the limit on their number.
+
+use super::Planner;
+use crate::controller::model::snapshot::{Slot, Validator};
+use crate::controller::rollout::gate::Hold;
+use crate::controller::rollout::needs::Need;
+use crate::controller::rollout::progress::recently_returned_slot;
+
+impl<'a> Planner<'a, '_> {
+    /// Grants as many new slots as the gate allows.
+    pub(super) fn grant_slots(&mut self, slots: &mut Vec<Slot>) {
+        for validator in self.candidates() {
+            if slots.iter().any(|slot| slot.uid == validator.uid) {
+                continue;
+            }
+            let others: Vec<&Slot> = slots.iter().collect();
+            if let Some(need) = self.first_allowed_need(validator, &others) {
+                self.move_to_back_of_queue(&validator.id);
+                slots.push(self.new_slot(validator, validator.list.clone(), need));
+            }
+        }
+    }
+
+    /// Returns the validator's first need that may go ahead now. If there is none, records why the validator is
+    /// waiting.
+    fn first_allowed_need(&mut self, validator: &Validator, others: &[&Slot]) -> Option<&'a Need> {
+        let mut first_wait = None;
+        let mut first_hold: Option<Hold> = None;
+
+        for need in self.needs.get(&validator.id)? {
+            if let Some(wait) = &need.wait {
+                self.wake_for(wait);
+                first_wait.get_or_insert(wait);
+                continue;
+            }
+
+            let Some(hold) = self.gate.check_restart(validator, need, self.network, others) else {
+                return Some(need);
+            };
+            self.wake_for(&hold.wait);
+            match &mut first_hold {
+                None => first_hold = Some(hold),
+                // A veto is a quorum observer's objection, which is stored for programs that do not poll pods. Keep a
+                // later need's veto too, or such a program would conclude that this need may go ahead.
+                Some(first) if first.veto.is_none() => first.veto = hold.veto,
+                Some(_) => {}
+            }
+        }
+
+        if let Some(wait) = first_hold.as_ref().map(|hold| &hold.wait).or(first_wait) {
+            self.plan.waiting.insert(validator.id.clone(), wait.reason().to_owned());
+        }
+        if let Some(hold) = first_hold {
+            self.report_hold(validator, hold);
+        }
+        None
+    }
+
+    /// Returns the network's validators that need a restart, sorted by these priorities:
+    ///
+    /// 1. Validators that have not recently given a slot back, so that a refused write cannot take every slot.
+    /// 2. The namespace that has waited longest, so that one tenant cannot take every slot.
+    /// 3. Validators that are not voting, because restarting them costs no vote.
+    fn candidates(&self) -> Vec<&'a Validator> {
+        let mut candidates = self.user_managed_candidates();
+        for group in self.groups {
+            for &validator in group.validators.iter().chain(&group.other_network) {
+                let needs_slot =
+                    validator.network.short_hash() == self.network && self.needs.contains_key(&validator.id);
+                if needs_slot && self.user_managed_pod(validator).is_none() {
+                    candidates.push(validator);
+                }
+            }
+        }
+
+        candidates.sort_by_cached_key(|validator| {
+            let given_back = recently_returned_slot(validator, self.snapshot.now);
+            let served = self.served.get(&validator.id.namespace);
+            (given_back, served, validator.is_voting(), &validator.id)
+        });
+        candidates
+    }
+}

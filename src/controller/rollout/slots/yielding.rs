@@ -1,0 +1,93 @@
+//! Releases a slot early if its holder may be unable to vote until another validator has restarted.
+//!
+//! The *holder* normally keeps its slot until its new pod votes, so the two validators would wait for each other. The
+//! holder *yields* only if that pod serves its peer port, and the other validator has a *ready* need: a reason to
+//! restart that has no wait of its own.
+//!
+//! `record` lists the validators that have received a changed template in this rollout. `Slot::began` is set only if
+//! the slot was renewed for a further restart.
+
+use super::Planner;
+use crate::controller::model::snapshot::{Cause, Slot, Validator};
+use crate::controller::model::times::{is_past, later};
+use crate::controller::rollout::progress::{deadline, serves_without_voting};
+use crate::controller::rollout::record;
+
+impl Planner<'_, '_> {
+    /// Returns `true` if the holder's new pod may be unable to vote until other members have been reconnected.
+    ///
+    /// Releasing the slot for them is safe. The holder still counts as not voting, so no voter is stopped meanwhile.
+    pub(super) fn yields_to_reconnection(&self, slot: &Slot, holder: &Validator) -> bool {
+        if !serves_without_voting(slot, holder) {
+            return false;
+        }
+        let Some(group) = self.gate.group(&slot.group) else {
+            return false;
+        };
+
+        group.validators.iter().chain(&group.remote_members).any(|other| {
+            other.uid != holder.uid && !other.is_voting() && self.ready_need(other, Cause::NotLinked).is_some()
+        })
+    }
+
+    /// Returns `true` if the group is halted, and another validator needs the slot for a template that may end the
+    /// halt.
+    ///
+    /// That template is either a new quorum set or the correction of a failed change. For example, if a bad version has
+    /// broken A, and the holder B cannot vote without A, then B must release the slot so that A can be reverted.
+    pub(super) fn yields_to_template_change(&mut self, slot: &Slot, holder: &Validator) -> bool {
+        let Some(group) = self.gate.group(&slot.group) else {
+            return false;
+        };
+        let mut validators = group.validators.iter().chain(&group.remote_members);
+        if !serves_without_voting(slot, holder) || validators.clone().any(|other| other.is_voting()) {
+            return false;
+        }
+
+        let another_needs_slot = validators.any(|other| other.uid != holder.uid && self.may_end_halt(other, slot));
+        if !another_needs_slot {
+            return false;
+        }
+
+        // Give the holder some time first. A network with no validator to spare also halts during a normal restart.
+        let Some(started) = holder.pod.as_ref().and_then(|pod| pod.started) else {
+            return false;
+        };
+        self.wake_at(later(started, self.options.propagation));
+        is_past(started, self.options.propagation, self.snapshot.now)
+    }
+
+    /// Returns `true` if the pending restart of `other` may end the halt in which the holder of `slot` is stuck.
+    fn may_end_halt(&self, other: &Validator, slot: &Slot) -> bool {
+        // A generated quorum set that goes ahead of a spec change is loaded by a restart for peers.
+        if self.gate.details(other).loads_quorum_set_first() && self.ready_need(other, Cause::PeersChanged).is_some() {
+            return true;
+        }
+
+        let Some(need) = self.ready_need(other, Cause::SpecChanged) else {
+            return false;
+        };
+        if self.gate.check_held_change(other, need, self.network).is_some() {
+            return false;
+        }
+
+        let gets_new_quorum_set = other.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
+        gets_new_quorum_set || self.may_have_caused_halt(other, slot)
+    }
+
+    /// Returns `true` if the halt may be due to an earlier change of `other`, rather than to the restart in `slot`.
+    fn may_have_caused_halt(&self, other: &Validator, slot: &Slot) -> bool {
+        // If this slot is the holder's first attempt at a change, that change is the likelier cause.
+        let is_first_attempt = slot.began.is_none();
+        if is_first_attempt
+            && record::changed_validators(self.gate).any(|changed| record::was_changed_in(&changed, &[slot]))
+        {
+            return false;
+        }
+
+        let was_changed = record::changed_validators(self.gate).any(|changed| changed.node == other.id);
+        // The record omits templates applied during a suspension, so after the deadline any validator is a suspect.
+        let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
+        was_changed || is_overdue
+    }
+}
