@@ -9,12 +9,15 @@
 //!
 //! - `settings` reads and validates the labels and annotations.
 //! - `template` makes and removes the additions.
+//! - `annotations` preserves the operator's own annotations.
+//! - `validation` has the rules of the validating webhook.
 //! - `hold` forces the `OnDelete` strategy on a protected StatefulSet, so that only the operator replaces its pods.
 //!   Such a StatefulSet is *held*, which is unrelated to the gate's hold on a restart.
 //!
 //! Throughout, `object` is the StatefulSet in the request and `old` is the stored StatefulSet. Both are read-only, so
 //! the webhook edits a copy, `set`, and derives the patch from that copy. `old_set` is `old` without its additions.
 
+mod annotations;
 mod hold;
 #[cfg(test)]
 mod hold_tests;
@@ -22,6 +25,7 @@ mod settings;
 mod template;
 #[cfg(test)]
 pub(crate) mod tests;
+mod validation;
 
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -30,24 +34,22 @@ use super::additions::{Mutation, replaces_pods};
 use super::raw;
 use super::stateful_set::is_operator_managed;
 pub(crate) use super::stateful_set::join_label as label;
-use super::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
-use crate::kubernetes::join::{AdmissionRecord, MAX_PODS, ordinal_of_record, restart_digest};
+use crate::kubernetes::join::AdmissionRecord;
 use crate::kubernetes::ledger_volume::MountedPvcs;
 use crate::labels;
 use crate::util::json::Json;
+use annotations::{
+    TEMPLATE_RESTART_ANNOTATIONS, mark_restart_done, remove_state_annotations, restore_operator_annotations,
+};
 pub(crate) use hold::is_protection_requested as asks_for_protection;
 pub(crate) use template::Sidecar;
 use template::set_metadata;
+pub(super) use validation::check;
+use validation::check_replicas;
 
 /// The maximum number of JSON values that the webhook copies from a StatefulSet. SDF's Helm chart has 150.
 const MAX_COPIED_VALUES: usize = 5000;
-
-/// The annotations in which the operator records restarts on the StatefulSet itself.
-const RESTART_STATE_ANNOTATIONS: [&str; 3] = [labels::LAST_RESTART, labels::SLOT_GIVEN_BACK, labels::RESTART_SEEN];
-
-/// The annotations with which the operator triggers restarts on the pod template.
-const TEMPLATE_RESTART_ANNOTATIONS: [&str; 2] = [labels::RESTART, labels::RESTARTS];
 
 /// Returns `true` for a StatefulSet that has the join label, or still has additions or a hold to clean up.
 pub(super) fn applies_to(object: &Json<'_>, old: Option<&Json<'_>>) -> bool {
@@ -77,8 +79,11 @@ pub(crate) fn without_additions(object: Value) -> Value {
 
 /// Computes the patch for a user-managed StatefulSet.
 ///
-/// Fails if the patch would replace a pod and lose its ledger. The validating webhook cannot check that, because it
-/// cannot tell whether the user or the patch changed the template.
+/// The previous additions are stripped and the hold is updated first. If the user's template and settings are
+/// unchanged, the stored template is then put back. Otherwise the template is rebuilt.
+///
+/// Fails, among other cases, if changed additions would replace a pod and lose its ledger. The validating webhook
+/// cannot check that, because it cannot tell whether the user or the patch changed the template.
 pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sidecar) -> Result<Mutation, FieldError> {
     // `requested` and `stored` are `object` and `old` as `Value`s, with their additions. Neither is edited.
     let requested = copy_relevant_fields(object)?;
@@ -135,7 +140,8 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
         remove_state_annotations(&mut set);
     }
 
-    // After the join label is removed, a held StatefulSet stays on its peer list until the hold ends.
+    // The user's `JOIN` label requests a peer list, and the webhook's `JOINED` label names the list in effect. After
+    // `JOIN` is removed, a held StatefulSet stays on its peer list until the hold ends.
     let peer_list = match label(object) {
         Some((_, peer_list)) => Some(peer_list),
         None => hold.as_ref().map(|hold| hold.pods.list.as_str()),
@@ -258,7 +264,7 @@ impl Change<'_> {
             template::add(set, desired, sidecar, edited_sidecar);
 
             // A finished restart is recorded in the template only if the operator restarts pods by changing that
-            // template. Otherwise the record would just stop a rollback from reproducing the earlier template exactly.
+            // template. Otherwise that entry would just stop a rollback from reproducing the earlier template exactly.
             let operator_deletes_pods = self.is_held || desired.distinct_seeds;
             if !operator_deletes_pods {
                 mark_restart_done(set, self.object);
@@ -278,24 +284,6 @@ fn find_edited_sidecar<'a>(requested: &'a Value, stored: Option<&Value>) -> Opti
         return None;
     }
     Some(sidecar)
-}
-
-/// Records in the template that the new pod also satisfies the user's pending restart request.
-fn mark_restart_done(set: &mut Value, object: &Json<'_>) {
-    if let Some(request) = object["metadata"]["annotations"][labels::RESTART].as_str() {
-        let template = &mut set["spec"]["template"];
-        set_metadata(template, "annotations", labels::RESTART, Some(&restart_digest(request)));
-    }
-}
-
-fn remove_state_annotations(set: &mut Value) {
-    for name in state_annotation_names(set)
-        .iter()
-        .map(String::as_str)
-        .chain([labels::RESTART])
-    {
-        set_metadata(set, "annotations", name, None);
-    }
 }
 
 fn has_command_port_annotation(object: &Json<'_>) -> bool {
@@ -346,80 +334,6 @@ fn check_ledger_survives(object: &Json<'_>, old: &Json<'_>, container: &str) -> 
         labels::ACCEPT_DATA_LOSS
     );
     Err(FieldError::forbidden("spec.template", message))
-}
-
-/// Validates a user-managed StatefulSet, with or without the webhook's additions.
-pub(super) fn check(object: &Json<'_>) -> Verdict {
-    let (desired, mut verdict) = match copy_relevant_fields(object) {
-        Ok(set) => settings::desired_additions(&strip_additions(&set, read_record(object).as_ref())),
-        Err(error) => (None, Verdict::from_error(error)),
-    };
-
-    settings::check_boolean_label(object, &mut verdict);
-    hold::check_partition(object, &mut verdict);
-    if let Err(error) = check_replicas(object) {
-        verdict.error(error);
-    }
-    if let Some(desired) = &desired {
-        warn_of_ordered_start(object, desired, &mut verdict);
-        warn_of_missing_pvc(object, desired, &mut verdict);
-    }
-
-    verdict
-}
-
-fn warn_of_ordered_start(object: &Json<'_>, desired: &AdmissionRecord, verdict: &mut Verdict) {
-    let mut containers = raw::items(&object["spec"]["template"]["spec"]["containers"]);
-    if desired.is_ordered && containers.any(|container| container["readinessProbe"].is_object()) {
-        verdict.warn(
-            "spec.podManagementPolicy: with OrderedReady, a pod starts only after the lower-numbered pods are Ready. \
-             If their readiness probe needs a quorum, a halted network cannot start: create the StatefulSet with \
-             Parallel",
-        );
-    }
-}
-
-fn warn_of_missing_pvc(object: &Json<'_>, desired: &AdmissionRecord, verdict: &mut Verdict) {
-    let is_ledger_on_pvc = desired.has_claim;
-    if !is_ledger_on_pvc && !settings::is_true(object, labels::ACCEPT_DATA_LOSS) {
-        let container = &desired.container;
-        verdict.warn(format!(
-            "spec.volumeClaimTemplates: container {container:?} has no PVC that is known to hold its ledger, so a new \
-             pod may lose the ledger: create the StatefulSet with a PVC (core.persistence.enabled in SDF's chart), or \
-             name the ledger's volume in the annotation {}",
-            labels::LEDGER_VOLUME
-        ));
-    }
-}
-
-/// Refuses a replica count or start ordinal whose pods the operator's ValidatingAdmissionPolicy would refuse.
-fn check_replicas(object: &Json<'_>) -> Result<(), FieldError> {
-    let replicas = object["spec"]["replicas"].as_i64().unwrap_or(1);
-    if replicas > 1 && !settings::is_true(object, labels::DISTINCT_SEEDS) {
-        let message = format!(
-            "{replicas} pods would run with one seed, which harms consensus: set replicas to 1, or use a separate seed \
-             for each pod and add the annotation {}: \"true\"",
-            labels::DISTINCT_SEEDS
-        );
-        return Err(FieldError::invalid("spec.replicas", message));
-    }
-
-    if replicas > MAX_PODS.into() {
-        let message =
-            format!("{replicas} pods are too many: use at most {MAX_PODS}, and put the rest in another StatefulSet");
-        return Err(FieldError::invalid("spec.replicas", message));
-    }
-
-    if let Some(start) = object["spec"]["ordinals"]["start"].as_i64().filter(|start| *start != 0) {
-        let message = format!(
-            "the operator needs the pods to be numbered from 0, but the ordinals start at {start}: remove the label \
-             {}, or move the volume to pod 0 and set the start to 0",
-            labels::JOIN
-        );
-        return Err(FieldError::invalid("spec.ordinals.start", message));
-    }
-
-    Ok(())
 }
 
 /// Returns a mutable copy of the fields that the webhook reads or changes. Fails if they are too large or incomplete.
@@ -478,35 +392,4 @@ fn strip_additions(set: &Value, record: Option<&AdmissionRecord>) -> Value {
         template::remove(&mut set["spec"]["template"], record);
     }
     set
-}
-
-/// Copies the operator's annotations from the stored object, because `kubectl replace` sends none of them.
-fn restore_operator_annotations(set: &mut Value, stored: &Value) {
-    for name in state_annotation_names(stored) {
-        restore_annotation(set, stored, &name);
-    }
-    for name in TEMPLATE_RESTART_ANNOTATIONS {
-        restore_annotation(&mut set["spec"]["template"], &stored["spec"]["template"], name);
-    }
-}
-
-fn restore_annotation(object: &mut Value, stored: &Value, name: &str) {
-    if object["metadata"]["annotations"][name].is_null()
-        && let Some(value) = stored["metadata"]["annotations"][name].as_str()
-    {
-        set_metadata(object, "annotations", name, Some(value));
-    }
-}
-
-/// Returns the names of the annotations in which the operator keeps state about this StatefulSet and its pods.
-fn state_annotation_names(set: &Value) -> Vec<String> {
-    let Some(annotations) = set["metadata"]["annotations"].as_object() else {
-        return Vec::new();
-    };
-
-    annotations
-        .keys()
-        .filter(|name| RESTART_STATE_ANNOTATIONS.contains(&name.as_str()) || ordinal_of_record(name).is_some())
-        .cloned()
-        .collect()
 }

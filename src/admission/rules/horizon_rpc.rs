@@ -1,23 +1,25 @@
 //! Validates Horizon and RPC nodes, which are together called consumers.
 //!
-//! A consumer normally ingests ledgers through a *captive core*, a stellar-core process in its own pod. [`core_config`]
+//! A consumer normally ingests ledgers through a *captive core*, a stellar-core process in its own pod. `captive_core`
 //! has the rules for that process's config. Throughout this file, `block` is the name of the spec field with the node's
 //! settings: `horizonConfig` or `sorobanConfig`.
 
-use axum::http::Uri;
+mod captive_core;
+mod core_url;
 
 use super::stellar_node::parse_quantity;
 use super::{disruption, storage, url};
 use crate::admission::context::Context;
 use crate::admission::raw;
 use crate::admission::verdict::Verdict;
-use crate::core_config::{self, Keys};
-use crate::crd::{NodeType, StorageConfig};
+use crate::crd::StorageConfig;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_key, is_subdomain, not_a_key, not_a_name};
 use crate::kubernetes::quantity::Quantity;
 use crate::labels;
 use crate::util::json::Json;
+use captive_core::{check_captive_core, check_captive_port, check_validators_network};
+use core_url::check_core_url;
 
 /// Checks the disruption budget of any node, and the remaining settings if the node is a consumer.
 pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
@@ -51,39 +53,6 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
 /// Returns `true` for every RPC node, and for a Horizon unless ingestion is turned off.
 pub(super) fn runs_captive_core(spec: &Json<'_>) -> bool {
     spec["horizonConfig"]["enableIngest"] != false
-}
-
-/// Warns about an environment variable that moves the captive core's HTTP port away from where its client expects it.
-fn check_captive_port(spec: &Json<'_>, verdict: &mut Verdict) {
-    let (name, client, client_override) = if spec["nodeType"] == "Horizon" {
-        (
-            "CAPTIVE_CORE_HTTP_PORT",
-            "Horizon",
-            &spec["horizonConfig"]["stellarCoreUrl"],
-        )
-    } else {
-        (
-            "STELLAR_CAPTIVE_CORE_HTTP_PORT",
-            "the readiness probe",
-            &spec["probes"]["readiness"],
-        )
-    };
-    // The user may have pointed the client at the new port.
-    if !client_override.is_null() {
-        return;
-    }
-
-    let index = raw::items(&spec["env"]).position(|variable| {
-        let port = variable["value"].as_str().and_then(|port| port.parse().ok());
-        variable["name"] == name && port != Some(labels::HTTP_PORT)
-    });
-    if let Some(index) = index {
-        verdict.warn(format!(
-            "spec.env[{index}].name: {client} expects the captive core on port {}, so with a different {name} the pod \
-             is never Ready: remove this variable",
-            labels::HTTP_PORT
-        ));
-    }
 }
 
 /// Warns about a mainnet node with so little disk or memory that the kubelet may evict it.
@@ -192,186 +161,6 @@ fn check_rpc(spec: &Json<'_>, verdict: &mut Verdict) {
                  each pod, or remove spec.storage so that each pod has its own temporary database"
             ),
         ));
-    }
-}
-
-/// Checks `stellarCoreUrl`. A URL of another StellarNode gets a warning, because no node exposes stellar-core's HTTP
-/// port.
-fn check_core_url(node: &Json<'_>, block: &str, context: &dyn Context, verdict: &mut Verdict) {
-    let spec = &node["spec"];
-    let Some(text) = spec[block]["stellarCoreUrl"].as_str() else {
-        return;
-    };
-    let field = format!("spec.{block}.stellarCoreUrl");
-    if let Some(problem) = url::problem(text) {
-        verdict.error(FieldError::invalid(field, problem));
-        return;
-    }
-
-    let namespace = raw::namespace(node);
-    let advice = if runs_captive_core(spec) {
-        "remove stellarCoreUrl to use the captive core in the same pod"
-    } else {
-        "use the URL of a reachable stellar-core, or set enableIngest: true"
-    };
-    if let Some(validator) = validator_for_url(text, namespace, context) {
-        verdict.warn(format!(
-            "{field}: {text} is the HTTP port of validator {validator}, which is on localhost in its own pod and \
-             cannot be reached from outside: {advice}"
-        ));
-    } else if let Some(consumer) = consumer_for_url(text, namespace, context) {
-        verdict.warn(format!(
-            "{field}: the Service {consumer} has only the API at port {}, and no port {} for its captive core: \
-             {advice}",
-            labels::API_PORT,
-            labels::HTTP_PORT
-        ));
-    }
-}
-
-/// Returns the name of the Horizon or RPC node whose Service the URL points at.
-fn consumer_for_url(url: &str, namespace: &str, context: &dyn Context) -> Option<String> {
-    let url: Uri = url.parse().ok()?;
-    let host_labels: Vec<&str> = url.host()?.split('.').collect();
-    let node = match host_labels[..] {
-        [name] => context.node(namespace, name)?,
-        // When manifests are checked offline, a node may have no namespace yet, and could be applied to this one.
-        [name, namespace] | [name, namespace, "svc", ..] => {
-            context.node(namespace, name).or_else(|| context.node("", name))?
-        }
-        _ => return None,
-    };
-
-    if node.spec.node_type == NodeType::Validator {
-        return None;
-    }
-    node.metadata.name
-}
-
-/// Returns the name of the validator whose HTTP port the URL points at.
-fn validator_for_url(url: &str, namespace: &str, context: &dyn Context) -> Option<String> {
-    let url: Uri = url.parse().ok()?;
-    if url.port_u16() != Some(labels::HTTP_PORT) {
-        return None;
-    }
-
-    let mut host_labels = url.host()?.split('.');
-    let first = host_labels.next()?;
-    let second = host_labels.next();
-    let third = host_labels.next();
-
-    // The host may be POD.SERVICE[.NAMESPACE].
-    let by_pod_host = find_validator(context, third.unwrap_or(namespace), |name| {
-        first == labels::pod_name(name) && second == Some(labels::headless_service_name(name).as_str())
-    });
-    if by_pod_host.is_some() {
-        return by_pod_host;
-    }
-
-    // Otherwise it may be NAME[.NAMESPACE], with the name of the StellarNode, its pod or its Service.
-    find_validator(context, second.unwrap_or(namespace), |name| {
-        first == name || first == labels::pod_name(name) || first == labels::headless_service_name(name)
-    })
-}
-
-/// Returns the first validator name in the namespace that satisfies `predicate`.
-fn find_validator(context: &dyn Context, namespace: &str, predicate: impl Fn(&str) -> bool) -> Option<String> {
-    let mut found = None;
-    context.each_validator(namespace, &mut |node| {
-        if found.is_none()
-            && let Some(name) = &node.metadata.name
-            && predicate(name)
-        {
-            found = Some(name.clone());
-        }
-    });
-    found
-}
-
-/// Returns `true` if the operator fills in the node's quorum set or archives from the validators in its namespace.
-fn depends_on_local_validators(spec: &Json<'_>, block: &str) -> bool {
-    if !runs_captive_core(spec) || !raw::network(spec).is_private() {
-        return false;
-    }
-
-    let config = &spec[block];
-    let lacks_archives = config["historyArchiveUrls"].as_array().is_none_or(Vec::is_empty);
-    if lacks_archives {
-        return true;
-    }
-
-    let has_quorum_set = config["captiveCoreConfig"]
-        .as_str()
-        .is_some_and(core_config::names_validators);
-    !has_quorum_set
-}
-
-/// Warns if the node needs validators from its namespace, but all of them are on another network.
-///
-/// There is no warning if the validators may still be created. That is the case in a namespace without validators, and
-/// for manifests from `stellar-operator init`, whose validators kubectl applies after this node.
-fn check_validators_network(node: &Json<'_>, block: &str, context: &dyn Context, verdict: &mut Verdict) {
-    let is_from_init = !node["spec"]["podAnnotations"][labels::NETWORK_ID].is_null();
-    if !depends_on_local_validators(&node["spec"], block) || is_from_init {
-        return;
-    }
-
-    let network = raw::network(&node["spec"]);
-    let mut has_validators = false;
-    let mut has_same_network = false;
-    context.each_validator(raw::namespace(node), &mut |other| {
-        has_validators = true;
-        has_same_network |= other.spec.network == network.passphrase();
-    });
-
-    if has_validators && !has_same_network {
-        verdict.warn(format!(
-            "spec.network: no validator of this namespace is on {}, so this node will not start: use the validators' \
-             passphrase, or set {block}.captiveCoreConfig and historyArchiveUrls",
-            network.display_name()
-        ));
-    }
-}
-
-fn check_captive_core(spec: &Json<'_>, block: &str, verdict: &mut Verdict) {
-    let config = &spec[block];
-    let network = raw::network(spec);
-
-    for (index, url) in raw::items(&config["historyArchiveUrls"]).enumerate() {
-        if let Some(problem) = url.as_str().and_then(core_config::archive_problem) {
-            let field = format!("spec.{block}.historyArchiveUrls[{index}]");
-            verdict.error(FieldError::invalid(field, problem));
-        }
-    }
-
-    let Some(text) = config["captiveCoreConfig"].as_str() else {
-        let has_default = network.is_testnet() || network.is_private();
-        if runs_captive_core(spec) && !has_default {
-            verdict.warn(format!(
-                "spec.{block}.captiveCoreConfig: absent, and {} has no default, so this node will not start: name the \
-                 validators that its captive core trusts",
-                network.display_name()
-            ));
-        }
-        return;
-    };
-
-    for problem in core_config::check_captive_core(text, &network) {
-        verdict.error(FieldError::invalid(format!("spec.{block}.captiveCoreConfig"), problem));
-    }
-
-    // The image tag reveals neither the version of the bundled stellar-core nor which keys Horizon or RPC accepts, so
-    // unknown keys get only a warning.
-    let unknown_version = Keys::PerhapsMore;
-    let mut warnings = core_config::key_warnings(text, unknown_version);
-    warnings.extend(core_config::unlisted_keys(text));
-    warnings.extend(core_config::pitfalls::captive_archive_warnings(text));
-    warnings.extend(core_config::captive_warnings(
-        text,
-        depends_on_local_validators(spec, block),
-    ));
-    for warning in warnings {
-        verdict.warn(format!("spec.{block}.captiveCoreConfig: {warning}"));
     }
 }
 

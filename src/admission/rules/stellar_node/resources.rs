@@ -1,0 +1,74 @@
+//! Validates the resource requests and limits in a StellarNode.
+//!
+//! Kubernetes would refuse an unknown resource, a malformed quantity or a request above its limit only when the
+//! operator creates the workload. These rules report the mistake at once. `field` is the value's path, for messages.
+
+use crate::admission::verdict::Verdict;
+use crate::kubernetes::field_error::FieldError;
+use crate::kubernetes::names::is_qualified;
+use crate::kubernetes::quantity::Quantity;
+use crate::util::json::{Fields, Json};
+
+pub(super) fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
+    let empty = Fields::default();
+    let requests = resources["requests"].as_object().unwrap_or(&empty);
+    let limits = resources["limits"].as_object().unwrap_or(&empty);
+
+    for (part, amounts) in [("requests", requests), ("limits", limits)] {
+        for (name, amount) in amounts {
+            if !is_resource_name(name) {
+                verdict.error(FieldError::invalid(
+                    format!("{field}.{part}.{name}"),
+                    "unknown resource: use cpu, memory, ephemeral-storage, hugepages-SIZE, or the domain/name of a \
+                     device",
+                ));
+            }
+            if parse_quantity(amount).is_none() {
+                verdict.error(FieldError::invalid(
+                    format!("{field}.{part}.{name}"),
+                    format!("{amount} is not a quantity: use a value such as 500m or 2 (cpu), 4Gi (memory)"),
+                ));
+            } else if ["memory", "ephemeral-storage"].contains(&&**name) {
+                check_unit(amount, || format!("{field}.{part}.{name}"), verdict);
+            }
+        }
+    }
+
+    for (name, request) in requests {
+        if let Some(limit) = limits.get(name)
+            && let (Some(requested), Some(allowed)) = (parse_quantity(request), parse_quantity(limit))
+            && requested > allowed
+        {
+            verdict.error(FieldError::invalid(
+                format!("{field}.requests.{name}"),
+                format!("{request} is more than the limit {limit}: request no more than the limit"),
+            ));
+        }
+    }
+}
+
+/// Warns about a size so small that its unit is probably missing or wrong, such as `512m` for `512Mi`.
+pub(crate) fn check_unit(amount: &Json<'_>, field: impl Fn() -> String, verdict: &mut Verdict) {
+    if parse_quantity(amount).is_some_and(Quantity::is_tiny) {
+        verdict.warn(format!(
+            "{}: {amount} is less than 1Mi, because a plain number means bytes and the suffix m means thousandths: use \
+             Mi or Gi",
+            field()
+        ));
+    }
+}
+
+/// Returns `true` if a container can request this resource. Mirrors Kubernetes' `ValidateContainerResourceName`.
+fn is_resource_name(name: &str) -> bool {
+    let is_standard = ["cpu", "memory", "ephemeral-storage"].contains(&name) || name.starts_with("hugepages-");
+    is_qualified(name) && (is_standard || name.contains('/'))
+}
+
+/// Parses a quantity: a string or, in YAML without quotes, a number.
+pub(crate) fn parse_quantity(value: &Json<'_>) -> Option<Quantity> {
+    match value {
+        Json::String(text) => Quantity::parse(text),
+        Json::Number(number) => Quantity::parse(&number.to_string()),
+        _ => None,
+    }
+}
