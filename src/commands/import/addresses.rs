@@ -26,8 +26,8 @@ type Labels = BTreeMap<String, String>;
 
 /// The properties of the old pod and the new pod that Services and policies depend on.
 struct PodComparison<'a> {
-    old: Labels,
-    new: Labels,
+    old_labels: Labels,
+    new_labels: Labels,
     /// The ports that the old pod's containers declare.
     ports: Vec<&'a Value>,
     peer_port: u64,
@@ -45,13 +45,13 @@ pub(super) fn convert(workload: &Workload<'_>, node: &mut ImportedNode, old_obje
         let spec = &object["spec"];
         match object["kind"].as_str().unwrap_or_default() {
             // The operator creates its own budget, and a pod with two budgets cannot be evicted.
-            "PodDisruptionBudget" if is_set(&spec["selector"]) && selects(&spec["selector"], &pods.old) => {
+            "PodDisruptionBudget" if is_set(&spec["selector"]) && selects(&spec["selector"], &pods.old_labels) => {
                 old_objects.replaced.push(format!("poddisruptionbudget/{name}"));
             }
             "NetworkPolicy" => node
                 .notes
                 .extend(pods.describe_network_policy(name, &spec["podSelector"])),
-            "Service" if service_selects(object, &pods.old) => {
+            "Service" if service_selects(object, &pods.old_labels) => {
                 pods.convert_service(object, &neighbours, node, old_objects);
             }
             _ => {}
@@ -66,18 +66,18 @@ pub(super) fn convert(workload: &Workload<'_>, node: &mut ImportedNode, old_obje
 
 impl<'a> PodComparison<'a> {
     fn new(workload: &Workload<'a>, node: &ImportedNode) -> Self {
-        let mut new = pod_labels(&node.spec["podLabels"], Some(labels::pod_name(&node.name)));
+        let mut new_labels = pod_labels(&node.spec["podLabels"], Some(labels::pod_name(&node.name)));
         let operator_labels = [
             (labels::NAME, labels::STELLAR_NODE),
             (labels::INSTANCE, &node.name),
             (labels::COMPONENT, labels::VALIDATOR),
             (labels::MANAGED_BY, labels::OPERATOR),
         ];
-        new.extend(operator_labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        new_labels.extend(operator_labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
 
         Self {
-            old: pod_labels(template_labels(workload.object), workload.pod_name()),
-            new,
+            old_labels: pod_labels(template_labels(workload.object), workload.pod_name()),
+            new_labels,
             ports: workload
                 .all_containers()
                 .flat_map(|container| array_items(&container["ports"]))
@@ -87,9 +87,9 @@ impl<'a> PodComparison<'a> {
     }
 
     fn describe_network_policy(&self, name: &str, selector: &Value) -> Option<String> {
-        let advice = if selects(selector, &self.new) {
+        let advice = if selects(selector, &self.new_labels) {
             "selects the new pod: make sure that the policy allows the ports listed in docs/networking.md"
-        } else if selects(selector, &self.old) {
+        } else if selects(selector, &self.old_labels) {
             "will not select the new pod: correct its podSelector, and allow the ports listed in docs/networking.md"
         } else {
             return None;
@@ -121,7 +121,7 @@ impl<'a> PodComparison<'a> {
 
         // Each problem continues the sentence "the Service NAME ...".
         let mut problems = Vec::new();
-        if is_kept && !service_selects(service, &self.new) {
+        if is_kept && !service_selects(service, &self.new_labels) {
             problems.push(self.describe_selector_fix(is_shared));
         }
 
@@ -169,7 +169,7 @@ impl<'a> PodComparison<'a> {
                 .to_owned();
         }
 
-        let keeps_pod_name = self.old.get(POD_NAME) == self.new.get(POD_NAME);
+        let keeps_pod_name = self.old_labels.get(POD_NAME) == self.new_labels.get(POD_NAME);
         let when = if keeps_pod_name {
             ""
         } else {
@@ -177,7 +177,7 @@ impl<'a> PodComparison<'a> {
         };
         format!(
             "will not select the new pod: replace its selector by {POD_NAME}: {}{when}",
-            self.new[POD_NAME]
+            self.new_labels[POD_NAME]
         )
     }
 
@@ -192,9 +192,9 @@ impl<'a> PodComparison<'a> {
     /// Lists the labels that the new pod lacks, because objects outside the input may select by them too.
     fn report_lost_labels(&self, node: &mut ImportedNode) {
         let lost = self
-            .old
+            .old_labels
             .iter()
-            .filter(|(key, value)| self.new.get(*key) != Some(value) && !key.starts_with(labels::GROUP));
+            .filter(|(key, value)| self.new_labels.get(*key) != Some(value) && !key.starts_with(labels::GROUP));
         let lost: Vec<_> = lost.map(|(key, value)| format!("{key}={value}")).collect();
         if !lost.is_empty() {
             node.add_note(format!(

@@ -103,8 +103,8 @@ fn new_file_names(name: &str) -> [String; 2] {
 }
 
 impl Addition {
-    /// Computes the changes. `path` is the main kustomization, and `key` is the new validator's public key.
-    fn plan(directory: &Path, path: &Path, key: &str) -> Result<Self, AddError> {
+    /// Computes the changes. `path` is the main kustomization, and `public_key` is the new validator's.
+    fn plan(directory: &Path, path: &Path, public_key: &str) -> Result<Self, AddError> {
         let text = fs::read_to_string(path)?;
         let validators = read_validators(directory, path)?;
         if validators.len() >= MAX_GENERATED_VALIDATORS {
@@ -142,7 +142,7 @@ impl Addition {
         Ok(Self {
             kustomization,
             secrets_kustomization,
-            manifest: manifest(&validators, &name, key)?,
+            manifest: manifest(&validators, &name, public_key)?,
             name,
             audit: SecretAudit::run(&generator.path, &generator.kustomization, &validators),
             generator,
@@ -311,11 +311,11 @@ fn generator_entry(existing: &Value, name: &str, is_gitops: bool) -> String {
 }
 
 /// Returns the new validator's YAML, with the settings that all existing validators share.
-fn manifest(validators: &[Value], name: &str, key: &str) -> Result<String, AddError> {
+fn manifest(validators: &[Value], name: &str, public_key: &str) -> Result<String, AddError> {
     let mut node = validators.iter().cloned().reduce(common_fields).unwrap_or_default();
     // In a merge patch, null removes a field. The new validator must not inherit a suspension or another seed source.
     let overrides = json!({
-        "metadata": { "name": name, "annotations": { labels::PUBLIC_KEY: key } },
+        "metadata": { "name": name, "annotations": { labels::PUBLIC_KEY: public_key } },
         "spec": {
             "suspended": null,
             "validatorConfig": {

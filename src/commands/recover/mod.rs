@@ -2,13 +2,14 @@
 //!
 //! The operator makes every decision and does the work. This command only talks to it through the StellarNodes:
 //!
-//! 1. The [`labels::RECOVER`] annotation requests a comparison, in which all validators stop and report their ledgers.
+//! 1. The `labels::RECOVER` annotation requests a comparison, in which all validators stop and report their ledgers.
 //! 2. The operator publishes a plan in `status.recovery`, which the command shows to the user.
-//! 3. The [`labels::APPROVE_RESTART`] annotation confirms the plan, and the command waits for the network to vote.
+//! 3. The `labels::APPROVE_RESTART` annotation confirms the plan, and the command waits for the network to vote.
 //!
 //! All state is in the cluster, so the command can be interrupted and repeated at any time. Each poll reads one [`Row`]
 //! per validator, and [`Progress`] sums up the rows as the state of the whole group.
 
+mod group;
 mod progress;
 mod timer;
 
@@ -16,25 +17,20 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::{ListParams, Patch, PatchParams};
-use kube::core::DeserializeGuard;
-use kube::{Api, ResourceExt as _};
-use serde_json::json;
+use kube::Api;
+use kube::api::ListParams;
 use tokio::time::Instant;
 
 use super::network::{self, GroupSelector, SelectionError};
 use super::prompt::confirm;
 use super::reset::{Confirmation, Reset, ResetError};
 use crate::controller::model::plan_text;
-use crate::controller::model::starts::ComparisonRequest;
-use crate::crd::{CompleteNode, Network, RecoveryPlan, StellarNode};
+use crate::crd::RecoveryPlan;
 use crate::kubernetes::api::{ApiError, deadline};
-use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
-use crate::util::clock;
 use crate::util::durations::duration;
 use crate::util::text::plain;
+use group::Group;
 use progress::{ChangePrinter, Progress, Row};
 use timer::RecoveryTimer;
 
@@ -317,95 +313,6 @@ async fn leave_network_running(group: &Group<'_>, rows: &[Row], out: &mut dyn Wr
 fn has_only_old_statuses(rows: &[Row]) -> bool {
     let mut active = rows.iter().filter(|row| !row.is_suspended);
     active.all(Row::is_from_old_operator) && rows.iter().any(Row::is_from_old_operator)
-}
-
-/// API access to the validators that are being recovered.
-struct Group<'a> {
-    nodes: Api<DeserializeGuard<CompleteNode>>,
-    pods: Api<Pod>,
-    namespace: String,
-    peer_list: &'a str,
-}
-
-impl Group<'_> {
-    /// Reads the current state of each validator. Fails if the group is empty.
-    async fn rows(&self) -> Result<Vec<Row>, RecoverError> {
-        let nodes = deadline(self.nodes.list(&ListParams::default())).await?;
-        let mut rows: Vec<Row> = nodes
-            .iter()
-            .filter_map(|node| node.0.as_ref().ok())
-            .filter(|node| self.contains(&node.base))
-            .map(Row::from_node)
-            .collect();
-        if rows.is_empty() {
-            return Err(RecoverError::NoGroup {
-                namespace: plain(&self.namespace),
-                group: plain(self.peer_list),
-            });
-        }
-
-        // The status of a suspended validator can still show it voting after its pod is gone.
-        for row in &mut rows {
-            if row.is_suspended && row.may_close_ledgers() && self.pod_uid(row).await?.is_none() {
-                row.mark_stopped();
-            }
-        }
-
-        Ok(rows)
-    }
-
-    fn contains(&self, node: &StellarNode) -> bool {
-        let Some(config) = &node.spec.validator_config else {
-            return false;
-        };
-
-        config.known_peers_config_map() == self.peer_list
-            && Network::parse(&node.spec.network).is_private()
-            && node.metadata.deletion_timestamp.is_none()
-    }
-
-    async fn pod_uid(&self, row: &Row) -> Result<Option<String>, ApiError> {
-        let pod = deadline(self.pods.get_metadata_opt(&labels::pod_name(&row.name))).await?;
-        Ok(pod.and_then(|pod| pod.uid()))
-    }
-
-    /// Requests a comparison. Each request names the current pod by UID, so that it cannot stop a later pod.
-    ///
-    /// `stop_voters` also permits the operator to stop validators that may still be closing ledgers.
-    async fn request_comparison(&self, rows: &[Row], stop_voters: bool) -> Result<(), ApiError> {
-        for row in rows {
-            let pod_uid = self.pod_uid(row).await?.unwrap_or_else(|| "none".to_owned());
-            let mut request = format!("{pod_uid} {}", clock::now());
-            if stop_voters {
-                request = format!("{request} {}", ComparisonRequest::STOPS_VOTERS);
-            }
-            self.annotate(row, labels::RECOVER, Some(&request)).await?;
-        }
-        Ok(())
-    }
-
-    /// Approves a plan for the whole group by annotating its first active validator.
-    async fn approve_plan(&self, rows: &[Row], plan_hash: &str) -> Result<(), ApiError> {
-        match rows.iter().find(|row| !row.is_suspended) {
-            Some(row) => self.annotate(row, labels::APPROVE_RESTART, Some(plan_hash)).await,
-            None => Ok(()),
-        }
-    }
-
-    /// Tidies up by removing the request annotations. The operator keeps an open request in the status, so this does
-    /// not cancel a recovery.
-    async fn remove_requests(&self, rows: &[Row]) -> Result<(), ApiError> {
-        for row in rows.iter().filter(|row| row.request.is_some()) {
-            self.annotate(row, labels::RECOVER, None).await?;
-        }
-        Ok(())
-    }
-
-    async fn annotate(&self, row: &Row, name: &str, value: Option<&str>) -> Result<(), ApiError> {
-        let patch = Patch::Merge(json!({ "metadata": { "annotations": { name: value } } }));
-        deadline(self.nodes.patch_metadata(&row.name, &PatchParams::default(), &patch)).await?;
-        Ok(())
-    }
 }
 
 #[cfg(test)]

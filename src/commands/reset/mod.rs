@@ -183,7 +183,9 @@ impl Reset {
         Ok(Outcome::Done)
     }
 
-    /// Completes each step for all targets before the next step, because several Horizon nodes can share a database.
+    /// Waits for the targets' pods to end, deletes their data, lets the nodes start, and waits for the result.
+    ///
+    /// Each step is completed for all targets before the next step, because several Horizon nodes can share a database.
     async fn execute(&self, targets: &[Target], out: &mut dyn Write) -> Result<(), ResetError> {
         // The prompt may have been open for hours. Delete only what the user has seen.
         if self.targets().await? != targets {

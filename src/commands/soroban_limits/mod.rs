@@ -15,6 +15,7 @@ mod entries;
 mod responses;
 mod settings;
 mod target;
+mod upload;
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -29,26 +30,20 @@ use serde_json::{Value, json};
 
 use super::network::{self, GroupSelector, SelectionError, is_condition_true};
 use crate::controller::model::conditions::ConditionType;
-use crate::controller::resources::horizon_rpc::endpoint;
 use crate::core_config::{ConfigError, Seed};
 use crate::crd::{CompleteNode, Network, NodeType, Upgrades};
 use crate::kubernetes::api::{ApiError, deadline};
 use crate::labels;
 use crate::run::connection::{Connection, ConnectionError};
 use crate::util::durations::duration;
-use crate::util::http::client::encode_query_value;
 use crate::util::text::truncate;
 use container::Container;
 use entries::TESTNET_DATE;
-use responses::{MIN_PROTOCOL, Proposal, SubmitStatus};
+use responses::MIN_PROTOCOL;
 use settings::Settings;
 use target::{FileError, Target};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How many sequence numbers are tried for the paying account. Without a Horizon or RPC node to look up the account's
-/// current number, the command has to guess.
-const MAX_SEQUENCE_GUESSES: i64 = 50;
 
 /// Arguments of `soroban-limits`.
 #[derive(Clone, Debug, clap::Args)]
@@ -154,6 +149,7 @@ impl SorobanLimitsArgs {
         })
     }
 
+    /// Uploads the settings, runs the vote and removes the settings key. If no limit is too low, only cleans up.
     async fn raise(&self, out: &mut dyn Write) -> Result<(), LimitsError> {
         let (target, origin) = self.target()?;
         if !target.skipped.is_empty() {
@@ -322,87 +318,6 @@ impl Group {
             }
         }
         Ok(())
-    }
-
-    /// Stores the proposed settings (`upgrade`, as XDR) on the ledger, and returns their settings key.
-    async fn propose(&self, seed: &Seed, upgrade: &str) -> Result<String, LimitsError> {
-        let Proposal { rest, key, .. } = self.start_proposal(seed, upgrade).await?;
-        for transaction in &rest {
-            // Each sequence number becomes valid only after the previous transaction has been applied.
-            while self.submit(transaction).await? != SubmitStatus::Accepted {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        }
-
-        // Wait until stellar-core can read the proposed settings from the ledger.
-        let command = format!("dumpproposedsettings?blob={}", encode_query_value(&key));
-        self.poll_until(&command, |response| response.contains("ConfigSettingsEntries"))
-            .await?;
-        Ok(key)
-    }
-
-    /// Builds the transactions and submits the first, trying higher sequence numbers until stellar-core accepts it.
-    async fn start_proposal(&self, seed: &Seed, upgrade: &str) -> Result<Proposal, LimitsError> {
-        let last_known = self.last_known_sequence(seed.public_key()).await;
-
-        for sequence in last_known..last_known.saturating_add(MAX_SEQUENCE_GUESSES) {
-            let command = [
-                "stellar-core",
-                "get-settings-upgrade-txs",
-                seed.public_key(),
-                &sequence.to_string(),
-                self.network.passphrase(),
-                "--xdr",
-                upgrade,
-                "--signtxs",
-            ];
-            let output = self.container.run(&command, Some(seed.expose())).await?;
-
-            let proposal = Proposal::parse(&output).ok_or(LimitsError::NoProposal)?;
-            if self.submit(&proposal.first).await? == SubmitStatus::Accepted {
-                return Ok(proposal);
-            }
-        }
-
-        Err(LimitsError::Sequence(seed.public_key().to_owned()))
-    }
-
-    /// Submits a transaction, retrying while the account has another transaction pending.
-    async fn submit(&self, transaction: &str) -> Result<SubmitStatus, LimitsError> {
-        let command = format!("tx?blob={}", encode_query_value(transaction));
-        loop {
-            let response = self.container.http_command(&command).await?;
-            match SubmitStatus::parse(&response) {
-                SubmitStatus::TryAgainLater => tokio::time::sleep(POLL_INTERVAL).await,
-                SubmitStatus::Refused => return Err(LimitsError::Refused(truncate(response.trim().to_owned(), 300))),
-                status => return Ok(status),
-            }
-        }
-    }
-
-    /// Looks up the account's sequence number in Horizon or RPC. Falls back to 0, the number of a new root account.
-    async fn last_known_sequence(&self, account: &str) -> i64 {
-        for consumer in &self.consumers {
-            if let Ok(response) = self.fetch_account(consumer, account).await
-                && let Some(sequence) = responses::sequence(&response)
-            {
-                return sequence;
-            }
-        }
-        0
-    }
-
-    async fn fetch_account(&self, consumer: &CompleteNode, account: &str) -> Result<String, LimitsError> {
-        let url = endpoint(&consumer.name_any(), &consumer.namespace().unwrap_or_default());
-
-        if consumer.base.spec.node_type != NodeType::Horizon
-            && let Some(request) = responses::account_request(account)
-        {
-            let arguments = ["-H", "Content-Type: application/json", "-d", &request, &url];
-            return self.container.curl(&arguments).await;
-        }
-
-        self.container.curl(&[&format!("{url}/accounts/{account}")]).await
     }
 
     /// Sets the settings key on every validator, and waits until the limits meet `target`.

@@ -3,20 +3,20 @@
 //! Start-up is divided into stages, each with a [`Goal`]. The `check_*` functions return `None` once their goal is
 //! reached, and otherwise the most informative [`Blocker`] that the objects' statuses reveal.
 
+mod explanation;
+
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::ResourceExt as _;
 use strum::VariantArray as _;
 
 use crate::commands::network::{self, Component, Role, SelectedNetwork};
 use crate::controller::model::conditions::ConditionType;
-use crate::controller::model::diagnosis;
-use crate::controller::model::ledger_condition::{self, LedgerCondition, LedgerReason};
-use crate::controller::model::severity::{Condition, Severity};
+use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::controller::model::upgrade_votes;
 use crate::controller::observe::blocked::find_blocker;
-use crate::crd::{self, CompleteNode, NodeType};
+use crate::crd::{self, CompleteNode};
 use crate::kubernetes::watched::Pod;
-use crate::labels;
+use explanation::{best_explanation, find_unready_container};
 
 const NO_POD: &str = "no ready pod yet";
 
@@ -80,6 +80,7 @@ impl Blocker {
 }
 
 impl Namespace {
+    /// Returns the StellarNodes and friendbots, reduced to the facts that identify their networks.
     pub(super) fn components(&self) -> Vec<Component> {
         let nodes = self.nodes.iter().map(|node| Component::from_node(&node.base));
         nodes.chain(self.deployments.iter().filter_map(as_friendbot)).collect()
@@ -238,116 +239,6 @@ fn check_any_node(nodes: &[&CompleteNode], pods: &[Pod], is_done: impl Fn(&Compl
     }
 
     best_explanation(nodes, pods)
-}
-
-/// How well a node's blocker explains a stage. The lowest value is the best: the fields are compared in order, and
-/// `false` precedes `true`.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct ExplanationOrder {
-    is_suspended: bool,
-    is_normal_wait: bool,
-    lacks_condition: bool,
-    /// Puts a severe condition first, and then a cause before its consequences.
-    condition_rank: Option<diagnosis::Rank>,
-}
-
-fn best_explanation(nodes: &[&CompleteNode], pods: &[Pod]) -> Option<Blocker> {
-    nodes
-        .iter()
-        .map(|node| (node, diagnose_node(node, pods)))
-        .min_by_key(|(node, blocker)| {
-            let condition_rank = most_relevant_condition(node).as_ref().map(diagnosis::rank);
-            ExplanationOrder {
-                is_suspended: node.base.spec.suspended,
-                is_normal_wait: !blocker.is_fault,
-                lacks_condition: condition_rank.is_none(),
-                condition_rank,
-            }
-        })
-        .map(|(_, blocker)| blocker)
-}
-
-/// Explains why a node is not voting or serving, from its spec, its conditions or its pods.
-fn diagnose_node(node: &CompleteNode, pods: &[Pod]) -> Blocker {
-    let name = node.name_any();
-    let spec = &node.base.spec;
-    if spec.suspended {
-        return Blocker::fault(&name, "spec.suspended is true");
-    }
-    if spec.node_type != NodeType::Validator && spec.replicas == 0 {
-        return Blocker::fault(&name, "spec.replicas is 0");
-    }
-
-    let unready_container = pods
-        .iter()
-        .filter(|pod| pod.labels().get(labels::INSTANCE) == Some(&name))
-        .find_map(|pod| find_unready_container(&name, pod));
-
-    if let Some(condition) = most_relevant_condition(node) {
-        // `Stalled` only summarises another condition, and names that condition's type as its reason, for example
-        // `ConfigInvalid`. If the reason names a condition, show that condition's message.
-        let message = match find_condition(node, condition.reason) {
-            Some(cause) => cause.message.as_str(),
-            None => condition.message,
-        };
-        if condition.severity == Severity::NeedsUser {
-            return Blocker::fault(&name, message);
-        }
-        return Blocker {
-            logs_command: unready_container.and_then(|blocker| blocker.logs_command),
-            ..Blocker::pending(&name, message)
-        };
-    }
-    if let Some(blocker) = unready_container {
-        return blocker;
-    }
-
-    match find_condition(node, ConditionType::Ready.as_str()) {
-        Some(ready) if ready.status == "False" => Blocker::pending(&name, &ready.message),
-        _ => Blocker::pending(&name, NO_POD),
-    }
-}
-
-/// Returns the condition that best explains why a node is not up.
-fn most_relevant_condition(node: &CompleteNode) -> Option<Condition<'_>> {
-    let conditions = Condition::stored(&node.base).map(|(condition, _)| condition);
-
-    // Skip waits that leave a node working, such as a pending restart. Also skip `Voting` if there is no pod: the
-    // caller then falls back to `Ready`, which says why there is none, for example because the seed is in use.
-    diagnosis::diagnose(conditions.filter(|condition| {
-        condition.severity == Severity::NeedsUser
-            || condition.has_type(ConditionType::PodBlocked)
-            || condition.r#type == ledger_condition::CONDITION
-            || (condition.has_type(ConditionType::Voting) && has_pod(node))
-    }))
-}
-
-fn has_pod(node: &CompleteNode) -> bool {
-    node.base.status.as_ref().and_then(|status| status.replicas) != Some(0)
-}
-
-fn find_unready_container(object: &str, pod: &Pod) -> Option<Blocker> {
-    if pod.has_ended() {
-        return None;
-    }
-
-    // Report `health` last, because it is unready whenever another container is.
-    let status = pod.status.as_ref()?;
-    let container = status
-        .init_container_statuses
-        .iter()
-        .chain(&status.container_statuses)
-        .flatten()
-        .filter(|container| !container.ready)
-        .map(|container| container.name.as_str())
-        .min_by_key(|name| *name == labels::HEALTH_CONTAINER)?;
-
-    let namespace = pod.namespace()?;
-    let pod_name = pod.name_any();
-    Some(Blocker {
-        logs_command: Some(format!("kubectl logs -n {namespace} {pod_name} -c {container}")),
-        ..Blocker::pending(object, &format!("container {container} is not ready yet"))
-    })
 }
 
 fn check_friendbot(deployment: &Deployment, pods: &[Pod]) -> Option<Blocker> {
