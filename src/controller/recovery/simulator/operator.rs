@@ -3,24 +3,23 @@
 //! In each tick, [`World::operate`] converts the simulated objects into the planner's input, calls [`make_plan`], and
 //! applies the planned writes to the world. Injected faults can fail individual writes, or kill the operator midway.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+mod planner_input;
 
-use super::keys::{Key, Keys, PERCENT};
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use super::keys::Key;
 use super::oracle::GENESIS;
 use super::rpc::Rpc;
-use super::world::{Kind, LOCAL_NAMESPACE, Node, Operator, Pod, REMOTE_NAMESPACE, Template, World};
+use super::world::{Node, Operator, World};
 use crate::controller::discovery::decide::{Plan, make_plan, pvc_namespaces};
-use crate::controller::model::conditions::{ConditionType, PodBlocked};
-use crate::controller::model::quorum::MadeQuorum;
-use crate::controller::model::roster::{Roster, VolumeState};
-use crate::controller::model::snapshot::{self, Blocked, LastRestart, SlotLease, Snapshot, Validator, Workload};
-use crate::controller::model::starts::ComparisonRequest;
-use crate::controller::model::volumes::{Volume, Volumes};
+use crate::controller::model::conditions::ConditionType;
+use crate::controller::model::snapshot::{LastRestart, SlotLease};
+use crate::controller::model::volumes::Volumes;
 use crate::controller::observe::observed::Observed;
 use crate::controller::rollout::plan::Step;
-use crate::controller::samples::{self, at, list_id};
-use crate::crd::{Network, PeerGroup};
+use crate::controller::samples::{self, at};
+use crate::crd::Network;
 use crate::labels;
 use crate::peers::{NodeId, PeerList, View};
 
@@ -29,202 +28,12 @@ pub(super) fn network() -> &'static Network {
     &NETWORK
 }
 
-fn name(index: usize) -> String {
-    format!("v{index}")
-}
-
 /// Returns the instance index for a validator name such as `v3` or `stellar/v3`.
 pub(super) fn index_of(name: &str) -> usize {
     usize::from(name.as_bytes()[name.len() - 1] - b'0')
 }
 
-fn spec_hash(quorum_set: Option<Keys>, version: u32) -> String {
-    let Keys(key_mask) = quorum_set.unwrap_or_default();
-    format!("{key_mask}.{version}")
-}
-
-fn revision(template: &Template) -> String {
-    let Template {
-        set: quorum_set,
-        version,
-        volume,
-        restarts,
-    } = template;
-    let Keys(key_mask) = quorum_set.unwrap_or_default();
-    format!("{key_mask}.{version}.{volume}.{restarts}")
-}
-
 impl World {
-    /// Converts a simulated node into the planner's model. Fields that do not matter here come from a test fixture.
-    fn validator(&self, index: usize, node: &Node) -> Validator {
-        let instance = &self.instances[index];
-        let mut sample = samples::member(&name(index), &format!("10.0.0.{}", index + 1));
-        let desired_set = instance.desired_set();
-        // A pod reports its public key when it renders its config. Until then, the key in the status applies.
-        let key_and_render_time = node.pod.as_ref().and_then(|pod| pod.rendered);
-        let public_key = key_and_render_time.map(|(key, _)| key).or(node.public_key);
-        // The operator can evaluate a quorum set only once it knows the validator's own key.
-        let known_set = public_key.and(desired_set);
-
-        let workload = node.template.as_ref().map(|template| Workload {
-            replicas: node.replicas,
-            // A late StatefulSet controller has observed only the template that the pod already runs.
-            observed: !self.faults.is_controller_late || instance.pod().is_some_and(|pod| pod.template == *template),
-            update_revision: Some(revision(template)),
-            spec_hash: Some(spec_hash(template.set, template.version)),
-            member: node.member.clone(),
-            last_restart: node.last_restart.clone(),
-            given_back: node.given_back,
-            ..sample.workload.take().unwrap()
-        });
-        let pod = node
-            .pod
-            .as_ref()
-            .map(|pod| self.pod(node, pod, desired_set, sample.pod.take().unwrap()));
-        let generated_quorum = match instance.written_set {
-            Some(_) => None,
-            None => Some(MadeQuorum {
-                percent: PERCENT,
-                present: node.quorum.clone(),
-            }),
-        };
-
-        Validator {
-            id: NodeId::new(instance.namespace, name(index)),
-            uid: node.uid.clone(),
-            created: at(node.created),
-            network: network().clone(),
-            list: list_id(instance.namespace),
-            peer_group: self.peer_group(instance.namespace),
-            suspended: node.suspended,
-            changed: Some(at(node.changed)),
-            paused: self.faults.is_paused,
-            approved: node.approved.clone(),
-            spec_hash: Some(spec_hash(desired_set, node.version)),
-            quorum_set: known_set.map(|set| Arc::new(set.quorum_set())),
-            public_key: public_key.map(|key| key.to_string()),
-            made_quorum: generated_quorum,
-            workload,
-            pod,
-            ..sample
-        }
-    }
-
-    /// Returns the `peerGroup` that joins the two namespaces, unless the remote namespace has no validators other than
-    /// restored copies of the local ones.
-    fn peer_group(&self, namespace: &str) -> Option<PeerGroup> {
-        let is_joined = self
-            .instances
-            .iter()
-            .any(|other| other.namespace == REMOTE_NAMESPACE && other.kind != Kind::Copy);
-        if !is_joined {
-            return None;
-        }
-
-        let other_namespace = if namespace == LOCAL_NAMESPACE {
-            REMOTE_NAMESPACE
-        } else {
-            LOCAL_NAMESPACE
-        };
-        Some(PeerGroup {
-            name: "joined".to_owned(),
-            namespaces: vec![other_namespace.to_owned()],
-        })
-    }
-
-    /// Converts a simulated pod into the planner's model, taking the remaining fields from `sample`.
-    fn pod(&self, node: &Node, pod: &Pod, desired_set: Option<Keys>, sample: snapshot::Pod) -> snapshot::Pod {
-        let pod_quorum_set = pod.core.map(|core| core.set).or(pod.template.set);
-        // Without a quorum set, the pod reports its public key and does not start stellar-core.
-        let only_reports_key = pod.template.set.is_none();
-        let rendered_at = match pod.rendered {
-            Some((_key, time)) if !only_reports_key => Some(at(time)),
-            _ => None,
-        };
-
-        let is_crashing = node.bad_version == Some(pod.template.version);
-        let is_transient = !is_crashing;
-        let blocked_reason = if is_crashing {
-            Some(PodBlocked::CrashLoopBackOff)
-        } else if only_reports_key {
-            Some(PodBlocked::AwaitsQuorumSet)
-        } else {
-            None
-        };
-
-        snapshot::Pod {
-            uid: pod.uid.clone(),
-            // Simulated pods terminate at once, unless their machine is gone (they are frozen).
-            deleting: pod.is_frozen && (node.replicas == 0 || node.template.as_ref() != Some(&pod.template)),
-            running: pod.core.is_some(),
-            revision: Some(revision(&pod.template)),
-            has_older_quorum_set: pod_quorum_set != desired_set,
-            rendered: rendered_at,
-            started: pod.core.map(|core| at(core.started)),
-            ready: pod.is_serving(self.now),
-            voting_since: pod.voting_since.map(at),
-            silent_since: pod.voting_since.is_none().then(|| at(pod.not_voting_since)),
-            blocked: blocked_reason.map(|reason| Blocked {
-                reason,
-                message: String::new(),
-                passes: is_transient,
-            }),
-            ..sample
-        }
-    }
-
-    fn snapshot(&self) -> Snapshot {
-        let instances = self.instances.iter().enumerate();
-        let validators = instances.filter_map(|(index, instance)| Some(self.validator(index, instance.node.as_ref()?)));
-        let lease = self
-            .lease
-            .clone()
-            .map(|lease| (network().short_hash().to_owned(), lease));
-        Snapshot {
-            now: at(self.now + self.faults.skew),
-            lists: self.lists.clone(),
-            slots: lease.into_iter().collect(),
-            ..samples::snapshot(validators.collect())
-        }
-    }
-
-    fn roster(&self) -> Roster {
-        let mut roster = Roster::default();
-        for (index, instance) in self.instances.iter().enumerate() {
-            let Some(node) = &instance.node else { continue };
-            let details = roster.get_mut(&NodeId::new(instance.namespace, name(index)));
-            details.has_sidecar = true;
-            *details.volume = VolumeState {
-                is_ephemeral: self.is_ephemeral,
-                has_external_archive: instance.archive.is_some(),
-                has_backup: instance.has_backup,
-                backup_status: None,
-                start: node.pod.as_ref().map(|pod| pod.start.clone()),
-                comparison_request: node.request.as_deref().map(ComparisonRequest::parse),
-                ledger_condition: node.condition.clone(),
-                recovery_status: node.recovery.clone(),
-            };
-        }
-        roster
-    }
-
-    fn volumes(&self, namespace: &str) -> Vec<Volume> {
-        let mut volumes = Vec::new();
-        for index in self.indices(|instance| instance.namespace == namespace && !self.is_ephemeral) {
-            let Some(pvc) = &self.instances[index].pvc else {
-                continue;
-            };
-            volumes.push(Volume {
-                node: name(index),
-                uid: pvc.uid.clone(),
-                created: at(pvc.created),
-                is_labelled: true,
-                record: pvc.record.clone(),
-            });
-        }
-        volumes
-    }
-
     /// Runs the planner. As in production, it sees PVCs only in the namespaces for which it requests them.
     pub(super) fn plan(&self) -> Plan {
         let mut observed = Observed::new(self.snapshot(), self.roster());

@@ -1,26 +1,26 @@
-//! Simulates a user who does what the status says, and the `stellar-operator recover` command that they run.
+//! Simulates a user who does what the status says.
 //!
 //! Rule R14 promises that the status of a halted network always names a way out. To check this, the simulator's search
 //! applies the result of [`World::remedy`] whenever an unhealthy world stops changing.
 //!
-//! Where a remedy appears only in a message, the user recognises it by its command, or by a constant that is shared with
+//! Where a remedy appears only in a message, the user recognises it by its command, or by a constant shared with
 //! the operator. Rewording a message therefore does not change what the search covers.
 //!
 //! Below, a `tip` is the last ledger on a volume, and the `oracle` knows the network's true (*canonical*) history.
 //! `status.peers.quorumHeld` is the message that explains why a generated quorum set cannot be created or changed.
 
+mod recover;
+
 use std::fmt;
 
 use super::disturbance::Who;
 use super::keys::{Bits, Keys};
-use super::operator::index_of;
-use super::oracle::{GENESIS, Unseen};
+use super::oracle::GENESIS;
 use super::rpc::Rpc;
-use super::world::{Instance, Kind, LOCAL_NAMESPACE, Node, Operator, REMOTE_NAMESPACE, World};
+use super::world::{Instance, Node, Operator, World};
 use crate::controller::model::ledger_condition::{LedgerReason, recover_command};
-use crate::controller::model::starts::ComparisonRequest;
 use crate::controller::recovery::split::SAME_SET_HINT;
-use crate::crd::{RecoveryPhase, RecoveryPlan};
+use crate::crd::RecoveryPhase;
 use crate::labels;
 
 /// A step in one of the manual's procedures.
@@ -90,11 +90,6 @@ fn any_with_reason(nodes: &[&Node], reason: LedgerReason) -> bool {
         .any(|condition| condition.reason == reason)
 }
 
-fn unconfirmed_plan(node: &Node) -> Option<&RecoveryPlan> {
-    let plan = node.recovery.as_ref()?.plan.as_ref();
-    plan.filter(|plan| phase(node) != Some(RecoveryPhase::Recovering) && node.approved.as_ref() != Some(&plan.hash))
-}
-
 /// Returns the hash from the approval command in `status.peers.quorumHeld`, unless it has already been approved.
 fn first_set_hash(node: &Node) -> Option<&str> {
     let (_, value) = node.quorum_held.as_ref()?.split_once(labels::APPROVE_RESTART)?;
@@ -148,97 +143,11 @@ impl World {
         }
     }
 
-    /// Starts `recover` in each namespace.
-    pub(super) fn run_recover(&mut self) {
-        for namespace in [LOCAL_NAMESPACE, REMOTE_NAMESPACE] {
-            let members = self.indices(|instance| instance.kind == Kind::Member && instance.namespace == namespace);
-            let nodes = self.nodes(members.clone());
-
-            // If a recovery is already making progress, the command only watches it.
-            let is_stuck = any_in_phase(&nodes, RecoveryPhase::Halted) || any_in_phase(&nodes, RecoveryPhase::Forked);
-            let is_under_way =
-                any_in_phase(&nodes, RecoveryPhase::Recovering) || any_in_phase(&nodes, RecoveryPhase::Following);
-            if is_under_way && !is_stuck {
-                self.is_recovering = true;
-                continue;
-            }
-
-            // The command leaves a working network alone.
-            let has_ready_pod = nodes
-                .iter()
-                .filter_map(|node| node.pod.as_ref())
-                .any(|pod| pod.voting_since.is_some());
-            if nodes.is_empty() || (has_ready_pod && !is_stuck) {
-                continue;
-            }
-
-            let may_close_ledgers = nodes
-                .iter()
-                .filter_map(|node| node.recovery.as_ref())
-                .any(|status| status.may_close_ledgers);
-            let stops_voters = has_ready_pod || may_close_ledgers;
-            self.is_recovering = true;
-            for index in members {
-                self.request(index, stops_voters);
-            }
-        }
-    }
-
     /// Returns the existing StellarNodes of the given instances.
     fn nodes(&self, indices: Bits) -> Vec<&Node> {
         indices
             .filter_map(|index| self.instances[index].node.as_ref())
             .collect()
-    }
-
-    /// Sets the annotation that requests a comparison, naming the validator's current pod.
-    fn request(&mut self, index: usize, stops_voters: bool) {
-        // Any unique value can stand in for the time of the request.
-        let time = self.uid("time");
-        let Some(node) = &mut self.instances[index].node else {
-            return;
-        };
-
-        let pod = node.pod.as_ref().map_or("none", |pod| &pod.uid);
-        let voters = if stops_voters {
-            ComparisonRequest::STOPS_VOTERS
-        } else {
-            ""
-        };
-        node.request = Some(format!("{pod} {time} {voters}"));
-    }
-
-    pub(super) fn end_recover(&mut self) {
-        self.is_recovering = false;
-        for node in self.instances.iter_mut().filter_map(|instance| instance.node.as_mut()) {
-            node.request = None;
-        }
-    }
-
-    /// Returns the namespace and the plan that `recover` is asking the user to confirm, if any.
-    ///
-    /// The command asks only once every active validator in the namespace shows the same plan.
-    pub(super) fn prompt(&self) -> Option<(&'static str, &RecoveryPlan)> {
-        if !self.is_recovering {
-            return None;
-        }
-
-        for instance in &self.instances {
-            let Some(plan) = instance.active_node().and_then(unconfirmed_plan) else {
-                continue;
-            };
-            let all_agree = self
-                .instances
-                .iter()
-                .filter(|other| other.namespace == instance.namespace)
-                .filter_map(Instance::active_node)
-                .all(|node| unconfirmed_plan(node).is_some_and(|other| other.hash == plan.hash));
-            if all_agree {
-                return Some((instance.namespace, plan));
-            }
-        }
-
-        None
     }
 
     /// Returns `true` if there is a fault in the infrastructure, which the user repairs without being told.
@@ -438,39 +347,6 @@ impl World {
         self.for_selected(Who::These(mask), Self::suspend);
         self.end_recover();
         self.tasks = [Task::Recover, Task::AwaitVotes, Task::Resume(Who::These(mask))].into();
-    }
-
-    /// Confirms the plan at the prompt.
-    fn confirm(&mut self) {
-        let (namespace, plan) = self.prompt().unwrap();
-        let plan = plan.clone();
-
-        // The user consents to losing ledgers only if the plan admits that it may lose some.
-        if !plan.lossless {
-            let source = &self.instances[index_of(&plan.source)];
-            let resume_from = if plan.from_backup {
-                self.oracle
-                    .ancestor(source.archive.unwrap_or(self.backup.newest), plan.ledger)
-            } else {
-                source.tip()
-            };
-            self.oracle.consent = Some(resume_from);
-        }
-
-        for instance in &mut self.instances {
-            let is_active = instance.active_node().is_some();
-            if is_active && instance.namespace == namespace {
-                instance.node.as_mut().unwrap().approved = Some(plan.hash.clone());
-            }
-            // The plan has warned that absent validators were not compared. Mark their volumes, so that the oracle
-            // does not blame the operator if those volumes later cause a fork.
-            if !is_active
-                && !plan.lossless
-                && let Some(pvc) = &mut instance.pvc
-            {
-                pvc.data.unseen.get_or_insert(Unseen::LeftOut);
-            }
-        }
     }
 
     fn repair(&mut self) {
