@@ -8,6 +8,7 @@
 #[cfg(test)]
 mod added_fields_tests;
 mod architecture;
+mod budgets;
 mod compute;
 mod config_map;
 mod containers;
@@ -22,6 +23,7 @@ mod service;
 mod stateful_set;
 mod volume_name;
 
+pub(crate) use budgets::{disruption_budget_for_pods, strict_disruption_budget, user_managed_disruption_budget};
 pub use compute::request_defaults;
 pub use hash::quorum_hash;
 pub(crate) use hash::{hash_spec, hash_without_quorum};
@@ -222,48 +224,6 @@ pub fn disruption_budget(list: &str, max_unavailable: u32) -> Value {
             "unhealthyPodEvictionPolicy": "AlwaysAllow",
         },
     })
-}
-
-/// Builds the PodDisruptionBudget for a group that should have `pods` pods.
-///
-/// The budget uses `minAvailable` where possible. Kubernetes evaluates `maxUnavailable` from the pods that exist
-/// (`getExpectedScale` in the disruption controller), and so overlooks a validator whose pod is missing.
-pub(crate) fn disruption_budget_for_pods(list: &str, max_unavailable: u32, pods: u32) -> Value {
-    let mut budget = disruption_budget(list, max_unavailable);
-    if pods > max_unavailable
-        && let Some(spec) = budget["spec"].as_object_mut()
-    {
-        spec.remove("maxUnavailable");
-        spec.insert("minAvailable".to_owned(), json!(pods - max_unavailable));
-    }
-    budget
-}
-
-/// Like [`disruption_budget_for_pods`], but also protects pods that are not Ready, because they may still be voting.
-pub(crate) fn strict_disruption_budget(list: &str, max_unavailable: u32, pods: u32) -> Value {
-    let mut budget = disruption_budget_for_pods(list, max_unavailable, pods);
-    budget["spec"]["unhealthyPodEvictionPolicy"] = json!(labels::STRICT_EVICTION);
-    budget
-}
-
-/// Builds the PodDisruptionBudget for a group that includes protected user-managed pods.
-///
-/// The selector omits `app.kubernetes.io/name`, because users choose that label for their own pods.
-pub(crate) fn user_managed_disruption_budget(list: &str, min_available: u32) -> Value {
-    // Only the metadata of this budget is kept, so its `max_unavailable` does not matter.
-    let mut budget = disruption_budget(list, 0);
-    budget["spec"] = json!({
-        "minAvailable": min_available,
-        "selector": { "matchLabels": { labels::PEERS: labels::peers_value(list) } },
-        // The strict policy also protects unready pods, because a user-managed pod may be voting without being Ready.
-        // It is not used with a minimum of zero, where Kubernetes would never allow such a pod to be evicted.
-        "unhealthyPodEvictionPolicy": if min_available > 0 { labels::STRICT_EVICTION } else { "AlwaysAllow" },
-    });
-    budget["metadata"]["annotations"] = json!({ "kubernetes.io/description":
-        "A drain waits while any other validator does not vote. `stellar-operator peers` names that validator. \
-         Deleting a pod skips this check, and may cost the quorum. To move a pod anyway, delete it."
-    });
-    budget
 }
 
 /// Returns an apply patch that sets only a StatefulSet's `replicas`, which has a field manager of its own.
