@@ -1,7 +1,7 @@
 //! Plans how the ledger moves from the volumes of an old pod to the single volume of the new pod.
 //!
 //! The config gives the paths of the buckets, the database and the local archives. Each path is traced through the old
-//! pod's mounts to a PVC. If possible, the new pod reuses the volume with the buckets, so that those need only a rename.
+//! pod's mounts to a PVC. If possible, the new pod reuses the volume with the buckets, which then need only a rename.
 //! A helper pod copies files from other PVCs, and the user is told about everything that stays behind.
 //!
 //! The helper pod runs `templates/rename.sh`, which works in two phases. It first gathers each source in a staging
