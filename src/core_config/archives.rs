@@ -9,20 +9,27 @@
 //! private network, the default is to publish to the validator's own volume and read from the other members of its
 //! group.
 
+mod catch_up;
+mod group;
+mod placeholders;
+mod rejoin;
+
 use std::collections::BTreeSet;
 
 use toml::{Table, Value};
 
 use super::captive::history_archives;
-use super::document::{get_non_empty_str, get_str, is_enabled};
-use super::pod_paths::PEERS_ARCHIVE_PATH;
+use super::document::{self, get_non_empty_str, get_str, is_enabled};
 use super::problems::Problems;
-use super::{Keys, document, pitfalls, pod_paths, remembered_ledgers};
+use super::{pitfalls, pod_paths};
 use crate::crd::{HistoryCommands, HistoryConfig, Network, Publish, ValidatorConfig};
-use crate::kubernetes::names::is_dns_label;
-use crate::labels;
-use crate::peers::{NodeId, PeerList, PeerRecord};
-use crate::util::text::truncate;
+use placeholders::brace_problem;
+
+pub(super) use catch_up::{catch_up_from_external, catch_up_from_member, catch_up_from_volume};
+pub(crate) use group::{PeerArchives, member_host, sidecar_url};
+pub(super) use group::{add_group_archives, sidecar_archive};
+pub(crate) use placeholders::substitute_files;
+pub(super) use rejoin::{PARALLEL_APPLY, add_rejoin_defaults};
 
 /// The table with a config's archives.
 const HISTORY: &str = "HISTORY";
@@ -30,17 +37,6 @@ const HISTORY: &str = "HISTORY";
 pub const VOLUME: &str = "volume";
 /// Name of the archive that `history.commands` writes.
 pub(crate) const COMMANDS: &str = "commands";
-/// Name of the archive through which the `history` sidecar serves the archives of all other members.
-const PEERS: &str = "peers";
-/// Name of the archive that a recovery catches up from, which has the network's newest ledgers.
-const CATCH_UP_SOURCE: &str = "newest";
-
-/// The maximum number of per-member archives in a config.
-const MAX_MEMBER_ARCHIVES: usize = 16;
-
-/// The two names of the key that turns on parallel ledger apply. The newer name comes first, because a release that
-/// knows both may ignore the older name.
-pub(super) const PARALLEL_APPLY: [&str; 2] = ["PARALLEL_LEDGER_APPLY", "EXPERIMENTAL_PARALLEL_LEDGER_APPLY"];
 
 /// curl options that abort a download after a minute without progress.
 ///
@@ -166,29 +162,6 @@ pub(super) fn external_archives(config: &Table) -> impl Iterator<Item = (String,
     })
 }
 
-/// Replaces `{0}` and `{1}` in one word of an archive command, and unescapes doubled braces, as stellar-core does.
-pub(crate) fn substitute_files(word: &str, [first, second]: [&str; 2]) -> String {
-    let substitutions = [("{0}", first), ("{1}", second), ("{{", "{"), ("}}", "}")];
-
-    let mut output = String::new();
-    let mut rest = word;
-    while let Some(position) = rest.find(['{', '}']) {
-        output.push_str(&rest[..position]);
-        rest = &rest[position..];
-
-        // Validation refuses any other brace. Here it is copied unchanged.
-        let brace = &rest[..1];
-        let (pattern, replacement) = substitutions
-            .into_iter()
-            .find(|(pattern, _)| rest.starts_with(pattern))
-            .unwrap_or((brace, brace));
-        output.push_str(replacement);
-        rest = &rest[pattern.len()..];
-    }
-
-    output + rest
-}
-
 /// Returns `true` if `coreConfig` defines an archive with the name that the operator uses for the archive on the
 /// volume.
 pub fn takes_name_of_volume(config: &ValidatorConfig) -> bool {
@@ -221,121 +194,6 @@ pub(super) fn from_settings(config: &ValidatorConfig, network: &Network) -> Tabl
         return Table::new();
     }
     Table::from_iter([(HISTORY.to_owned(), Value::Table(archives))])
-}
-
-/// How a validator reads the archives of the other members of its group.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum PeerArchives<'a> {
-    /// Through a single archive on loopback. The `history` sidecar fetches each file from a current member.
-    BySidecar,
-    /// Through one archive for each member of the peer list other than this node. stellar-core picks an archive at
-    /// random for each attempt (`GetRemoteFileWork`), and never learns of members that join later.
-    Listed(&'a NodeId, Option<&'a PeerList>),
-}
-
-/// Adds the archive on the volume and the other members' archives. An existing archive with the same name is kept.
-pub(super) fn add_group_archives(config: &mut Table, group: GroupArchives<'_>, members: PeerArchives<'_>) {
-    let reserved_names: Vec<String> = validator_archive_names(config).map(str::to_owned).collect();
-    let Value::Table(archives) = config
-        .entry(HISTORY.to_owned())
-        .or_insert_with(|| Value::Table(Table::new()))
-    else {
-        return;
-    };
-
-    let member_archives: Vec<(String, Value)> = match members {
-        PeerArchives::BySidecar => vec![sidecar_archive()],
-        PeerArchives::Listed(_, None) => Vec::new(),
-        PeerArchives::Listed(node, Some(list)) => members_to_read(list, node)
-            .into_iter()
-            .filter_map(|member| member_archive(member, node, group.cluster_domain))
-            .collect(),
-    };
-
-    let own_archive = (VOLUME.to_owned(), volume_archive(group.dir));
-    for (name, archive) in std::iter::once(own_archive).chain(member_archives) {
-        if !archives.contains_key(&name) && !reserved_names.contains(&name) {
-            archives.insert(name, archive);
-        }
-    }
-}
-
-/// Returns the URL at which the `history` sidecar serves the members' archives.
-pub(crate) fn sidecar_url() -> String {
-    format!("http://127.0.0.1:{}{PEERS_ARCHIVE_PATH}", labels::HISTORY_PORT)
-}
-
-/// Returns the name and the table of the archive at [`sidecar_url`].
-///
-/// This is the only generated command that follows a redirect. A captive core may run beside a sidecar from an earlier
-/// release, which redirects each request to a member. A second redirect is refused, because that member could aim it at
-/// stellar-core's command port, where a GET request can ban peers or arm upgrades.
-pub(super) fn sidecar_archive() -> (String, Value) {
-    let get = format!(
-        "{} -L --max-redirs 1 {}/{{0}} -o {{1}}",
-        in_cluster_curl(),
-        sidecar_url()
-    );
-    (PEERS.to_owned(), archive(&[("get", get)]))
-}
-
-/// Makes stellar-core catch up from the archive of one member.
-pub(super) fn catch_up_from_member(config: &mut Table, member: &NodeId, port: u16, domain: &str) {
-    if let Some(host) = member_host(member, domain) {
-        replace_read_only_archives(config, in_cluster_archive(&format!("http://{host}:{port}")));
-    }
-}
-
-/// Makes stellar-core catch up from the archive on its volume.
-pub(super) fn catch_up_from_volume(config: &mut Table) {
-    replace_read_only_archives(
-        config,
-        archive(&[("get", format!("cp {}/{{0}} {{1}}", pod_paths::HISTORY_DIR))]),
-    );
-}
-
-/// Makes stellar-core catch up from the archive `name`, to which the config normally publishes.
-///
-/// Unless `keep_publishing` is set, all writable archives are removed.
-pub(super) fn catch_up_from_external(config: &mut Table, name: &str, keep_publishing: bool) {
-    let Some(get) = config
-        .get(HISTORY)
-        .and_then(|archives| archives.get(name)?.get("get")?.as_str())
-    else {
-        return;
-    };
-    let source = archive(&[("get", get.to_owned())]);
-
-    if !keep_publishing {
-        config.insert(HISTORY.to_owned(), Table::new().into());
-    }
-    replace_read_only_archives(config, source);
-}
-
-/// Makes `source` the only read-only archive. stellar-core prefers read-only archives for catching up.
-fn replace_read_only_archives(config: &mut Table, source: Value) {
-    if let Some(Value::Table(archives)) = config.get_mut(HISTORY) {
-        archives.retain(|_, archive| archive.get("put").is_some());
-        archives.insert(CATCH_UP_SOURCE.to_owned(), source);
-    }
-}
-
-/// Adds defaults that let a validator on a private network rejoin after some minutes without needing an archive.
-///
-/// The validators remember more ledgers for each other, and apply them sequentially, which is cheap for small ledgers.
-/// With parallel apply, a node accepts only 12 ledgers at a time from its peers and then waits for an archive
-/// (`LedgerApplyManagerImpl`). The user's own values take precedence.
-pub(super) fn add_rejoin_defaults(config: &mut Table, network: &Network, version: Keys) {
-    if !network.is_private() {
-        return;
-    }
-
-    config
-        .entry(remembered_ledgers::KEY)
-        .or_insert(remembered_ledgers::FOR_OLD_VOLUMES.into());
-    if let Some(key) = PARALLEL_APPLY.into_iter().find(|key| version.knows(key) == Some(true)) {
-        config.entry(key).or_insert(Value::Boolean(false));
-    }
 }
 
 /// Returns the reasons for which stellar-core would refuse the config's archives.
@@ -411,31 +269,6 @@ pub fn command_problem(place: &str, text: &str, files: u8) -> Option<String> {
         "{place}: {problem}, which stellar-core refuses: use {} for the files, and {{{{ or }}}} for a brace",
         placeholders.join(" and ")
     ))
-}
-
-/// Describes the first brace that is neither escaped nor part of a valid placeholder.
-fn brace_problem(text: &str, placeholder_count: u8) -> Option<String> {
-    let mut rest = text;
-    while let Some(at) = rest.find(['{', '}']) {
-        rest = &rest[at..];
-        if let Some(after) = rest.strip_prefix("{{").or_else(|| rest.strip_prefix("}}")) {
-            rest = after;
-            continue;
-        }
-
-        if rest.starts_with('}') {
-            return Some("the command has a } without {".to_owned());
-        }
-        let Some((field, after)) = rest[1..].split_once('}') else {
-            return Some("the command has a { without }".to_owned());
-        };
-        match field.parse::<u8>() {
-            Ok(number) if number < placeholder_count && field.len() == 1 => rest = after,
-            _ => return Some(format!("the command has {{{}}}", truncate(field.to_owned(), 20))),
-        }
-    }
-
-    None
 }
 
 /// Combines the user's settings that can define archives into one partial config. Invalid TOML counts as empty.
@@ -524,48 +357,6 @@ fn archive(commands: &[(&str, String)]) -> Value {
         table.insert((*key).to_owned(), Value::String(command.clone()));
     }
     Value::Table(table)
-}
-
-/// Picks the members whose archives `node` reads. Each node starts after itself in the list, which spreads the load.
-///
-/// A member's `history` field is the port of its archive, and is absent if the member serves no archive.
-fn members_to_read<'a>(list: &'a PeerList, node: &'a NodeId) -> Vec<&'a PeerRecord> {
-    let (before, after): (Vec<_>, Vec<_>) = list
-        .others(node)
-        .filter(|member| member.history.is_some())
-        .partition(|member| member.node < *node);
-    after.into_iter().chain(before).take(MAX_MEMBER_ARCHIVES).collect()
-}
-
-/// Returns the stable DNS name of a member's pod. The name is absolute, so that a resolver skips its search domains.
-pub(crate) fn member_host(NodeId { namespace, name }: &NodeId, domain: &str) -> Option<String> {
-    // The peer list is untrusted, so only valid names may become part of a command.
-    if !is_dns_label(namespace) || !is_dns_label(name) {
-        return None;
-    }
-    Some(format!("{}.svc.{domain}.", labels::pod_host(name, namespace)))
-}
-
-/// Returns the start of a command that downloads from a pod.
-fn in_cluster_curl() -> String {
-    format!("curl -sf --connect-timeout 3 {CURL_STALL_TIMEOUT}")
-}
-
-fn in_cluster_archive(url: &str) -> Value {
-    let get = format!("{} {url}/{{0}} -o {{1}}", in_cluster_curl());
-    archive(&[("get", get)])
-}
-
-/// Returns the name and the table of the archive through which `node` reads from `member`.
-fn member_archive(member: &PeerRecord, node: &NodeId, domain: &str) -> Option<(String, Value)> {
-    let NodeId { namespace, name } = &member.node;
-    let url = format!("http://{}:{}", member_host(&member.node, domain)?, member.history?);
-    let archive_name = if *namespace == node.namespace {
-        format!("peer-{name}")
-    } else {
-        format!("peer-{namespace}-{name}")
-    };
-    Some((archive_name, in_cluster_archive(&url)))
 }
 
 #[cfg(test)]

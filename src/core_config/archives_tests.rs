@@ -3,9 +3,11 @@
 use jiff::Timestamp;
 use serde_json::{Value as Json, json};
 
+use crate::core_config::archives::group::{MAX_MEMBER_ARCHIVES, in_cluster_archive};
 use crate::core_config::archives::*;
 use crate::core_config::rules_tests::{THREE, domains, flat, keys_in, seed};
 use crate::core_config::{ConfigError, Keys, config_of, render};
+use crate::peers::{NodeId, PeerList, PeerRecord};
 
 const PRIVATE: &str = "Private ; 2026";
 
@@ -291,7 +293,7 @@ fn a_published_file_replaces_the_old_one_in_one_step() {
 fn a_generated_command_follows_no_redirect_of_an_archive() {
     let get = |archive: toml::Value| archive["get"].as_str().unwrap().to_owned();
     assert!(get(super::sidecar_archive().1).contains(" -L --max-redirs 1 http://127.0.0.1:11629/peers/{0} "));
-    for archive in [super::url_archive("http://a"), super::in_cluster_archive("http://a")] {
+    for archive in [super::url_archive("http://a"), in_cluster_archive("http://a")] {
         let command = get(archive);
         assert!(
             command.starts_with("curl -sf --") && !command.contains("-L"),

@@ -10,7 +10,9 @@
 //! Many members would give the same result, so only one *representative* of each kind is tried.
 
 pub(crate) mod generated;
+mod names;
 pub(crate) mod organisation;
+mod own_entry;
 #[cfg(test)]
 pub(super) mod quorum_tests;
 pub(crate) mod set;
@@ -19,17 +21,19 @@ pub(crate) mod table;
 pub(crate) mod tolerance;
 mod validators;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use stellar_strkey::ed25519::PublicKey;
 use toml::{Table, Value};
 
-use super::document::{get_non_empty_str, get_str, substitute};
 use super::keys::describe_value;
 use super::problems::Problems;
 use super::{base, document};
 use crate::crd::StellarNodeSpec;
-use table::{Quality, QuorumSet, ThresholdLevel, ValidatorEntry};
+use names::Names;
+use table::{QuorumSet, ThresholdLevel, ValidatorEntry};
+
+pub(crate) use own_entry::{config_for_member, representative_domains, representative_members};
 
 /// Placeholder for the public key of a validator whose seed is not known here.
 const SELF: &str = "$self";
@@ -114,90 +118,6 @@ fn valid_member_quorums(document: &Table) -> impl Iterator<Item = ParsedQuorum> 
         .filter(|parsed| parsed.problems.is_empty())
 }
 
-/// Returns the public keys of the `[[VALIDATORS]]` entries that could be the validator's own.
-///
-/// The candidates are the entries in the validator's home domain, restricted to `name` if that is given. Only two
-/// things about an entry affect the checks: whether it has an archive, and whether the config refers to it by name. To
-/// bound the work, only the first entry with each combination is returned.
-pub(crate) fn representative_members<'a>(document: &'a Table, name: Option<&'a str>) -> impl Iterator<Item = &'a str> {
-    let home_domain = document.get("NODE_HOME_DOMAIN");
-    let mut referenced_names = BTreeSet::new();
-    for value in document.values() {
-        collect_name_references(value, &mut referenced_names);
-    }
-
-    let mut seen = BTreeSet::new();
-    tables(document, "VALIDATORS")
-        .into_iter()
-        .filter(move |entry| entry.get("HOME_DOMAIN") == home_domain)
-        .filter(move |entry| name.is_none() || get_str(entry, "NAME") == name)
-        .filter_map(move |entry| {
-            let key = get_str(entry, "PUBLIC_KEY")?;
-            let has_archive = get_non_empty_str(entry, "HISTORY").is_some();
-            let is_referenced = get_str(entry, "NAME").is_some_and(|name| referenced_names.contains(name));
-            let is_first_of_its_kind = seen.insert((has_archive, is_referenced));
-            is_first_of_its_kind.then_some(key)
-        })
-}
-
-/// Returns the home domains to try for a validator that has none.
-///
-/// Only a domain's quality and its number of validators affect the checks, so only the first domain with each
-/// combination is returned. Numbers above three count as three, which is the most that any quality requires.
-pub(crate) fn representative_domains(document: &Table) -> impl Iterator<Item = &str> {
-    let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
-    for entry in tables(document, "VALIDATORS") {
-        if let Some(home_domain) = entry.get("HOME_DOMAIN").and_then(Value::as_str) {
-            *sizes.entry(home_domain).or_default() += 1;
-        }
-    }
-
-    let mut seen = BTreeSet::new();
-    tables(document, "HOME_DOMAINS").into_iter().filter_map(move |entry| {
-        let domain = entry.get("HOME_DOMAIN")?.as_str()?;
-        let quality = entry.get("QUALITY").and_then(Value::as_str).and_then(Quality::parse);
-        let size = sizes.get(domain).copied().unwrap_or_default().min(3);
-        let is_first_of_its_kind = seen.insert((quality, size));
-        is_first_of_its_kind.then_some(domain)
-    })
-}
-
-/// Collects the names in strings of the form `$name`.
-fn collect_name_references<'a>(value: &'a Value, names: &mut BTreeSet<&'a str>) {
-    match value {
-        Value::String(text) => names.extend(text.strip_prefix('$')),
-        Value::Array(items) => items.iter().for_each(|item| collect_name_references(item, names)),
-        Value::Table(table) => table.values().for_each(|value| collect_name_references(value, names)),
-        Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => {}
-    }
-}
-
-/// Adapts a shared config to the validator with this public key.
-///
-/// The validator's own `[[VALIDATORS]]` entry is removed, because stellar-core adds the validator itself and would
-/// refuse the duplicate (stellar-core issue 5176). References to that entry's `$name` are replaced with the key.
-pub(crate) fn config_for_member(document: &Table, own_key: &str) -> Table {
-    let mut document = document.clone();
-    let mut name = None;
-    if let Some(Value::Array(entries)) = document.get_mut("VALIDATORS") {
-        entries.retain(|entry| {
-            let is_own = entry.get("PUBLIC_KEY").and_then(Value::as_str) == Some(own_key);
-            if is_own {
-                name = entry.get("NAME").and_then(Value::as_str).map(str::to_owned);
-            }
-            !is_own
-        });
-        if entries.is_empty() && name.is_some() {
-            document.remove("VALIDATORS");
-        }
-    }
-
-    if let Some(name) = name {
-        substitute(&mut document, &format!("${name}"), own_key);
-    }
-    document
-}
-
 /// Returns `true` if any string value in the config equals `text`.
 pub(crate) fn contains_string(config: &Table, text: &str) -> bool {
     document::any_string(config, &|string| string == text)
@@ -207,47 +127,6 @@ pub(crate) fn contains_string(config: &Table, text: &str) -> bool {
 pub(super) fn tables<'a>(document: &'a Table, key: &str) -> Vec<&'a Table> {
     let items = document.get(key).and_then(Value::as_array);
     items.into_iter().flatten().filter_map(Value::as_table).collect()
-}
-
-/// The names that the config has given to public keys, like stellar-core's `VALIDATOR_NAMES`.
-#[derive(Clone, Debug, Default)]
-struct Names {
-    by_key: BTreeMap<String, String>,
-    by_name: BTreeMap<String, String>,
-    /// Keys in the order of definition.
-    order: Vec<String>,
-}
-
-impl Names {
-    fn key_of(&self, name: &str) -> Option<&str> {
-        self.by_name.get(name).map(String::as_str)
-    }
-
-    /// Names a key, as stellar-core's `addValidatorName` does. Fails if the name or the key is already in use.
-    fn add(&mut self, key: &str, name: &str) -> Result<(), String> {
-        if self.key_of(name).is_some() {
-            return Err(format!(
-                "the name {name:?} is given twice: define one unique name for each validator"
-            ));
-        }
-        if let Some(other) = self.by_key.get(key) {
-            return Err(format!("{key} is named twice, {other:?} and {name:?}: keep one"));
-        }
-
-        self.by_key.insert(key.to_owned(), name.to_owned());
-        self.by_name.insert(name.to_owned(), key.to_owned());
-        self.order.push(key.to_owned());
-        Ok(())
-    }
-
-    /// Removes all names except the first `count`.
-    fn truncate(&mut self, count: usize) {
-        for key in self.order.drain(count..) {
-            if let Some(name) = self.by_key.remove(&key) {
-                self.by_name.remove(&name);
-            }
-        }
-    }
 }
 
 /// Parses the quorum settings of one config and collects their problems.
@@ -272,6 +151,7 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Reads the names, home domains and validators, then builds the set. A name must be defined before its first use.
     fn parse(mut self) -> ParsedQuorum {
         self.define_node_names();
 
@@ -304,21 +184,6 @@ impl<'a> Parser<'a> {
             set,
             problems: self.problems,
             entries_are_valid,
-        }
-    }
-
-    /// Defines the names in `NODE_NAMES`, and the name `self` if the config needs it.
-    fn define_node_names(&mut self) {
-        for text in self.strings("NODE_NAMES") {
-            self.parse_node_id("NODE_NAMES", text);
-        }
-
-        // For a config that uses `$self`, the pod writes `NODE_SEED="S… self"`, unless its key already has a name.
-        if contains_string(self.document, SELF)
-            && !self.names.by_key.contains_key(self.own_key)
-            && let Err(problem) = self.names.add(self.own_key, "self")
-        {
-            self.problems.push(problem);
         }
     }
 
@@ -374,12 +239,6 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn define_name(&mut self, location: &str, key: &str, name: &str) {
-        if let Err(problem) = self.names.add(key, name) {
-            self.problems.push(format!("{location}: {problem}"));
-        }
-    }
-
     fn allows_unsafe_quorum(&self) -> bool {
         document::is_enabled(self.document, "UNSAFE_QUORUM")
     }
@@ -388,35 +247,6 @@ impl<'a> Parser<'a> {
     fn strings(&self, key: &str) -> Vec<&'a str> {
         let items = self.document.get(key).and_then(Value::as_array);
         items.into_iter().flatten().filter_map(Value::as_str).collect()
-    }
-
-    /// Resolves `G…`, `G… name` or `$name` to a public key, as stellar-core's `parseNodeID` does. The second form also
-    /// defines the name.
-    fn parse_node_id(&mut self, location: &str, text: &str) -> Option<String> {
-        if let Some(name) = text.strip_prefix('$') {
-            if name == "self" {
-                return Some(self.own_key.to_owned());
-            }
-            let key = self.names.key_of(name).map(str::to_owned);
-            if key.is_none() {
-                self.problems.push(format!(
-                    "{location}: no validator has the name {name:?}: define it first, as \"G… {name}\" in NODE_NAMES, \
-                     or use the public key"
-                ));
-            }
-            return key;
-        }
-
-        let mut words = text.split_ascii_whitespace();
-        let key = words.next().unwrap_or_default();
-        if let Some(problem) = key_problem(key) {
-            self.problems.push(format!("{location}: {problem}"));
-            return None;
-        }
-        if let Some(name) = words.next() {
-            self.define_name(location, key, name);
-        }
-        Some(key.to_owned())
     }
 
     fn report_wrong_type(&mut self, location: &str, key: &str, value: &Value) {
