@@ -8,44 +8,41 @@
 //! 2. `--step wait` waits until the operator has compared the reports and annotated the pod with a [`StartPermit`]. It
 //!    then downloads the backup and adjusts the config as the permit requires, and writes the marker.
 //!
-//! Work that needs the stellar-core binary is left to the main container, as [`Task`]s in the [`Handover`] file.
+//! Work that needs the stellar-core binary is left to the main container, as tasks in the [`Handover`] file.
 //!
 //! Pod templates from older releases differ in two ways. They may run this command twice in one container, without
 //! `--step`. They may also start stellar-core from shell scripts, in which case they pass `--offline-info`, and
 //! [`script_files`] stands in for the handover.
 
-use std::collections::VecDeque;
-use std::fs;
-use std::io;
+mod permit;
+mod restore_task;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
+use std::{fs, io};
 
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
 
-use super::backup::{Backup, BackupError, restore};
+use super::backup::{BackupError, restore};
 use super::render_config::{parse_peers_as, write_atomically, write_private};
-use super::start::handover::{Handover, Task};
-use super::{init_diagnostics, script_files};
+use super::script_files;
+use super::start::handover::Handover;
 use crate::core_config::recovery::RenderedConfig;
-use crate::core_config::{ConfigError, Seed, pod_paths, remembered_ledgers};
+use crate::core_config::{ConfigError, pod_paths, remembered_ledgers};
 use crate::crd::{BackupUrl, PeersAs};
 use crate::ledger::backup::{LISTEN_ENV, URL_ENV};
-use crate::ledger::diagnostics::Diagnostics;
 use crate::ledger::marker::Marker;
-use crate::ledger::start::{REPORTED_EXIT_CODE, Role, StartPermit, Started, VolumeReport};
+use crate::ledger::start::{REPORTED_EXIT_CODE, StartPermit, Started, VolumeReport};
 use crate::ledger::{Ledger, from_text, to_text};
-use crate::peers::{NodeId, PeerList, REPORT_LIMIT, Report};
+use crate::peers::NodeId;
 use crate::util::error_chain::on_one_line;
 
 const PERMIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A file next to the config. Without `--step`, it tells the container's second run that the report has been made.
 const HAS_REPORTED: &str = "ledger-reported";
-/// A file that records which pod has begun to restore which ledger. It is on the volume, so that it survives a reboot.
-const RESTORE_BEGUN: &str = ".restore-begun";
 
 /// Delay a validator's start until the operator has compared its ledger with those of the other validators.
 #[derive(Debug, clap::Args)]
@@ -171,6 +168,7 @@ impl AwaitLedger {
         result
     }
 
+    /// Lets a verified volume start at once. Otherwise, reports the volume or waits for a permit, as the step requires.
     pub(super) async fn run_step(&self) -> Result<ExitCode, AwaitError> {
         let has_reported = remove(&self.beside_config(HAS_REPORTED))?;
         let mut pod = self.read_pod_state()?;
@@ -291,25 +289,6 @@ impl AwaitLedger {
         self.write_termination_message(&to_text(&report))
     }
 
-    /// Prepares the configs and tasks that the permit requires, and marks the volume as verified.
-    async fn carry_out_permit(&self, permit: &StartPermit, pod: &mut PodState) -> Result<(), AwaitError> {
-        let mut tasks = VecDeque::new();
-        if let Role::Restore(checkpoint) = permit.role {
-            tasks.push_back(Box::pin(self.prepare_restore(checkpoint, pod)).await?);
-        }
-        let started = self.write_configs(permit, pod.config.clone(), &pod.public_key, &mut tasks)?;
-
-        // While `unfinished` is set, the marker does not allow a start without a permit. The main container clears the
-        // flag after the tasks. Shell scripts do not know the flag, so it is never set for them.
-        let uses_scripts = self.offline_info.is_some();
-        let mut marker = Marker::from_permit(pod.marker.clone(), &self.volume, permit);
-        marker.unfinished = !tasks.is_empty() && !uses_scripts;
-
-        pod.handover.tasks = tasks;
-        self.write_handover(&pod.handover)?;
-        self.finish(pod, marker, started)
-    }
-
     /// Saves the marker with the validator's current key, and reports to the operator how the validator is starting.
     fn finish(&self, pod: &PodState, mut marker: Marker, mut started: Started) -> Result<(), AwaitError> {
         started.has_new_seed = marker.record_key(&pod.public_key);
@@ -362,123 +341,8 @@ impl AwaitLedger {
         }
     }
 
-    /// Downloads the backup, if there is one, and writes the config with which the main container restores
-    /// `checkpoint`.
-    async fn prepare_restore(&self, checkpoint: Ledger, pod: &PodState) -> Result<Task, AwaitError> {
-        let (target, restore_config) = if let Some(url) = &self.backup {
-            self.download_backup(url, checkpoint, pod.handover.ledger).await?;
-            pod.config.restore_from_volume(checkpoint.number)
-        } else {
-            let source = pod.handover.longest_archive.as_ref().ok_or(AwaitError::NoBackup)?;
-            let volume_ledger = pod.handover.ledger.ok_or(AwaitError::NoBackup)?;
-            pod.config
-                .restore_from_external(&source.archive, volume_ledger.number, checkpoint.number)
-        };
-
-        write(&self.beside_config(pod_paths::CATCHUP_CONFIG), &restore_config.text())?;
-        Ok(Task::Restore {
-            target,
-            ledger: checkpoint,
-            is_external: self.backup.is_none(),
-        })
-    }
-
-    async fn download_backup(
-        &self,
-        url: &BackupUrl,
-        checkpoint: Ledger,
-        volume_ledger: Option<Ledger>,
-    ) -> Result<(), AwaitError> {
-        let backup = Backup::open(url, &self.archive_dir())?;
-        self.check_backup_unchanged_once(&backup, checkpoint).await?;
-        println!("{}: downloading {checkpoint} from {url}", self.node);
-
-        let progress = watch::Sender::default();
-        if let Some(address) = self.listen {
-            let receiver = progress.subscribe();
-            tokio::spawn(init_diagnostics::serve(address, move || Diagnostics {
-                backup: Some(*receiver.borrow()),
-                ..Diagnostics::default()
-            }));
-        }
-
-        Ok(backup.restore(checkpoint, volume_ledger, &progress).await?)
-    }
-
-    /// Fails if the backup no longer ends at `checkpoint`, but only on this pod's first attempt at the restore.
-    ///
-    /// By the time of a second attempt, the other restored validators may legitimately have added to the backup.
-    async fn check_backup_unchanged_once(&self, backup: &Backup, checkpoint: Ledger) -> Result<(), AwaitError> {
-        let begun = self.marker.with_file_name(RESTORE_BEGUN);
-        let attempt = format!("{} {}", self.pod_uid, String::from(checkpoint));
-        if read(&begun)?.as_ref() != Some(&attempt) {
-            backup.ensure_ends_at(checkpoint).await?;
-            write(&begun, &attempt)?;
-        }
-        Ok(())
-    }
-
     fn archive_dir(&self) -> PathBuf {
         self.marker.with_file_name(pod_paths::HISTORY_SUBDIR)
-    }
-
-    /// Applies the permit to the main config, and adds the tasks that it requires, each with its own config.
-    ///
-    /// Returns the report that tells the operator how the validator is starting.
-    fn write_configs(
-        &self,
-        permit: &StartPermit,
-        mut config: RenderedConfig,
-        public_key: &str,
-        tasks: &mut VecDeque<Task>,
-    ) -> Result<Started, AwaitError> {
-        let mut started = Started {
-            ledger: permit.ledger,
-            ..Started::default()
-        };
-
-        // The permit can come with a peer list, because the list that `render-config` loaded may be outdated by now.
-        let peers = fs::read_to_string(self.order_dir.join(pod_paths::PERMIT_PEERS_FILE)).unwrap_or_default();
-        if let Ok(list) = PeerList::parse(&peers) {
-            config.add_peers(&list, &self.node, self.peers_as);
-            started.loaded = Some(loaded_peers_report(&list, &self.node, public_key));
-        }
-
-        match &permit.role {
-            Role::Start => println!("{}: starting", self.node),
-            Role::Resume | Role::Restore(_) => {
-                println!(
-                    "{}: resuming from the newest ledger in the recovery plan, and discarding stellar-core's saved \
-                     vote for the next ledger so that it cannot keep the network halted",
-                    self.node
-                );
-                // stellar-core will run briefly with throwaway keys, so that a meaningless vote replaces the saved one.
-                let temporary_seed = Seed::random()?;
-                let absent_validator = Seed::random()?;
-                let forget_vote_config = config.for_forgetting_vote(&temporary_seed, &absent_validator);
-                write(
-                    &self.beside_config(pod_paths::FORGET_VOTE_CONFIG),
-                    &forget_vote_config.text(),
-                )?;
-                tasks.push_back(Task::ForgetVote);
-            }
-            Role::Follow(source) => {
-                println!(
-                    "{}: using a temporary quorum set that contains only {} until this validator has caught up",
-                    self.node, source.node
-                );
-                config.trust_only(&source.key);
-                started.follows = Some(source.key.clone());
-            }
-        }
-
-        if let Some((target, catchup_config)) = config.catchup(permit, &self.cluster_domain) {
-            write(&self.beside_config(pod_paths::CATCHUP_CONFIG), &catchup_config.text())?;
-            tasks.push_front(Task::CatchUp { target });
-        }
-
-        write(&self.config, &config.text())?;
-        Ok(started)
     }
 
     fn beside_config(&self, name: &str) -> PathBuf {
@@ -489,21 +353,6 @@ impl AwaitLedger {
     fn write_termination_message(&self, text: &str) -> Result<(), AwaitError> {
         fs::write(&self.report, text).map_err(file_error(&self.report))
     }
-}
-
-/// Returns the report of the loaded peer list, shortened if necessary to leave room in the termination message.
-fn loaded_peers_report(list: &PeerList, node: &NodeId, public_key: &str) -> String {
-    let full_report = Report::of_list(list, node).to_message(public_key);
-    if full_report.len() <= REPORT_LIMIT * 2 / 3 {
-        return full_report;
-    }
-
-    let without_peers = Report::Loaded {
-        view: list.view_of(node),
-        version: Some(list.version),
-        peers: None,
-    };
-    without_peers.to_message(public_key)
 }
 
 fn file_error(path: &Path) -> impl FnOnce(io::Error) -> AwaitError {

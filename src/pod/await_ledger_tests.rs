@@ -6,8 +6,10 @@ use stellar_strkey::ed25519::PrivateKey;
 use tempfile::TempDir;
 
 use super::*;
-use crate::ledger::start::{Source, VolumeReport};
+use crate::core_config::Seed;
+use crate::ledger::start::{Role, Source, VolumeReport};
 use crate::pod::backup::tests::main_backup;
+use crate::pod::start::handover::Task;
 
 struct Pod {
     dir: TempDir,

@@ -6,27 +6,27 @@
 //!
 //! The seed is written only to the config file, and never to an error, the log or the report.
 
+mod atomic_file;
+mod peer_files;
+
 use std::env::VarError;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::{fs, io};
 
 use super::start::program;
 use crate::core_config::render::{Database, PeerArchives, Sources, render_with};
 use crate::core_config::{
-    ConfigError, GroupArchives, Keys, Seed, network_mismatch, network_passphrase, pod_paths, quorum_set_fingerprint,
+    ConfigError, GroupArchives, Keys, Seed, network_passphrase, pod_paths, quorum_set_fingerprint,
 };
 use crate::crd::PeersAs;
-use crate::peers::{NodeId, PeerList, Report};
+use crate::peers::{NodeId, Report};
 use crate::util::error_chain::on_one_line;
 use crate::util::postgres;
 use crate::util::text::bare_value;
 
-/// How many invalid entries of the peer list are logged individually. The rest are only counted.
-const MAX_WARNINGS: usize = 10;
+pub(super) use atomic_file::{write_atomically, write_private};
 
 /// Write a validator's stellar-core.cfg from base config, seed and peers.
 #[derive(Debug, clap::Args)]
@@ -161,41 +161,6 @@ fn database_connection_file(database: &str) -> Option<(&'static str, String)> {
     }
 }
 
-/// The result of reading `peers.json`.
-enum Peers {
-    Listed(PeerList),
-    Absent,
-    /// The list belongs to another network, and is treated as absent.
-    Foreign,
-    Unreadable,
-}
-
-impl Peers {
-    fn list(&self) -> Option<&PeerList> {
-        match self {
-            Self::Listed(list) => Some(list),
-            Self::Absent | Self::Foreign | Self::Unreadable => None,
-        }
-    }
-
-    fn report(&self, node: &NodeId) -> Report {
-        match self {
-            Self::Listed(list) => Report::of_list(list, node),
-            Self::Absent | Self::Foreign => Report::of_nothing(),
-            Self::Unreadable => Report::Unreadable,
-        }
-    }
-
-    fn describe(&self) -> String {
-        match self {
-            Self::Listed(list) => format!("peer list of {} with {} members", list.version, list.members.len()),
-            Self::Absent => "no peer list yet".to_owned(),
-            Self::Foreign => "ignored the peer list of another network".to_owned(),
-            Self::Unreadable => "peer list unreadable".to_owned(),
-        }
-    }
-}
-
 impl RenderConfig {
     /// Writes the config file, then the report.
     ///
@@ -321,63 +286,6 @@ impl RenderConfig {
         };
         Seed::parse(&text).map_err(RenderError::Seed)
     }
-
-    /// Reads the peers that the user has configured in addition to the discovered peers.
-    fn read_own_peers(&self) -> Result<Vec<String>, RenderError> {
-        let Some(file) = &self.own_peers else {
-            return Ok(Vec::new());
-        };
-        let text = match fs::read_to_string(file) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-            Err(error) => return Err(RenderError::reading("user-supplied peers file", file)(error)),
-        };
-
-        let lines = text.lines().map(str::trim);
-        Ok(lines.filter(|line| !line.is_empty()).map(str::to_owned).collect())
-    }
-
-    /// Reads the discovered peers, dropping invalid entries.
-    ///
-    /// An unusable list is not an error. The validator starts with only the user-supplied peers, and reports that.
-    fn read_peers(&self, network: Option<&str>) -> Peers {
-        let text = match fs::read_to_string(&self.peers) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Peers::Absent,
-            Err(error) => return self.warn_unreadable(&error.to_string()),
-        };
-        let (list, dropped) = match PeerList::parse_noting(&text) {
-            Err(error) => return self.warn_unreadable(&on_one_line(&error)),
-            Ok(read) => read,
-        };
-        if let Some(problem) = network_mismatch(&list, network) {
-            eprintln!("warning: {} {problem}", self.peers.display());
-            return Peers::Foreign;
-        }
-
-        for what in dropped.iter().take(MAX_WARNINGS) {
-            eprintln!(
-                "warning: {}: {what} is left out because it is not in the format that the operator writes",
-                self.peers.display()
-            );
-        }
-        if dropped.len() > MAX_WARNINGS {
-            let remaining = dropped.len() - MAX_WARNINGS;
-            eprintln!(
-                "warning: {}: at least {remaining} more invalid entries or addresses are left out",
-                self.peers.display()
-            );
-        }
-        Peers::Listed(list)
-    }
-
-    fn warn_unreadable(&self, reason: &str) -> Peers {
-        eprintln!(
-            "warning: {} is unreadable, so only the user-supplied peers are used: {reason}",
-            self.peers.display()
-        );
-        Peers::Unreadable
-    }
 }
 
 /// Reads the connection string of the database from the environment: an argument would expose its password.
@@ -396,41 +304,4 @@ pub(super) fn parse_peers_as(text: &str) -> Result<PeersAs, String> {
         "Preferred" => Ok(PeersAs::Preferred),
         _ => Err("use Known or Preferred".to_owned()),
     }
-}
-
-/// Writes a file atomically, readable only by its owner.
-pub(super) fn write_private(path: &Path, text: &str) -> io::Result<()> {
-    write_atomically(path, text, 0o600)
-}
-
-/// Writes a file atomically and durably. Its permissions are `mode`, restricted by the umask.
-pub(super) fn write_atomically(path: &Path, text: &str, mode: u32) -> io::Result<()> {
-    let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
-    name.push(".new");
-    let temporary = path.with_file_name(name);
-
-    // A file left by an interrupted run may have other permissions, so it is not reused.
-    if let Err(error) = fs::remove_file(&temporary)
-        && error.kind() != io::ErrorKind::NotFound
-    {
-        return Err(error);
-    }
-
-    if let Err(error) = create_synced(&temporary, text, mode).and_then(|()| fs::rename(&temporary, path)) {
-        // The partial file may contain the seed.
-        let _ = fs::remove_file(&temporary);
-        return Err(error);
-    }
-
-    // Syncing the directory makes the rename survive a power cut. Not every file system supports that.
-    if let Some(directory) = path.parent() {
-        let _ = fs::File::open(directory).and_then(|directory| directory.sync_all());
-    }
-    Ok(())
-}
-
-fn create_synced(path: &Path, text: &str, mode: u32) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
 }

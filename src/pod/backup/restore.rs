@@ -8,36 +8,25 @@
 //! An empty volume normally needs only the newest checkpoint. A volume that already has a ledger must *replay* every
 //! later ledger, so it also needs the headers and transactions of all checkpoints in between.
 
-use std::collections::BTreeSet;
-use std::iter::StepBy;
-use std::ops::Range;
+mod comparison;
+mod replay;
+
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use axum::body::Bytes;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use object_store::PutMode;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::archive::{Archive, Checkpoint, MAX_CONCURRENT_REQUESTS, headers_path};
 use super::backfill::REFILL_MARKER;
-use super::extent::{HEADERS_DIR, block_containing};
-use super::headers::{Headers, checkpoint_containing};
-use super::sets::SetKind;
+use super::headers::Headers;
 use super::{Backup, BackupError, clear_error, retry_delay};
 use crate::crd::BackupUrl;
 use crate::ledger::Ledger;
 use crate::ledger::backup::{BackupContents, Name, Progress};
-use crate::pod::history::layout::checkpoint_path;
 use crate::util::clock;
 
-/// The time limit for finding the newest checkpoint. A hanging store delays a joining validator by this long.
-const LIST_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time limit for reading the newest checkpoint and comparing it with the volume.
-const COMPARE_TIMEOUT: Duration = Duration::from_secs(20);
-/// The time spent checking the files to replay, which may span years. The restore itself checks the remainder.
-const PRECHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a download reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -80,17 +69,6 @@ pub(super) fn describe_newest_checkpoint(newest: &Headers, written_at: SystemTim
     }
 }
 
-/// How the backup's history relates to the volume's.
-#[derive(PartialEq)]
-enum Relation {
-    /// The histories agree, or the volume has nothing that contradicts the backup.
-    Compatible,
-    /// The backup belongs to another network, or to the other side of a fork.
-    Foreign,
-    /// The backup has no headers that reach back to the volume's ledger.
-    OutOfReach,
-}
-
 /// A file that is damaged in the backup, and whose repair a restore is waiting for.
 struct DamagedFile {
     path: String,
@@ -100,89 +78,6 @@ struct DamagedFile {
 }
 
 impl Backup {
-    /// Compares the backup with the volume. See the free function [`read`].
-    pub(super) async fn read(
-        &self,
-        passphrase: Option<&str>,
-        volume_ledger: Option<Ledger>,
-        now: SystemTime,
-    ) -> Result<BackupContents, BackupError> {
-        let listing = timeout(LIST_TIMEOUT, self.remote.newest_checkpoint()).await;
-        let Some(number) = listing.map_err(|_| BackupError::Timeout)?? else {
-            return Ok(BackupContents::Empty);
-        };
-
-        // A volume at the genesis ledger counts as empty.
-        let volume_ledger = volume_ledger.filter(|ledger| !ledger.is_genesis());
-        let comparison = timeout(
-            COMPARE_TIMEOUT,
-            Box::pin(self.compare(number, passphrase, volume_ledger)),
-        );
-        let (newest, relation) = comparison.await.map_err(|_| BackupError::Timeout)??;
-        match relation {
-            Relation::Compatible => {}
-            Relation::Foreign => return Ok(BackupContents::Foreign),
-            Relation::OutOfReach => return Ok(BackupContents::OutOfReach),
-        }
-
-        let headers = &newest.headers.content;
-        let backup_is_ahead = volume_ledger.is_none_or(|ledger| ledger.number < headers.last.number);
-        if backup_is_ahead {
-            // Running out of time is not an error.
-            let precheck = timeout(PRECHECK_TIMEOUT, Box::pin(self.precheck(headers, volume_ledger)));
-            precheck.await.unwrap_or(Ok(()))?;
-        }
-
-        Ok(describe_newest_checkpoint(headers, newest.state.written_at(), now))
-    }
-
-    /// Fails if a restore of `target` would lack headers or transactions, so that the operator does not plan it.
-    async fn precheck(&self, target: &Headers, volume_ledger: Option<Ledger>) -> Result<(), BackupError> {
-        for (path, status) in self.remote.check_files(target.tx_and_result_files().into()).await? {
-            status.required(path)?;
-        }
-
-        // Damage in an older checkpoint matters only because this volume has to replay it. That gets a distinct error,
-        // because the user may still be able to restore to an empty volume.
-        match self.remote.precheck_replay(target, volume_ledger).await {
-            Err(BackupError::Damaged(path)) if volume_ledger.is_some() => Err(BackupError::Unreplayable(path)),
-            other => other,
-        }
-    }
-
-    /// Reads the backup's newest checkpoint, which is `number`, and compares its history with the volume's.
-    async fn compare(
-        &self,
-        number: u32,
-        passphrase: Option<&str>,
-        volume_ledger: Option<Ledger>,
-    ) -> Result<(Box<Checkpoint>, Relation), BackupError> {
-        let newest = self.remote.checkpoint(number).await?;
-        if newest.state.content.belongs_to_other_network(passphrase) {
-            return Ok((newest, Relation::Foreign));
-        }
-
-        let relation = match volume_ledger {
-            None => Relation::Compatible,
-            // stellar-core would replay from the volume's ledger, so the backup must contain that ledger.
-            Some(ledger) if ledger.number <= newest.number() => match self.remote.contains_ledger(ledger).await? {
-                Some(true) => Relation::Compatible,
-                Some(false) => Relation::Foreign,
-                None => Relation::OutOfReach,
-            },
-            // The volume is ahead and needs nothing from the backup, so only a contradiction matters.
-            Some(_) => match self.volume.contains_ledger(newest.last_ledger()).await? {
-                Some(false) => Relation::Foreign,
-                Some(true) | None => Relation::Compatible,
-            },
-        };
-
-        if relation == Relation::Compatible {
-            self.remote.check_files_exist(&newest).await?;
-        }
-        Ok((newest, relation))
-    }
-
     /// Fails unless the backup still ends at `ledger`. Damaged headers are left for [`Self::restore`] to report.
     pub(crate) async fn ensure_ends_at(&self, ledger: Ledger) -> Result<(), BackupError> {
         let is_unchanged = self.remote.newest_checkpoint().await? == Some(ledger.number)
@@ -282,127 +177,5 @@ impl Backup {
         // The marker makes the `history` sidecar download the older checkpoints in the background.
         volume.write(REFILL_MARKER, Bytes::new(), PutMode::Overwrite).await?;
         volume.advance_root_state(&checkpoint).await
-    }
-}
-
-/// Returns the checkpoints before `target` that stellar-core replays. `volume_ledger` is `None` for an empty volume.
-fn checkpoints_to_replay(target: &Headers, volume_ledger: Option<Ledger>) -> StepBy<Range<u32>> {
-    let first = match volume_ledger {
-        Some(ledger) => checkpoint_containing(ledger.number.saturating_add(1), target.length),
-        // This is `target` itself, so nothing is replayed, unless `target` is below ledger 64 and starts from genesis.
-        None => target.first_needed_checkpoint(),
-    };
-    (first..target.last.number).step_by(target.length as usize)
-}
-
-/// Consumes the headers in `between`, and fails unless they form a hash chain from the volume's ledger to `target`.
-async fn check_hash_chain(
-    volume_ledger: Option<Ledger>,
-    between: impl Stream<Item = Result<Headers, BackupError>> + Unpin,
-    target: &Headers,
-) -> Result<(), BackupError> {
-    let mut chain = between.chain(stream::iter([Ok(target.clone())]));
-    let mut last = volume_ledger;
-    while let Some(headers) = chain.try_next().await? {
-        // Each header records its predecessor's hash, so `contains_ledger` also covers the ledger before a checkpoint.
-        if last.is_some_and(|last| headers.contains_ledger(last) == Some(false)) {
-            return Err(BackupError::Damaged(headers_path(headers.last.number)));
-        }
-        last = Some(headers.last);
-    }
-    Ok(())
-}
-
-impl Archive {
-    /// Checks the files that [`Self::add_files_to_replay`] would copy from this archive, without downloading any
-    /// bucket.
-    async fn precheck_replay(&self, target: &Headers, volume_ledger: Option<Ledger>) -> Result<(), BackupError> {
-        // Listings come first, because they are the fastest way to find a missing file.
-        for category in [SetKind::Transactions.category(), HEADERS_DIR] {
-            self.check_listed(category, checkpoints_to_replay(target, volume_ledger))
-                .await?;
-        }
-
-        let checked = stream::iter(checkpoints_to_replay(target, volume_ledger))
-            .map(|number| self.precheck_replayed_checkpoint(number, volume_ledger.is_none()))
-            .buffered(MAX_CONCURRENT_REQUESTS);
-        check_hash_chain(volume_ledger, checked, target).await
-    }
-
-    /// Fails unless the directory `category` lists a file for each of `checkpoints`.
-    async fn check_listed(&self, category: &'static str, checkpoints: StepBy<Range<u32>>) -> Result<(), BackupError> {
-        let mut listed = BTreeSet::new();
-        for number in checkpoints {
-            if listed.contains(&number) {
-                continue;
-            }
-
-            // A listing covers only one block of consecutive checkpoints, and `number` may begin the next block.
-            listed = self.list_block(category, block_containing(number)).await?;
-            if !listed.contains(&number) {
-                return Err(BackupError::Damaged(checkpoint_path(category, number)));
-            }
-        }
-        Ok(())
-    }
-
-    async fn precheck_replayed_checkpoint(&self, number: u32, volume_is_empty: bool) -> Result<Headers, BackupError> {
-        let headers = self.headers(number).await?.required(headers_path(number))?.content;
-        let transactions = headers.file_of_kind(SetKind::Transactions);
-        self.check_file(&transactions).await?.required(transactions.path)?;
-
-        if volume_is_empty {
-            let checkpoint = self.checkpoint(number).await?;
-            self.check_files_exist(&checkpoint).await?;
-        }
-        Ok(headers)
-    }
-
-    /// Copies from `source` the files that stellar-core replays before it reaches checkpoint `target`.
-    pub(super) async fn add_files_to_replay(
-        &self,
-        source: &Self,
-        target: &Headers,
-        volume_ledger: Option<Ledger>,
-    ) -> Result<(), BackupError> {
-        // An empty volume gets complete checkpoints. They share bucket files, so they are copied one at a time.
-        let volume_is_empty = volume_ledger.is_none();
-        let concurrency = if volume_is_empty { 1 } else { MAX_CONCURRENT_REQUESTS };
-
-        let copied = stream::iter(checkpoints_to_replay(target, volume_ledger))
-            .map(|number| self.add_replayed_checkpoint(source, number, volume_is_empty))
-            .buffered(concurrency);
-        check_hash_chain(volume_ledger, copied, target).await
-    }
-
-    async fn add_replayed_checkpoint(
-        &self,
-        source: &Self,
-        number: u32,
-        volume_is_empty: bool,
-    ) -> Result<Headers, BackupError> {
-        let headers = source.headers(number).await?.required(headers_path(number))?;
-        if volume_is_empty {
-            self.copy_checkpoint(source, number).await?;
-        } else {
-            self.add_headers(source, &headers).await?;
-            let transactions = headers.content.file_of_kind(SetKind::Transactions);
-            self.ensure_file(source, &transactions).await?;
-        }
-        Ok(headers.content)
-    }
-
-    /// Copies the checkpoint before `target`. Stellar RPC needs it, because its captive core starts two ledgers back.
-    pub(super) async fn add_previous_checkpoint(&self, source: &Self, target: &Headers) -> Result<(), BackupError> {
-        let previous_ledger = target.previous_ledger();
-        if previous_ledger.number == 0 {
-            return Ok(());
-        }
-
-        let previous = source.checkpoint(previous_ledger.number).await?;
-        if previous.last_ledger() != previous_ledger {
-            return Err(BackupError::Damaged(headers_path(previous_ledger.number)));
-        }
-        self.add_checkpoint(source, &previous).await
     }
 }

@@ -21,11 +21,14 @@ mod arming;
 mod backup;
 mod connect;
 mod dialling;
+mod endpoints;
 mod hang;
 mod identity_report;
 mod ledgers;
 pub(crate) mod metrics;
 mod organisation;
+mod peer_port;
+mod poll;
 mod protocols;
 mod quorum_report;
 mod scp_queue;
@@ -35,36 +38,31 @@ mod upgrades;
 mod volume;
 mod voting;
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use axum::body::Bytes;
-use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::http::{Uri, header};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::get;
 use serde_json::Value;
-use tokio::net::TcpStream;
 use tokio::sync::{Mutex, watch};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 use super::group_args::GroupArgs;
-use crate::core_config::pod_paths::{DATA_DIR, LISTENING_PATH, VOTING_PATH};
+use crate::core_config::pod_paths::DATA_DIR;
 use crate::crd::default_peer_port;
-use crate::ledger::backup::{Name, Progress};
-use crate::ledger::diagnostics::{self, Diagnostics};
-use crate::ledger::upgrade::Vote;
-use crate::ledger::{live, maintenance, to_text};
-use crate::metrics::Format;
+use crate::ledger::diagnostics::Diagnostics;
+use crate::ledger::maintenance;
 use crate::util::http::{PlainLimits, limit_socket_buffers, listen, serve_within};
 use crate::util::telemetry::LogFormat;
 use connect::{Connections, Connector};
+use endpoints::{Sidecar, router};
 use identity_report::IdentityReporter;
 use ledgers::LedgerReporter;
 use organisation::OrganisationReporter;
+use peer_port::PeerPort;
+use poll::{LatestPoll, poll_history_metrics, poll_info};
 use quorum_report::QuorumReporter;
 use stellar_core::StellarCore;
 use upgrades::UpgradeVoter;
@@ -73,10 +71,6 @@ pub use voting::{Silence, Verdict, VotingJudge};
 
 /// How often stellar-core's `/info` is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How often stellar-core's archive metrics are polled. They change slowly, because a checkpoint takes minutes.
-const HISTORY_POLL_INTERVAL: Duration = Duration::from_secs(15);
-/// The time limit for connecting to the peer port. It must be below the kubelet's probe timeout of one second.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long open connections may continue at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -215,269 +209,8 @@ impl Health {
     }
 }
 
-/// The state that the HTTP handlers share.
-struct Sidecar {
-    /// The instant from which the times in a [`Verdict`] are measured.
-    started_at: Instant,
-    latest: watch::Receiver<LatestPoll>,
-    history_metrics: watch::Receiver<Value>,
-    connections: watch::Receiver<Connections>,
-    diagnostics: watch::Receiver<Diagnostics>,
-    upgrade_vote: watch::Receiver<Option<Vote>>,
-    peer_port: Arc<PeerPort>,
-    ledgers: LedgerReporter,
-    organisation: OrganisationReporter,
-    quorum: QuorumReporter,
-    identity: IdentityReporter,
-}
-
-impl Sidecar {
-    /// Returns the last ledger if the validator is voting, or else the reason why it is not.
-    fn voting_ledger(&self) -> Result<u64, String> {
-        self.latest.borrow().verdict.at(self.started_at.elapsed())
-    }
-}
-
-fn router(sidecar: Arc<Sidecar>) -> Router {
-    Router::new()
-        .route("/alive", get(|| async { "alive\n" }))
-        .route(LISTENING_PATH, get(get_listening))
-        .route(VOTING_PATH, get(get_voting))
-        .route(live::PATH, get(get_ledger_report))
-        .route(maintenance::PATH, get(get_maintenance_report))
-        .route(crate::ledger::identity_report::PATH, get(get_identity_report))
-        .route(crate::ledger::quorum_report::PATH, get(get_quorum_report))
-        .route(diagnostics::PATH, get(get_diagnostics))
-        .route("/metrics", get(get_metrics))
-        .with_state(sidecar)
-}
-
-async fn get_listening(State(sidecar): State<Arc<Sidecar>>) -> (StatusCode, &'static str) {
-    if sidecar.peer_port.is_open().await {
-        (StatusCode::OK, "listening\n")
-    } else {
-        (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "stellar-core is not accepting connections on its peer port\n",
-        )
-    }
-}
-
-async fn get_voting(State(sidecar): State<Arc<Sidecar>>) -> (StatusCode, String) {
-    match sidecar.voting_ledger() {
-        Ok(ledger) => (StatusCode::OK, format!("voting, ledger {ledger}\n")),
-        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
-    }
-}
-
-async fn get_ledger_report(State(sidecar): State<Arc<Sidecar>>, uri: Uri) -> Response {
-    let info = sidecar.latest.borrow().info();
-    let vote = sidecar.upgrade_vote.borrow().clone();
-    sidecar
-        .ledgers
-        .respond(info.as_deref(), vote, uri.query().unwrap_or_default())
-}
-
-async fn get_maintenance_report(State(sidecar): State<Arc<Sidecar>>) -> Response {
-    let (voting_ledger, has_pending_uploads) = {
-        let latest = sidecar.latest.borrow();
-        let ledger = latest.verdict.at(sidecar.started_at.elapsed()).ok();
-        (
-            ledger.and_then(|ledger| ledger.try_into().ok()),
-            latest.has_pending_uploads(),
-        )
-    };
-    sidecar.organisation.respond(voting_ledger, has_pending_uploads).await
-}
-
-async fn get_identity_report(State(sidecar): State<Arc<Sidecar>>) -> Response {
-    json_response(to_text(&sidecar.identity.report().await))
-}
-
-async fn get_quorum_report(State(sidecar): State<Arc<Sidecar>>) -> Response {
-    let is_in_sync = sidecar.voting_ledger().is_ok();
-    sidecar.quorum.respond(is_in_sync).await
-}
-
-async fn get_diagnostics(State(sidecar): State<Arc<Sidecar>>) -> Response {
-    json_response(to_text(&*sidecar.diagnostics.borrow()))
-}
-
-async fn get_metrics(State(sidecar): State<Arc<Sidecar>>, headers: HeaderMap) -> Response {
-    let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
-    let format = Format::accepted(accept.unwrap_or_default());
-
-    let body = sidecar.latest.borrow().metrics(
-        format,
-        &sidecar.history_metrics.borrow(),
-        *sidecar.connections.borrow(),
-        sidecar.diagnostics.borrow().backup.and_then(Progress::damaged_file),
-        sidecar.started_at.elapsed(),
-    );
-    ([(header::CONTENT_TYPE, format.content_type())], body).into_response()
-}
-
 fn json_response(body: String) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
-}
-
-/// The result of the most recent request to stellar-core's `/info`.
-#[derive(Debug)]
-struct LatestPoll {
-    /// Whether the validator is voting, judged from this poll and the earlier polls.
-    verdict: Verdict,
-    /// The `info` object of the response, or `None` while stellar-core is booting or not responding.
-    info: Option<Arc<Value>>,
-    /// Whether stellar-core is not listening on its HTTP port at all, as opposed to being slow.
-    command_port_is_closed: bool,
-    /// Whether the request timed out or broke off, although stellar-core appears to be running.
-    is_unanswered: bool,
-    // The metrics in each format, rendered on first use.
-    open_metrics: OnceLock<Bytes>,
-    prometheus: OnceLock<Bytes>,
-}
-
-impl Default for LatestPoll {
-    fn default() -> Self {
-        Self::new(
-            Verdict::NotVoting("stellar-core has not been polled yet".to_owned()),
-            None,
-        )
-    }
-}
-
-impl LatestPoll {
-    fn new(verdict: Verdict, body: Option<&str>) -> Self {
-        let response = body.and_then(|body| serde_json::from_str::<Value>(body).ok());
-        let info = response.and_then(|mut response| response.get_mut("info").map(Value::take));
-        Self {
-            verdict,
-            info: info.map(Arc::new),
-            command_port_is_closed: false,
-            is_unanswered: false,
-            open_metrics: OnceLock::new(),
-            prometheus: OnceLock::new(),
-        }
-    }
-
-    fn failed(verdict: Verdict, failure: &Silence) -> Self {
-        Self {
-            command_port_is_closed: matches!(failure, Silence::Gone(_)),
-            is_unanswered: matches!(failure, Silence::Unanswered(_)),
-            ..Self::new(verdict, None)
-        }
-    }
-
-    fn info(&self) -> Option<Arc<Value>> {
-        self.info.clone()
-    }
-
-    /// Returns the metrics. They are rendered at most once per poll and format, however many clients scrape them.
-    fn metrics(
-        &self,
-        format: Format,
-        history_metrics: &Value,
-        connections: Connections,
-        damaged_backup_file: Option<Name>,
-        now: Duration,
-    ) -> Bytes {
-        let cache = match format {
-            Format::OpenMetrics => &self.open_metrics,
-            Format::Prometheus => &self.prometheus,
-        };
-
-        let rendered = cache.get_or_init(|| {
-            let mut info = self.info.as_deref().cloned();
-            if let Some(Value::Object(info)) = &mut info {
-                info.insert("history".to_owned(), history_metrics.clone());
-            }
-            let is_voting = self.verdict.at(now).is_ok();
-            metrics::render(info.as_ref(), is_voting, connections, damaged_backup_file, format).into()
-        });
-        rendered.clone()
-    }
-
-    /// Returns `true` if checkpoints are waiting to be published to a history archive.
-    fn has_pending_uploads(&self) -> bool {
-        let queued = self.info.as_deref().and_then(metrics::queued_checkpoints);
-        queued.is_some_and(|count| count > 0)
-    }
-}
-
-/// Probes the port on which stellar-core accepts peers.
-///
-/// The kubelet's own TCP probe would fail on a pod whose primary address is IPv6, because stellar-core only serves
-/// IPv4.
-#[derive(Debug)]
-struct PeerPort {
-    number: u16,
-    /// The time and the result of the last probe.
-    last: Mutex<Option<(Instant, bool)>>,
-}
-
-impl PeerPort {
-    fn new(number: u16) -> Self {
-        Self {
-            number,
-            last: Mutex::default(),
-        }
-    }
-
-    /// Returns `true` if the port accepts connections. The result is cached for one [`POLL_INTERVAL`].
-    async fn is_open(&self) -> bool {
-        let mut last = self.last.lock().await;
-        if let Some((probed_at, is_open)) = *last
-            && probed_at.elapsed() < POLL_INTERVAL
-        {
-            return is_open;
-        }
-
-        let connection = TcpStream::connect((Ipv4Addr::LOCALHOST, self.number));
-        let is_open = matches!(tokio::time::timeout(CONNECT_TIMEOUT, connection).await, Ok(Ok(_)));
-        *last = Some((Instant::now(), is_open));
-        is_open
-    }
-}
-
-/// Polls stellar-core's metrics about its history archives, until all receivers are dropped.
-async fn poll_history_metrics(core: &StellarCore, sender: watch::Sender<Value>) {
-    loop {
-        tokio::time::sleep(HISTORY_POLL_INTERVAL).await;
-
-        let body = core.command("/metrics?enable=history").await.unwrap_or_default();
-        let mut response: Value = serde_json::from_str(&body).unwrap_or_default();
-        let metrics = response.get_mut("metrics").map(Value::take);
-        if sender.send(metrics.unwrap_or_default()).is_err() {
-            return;
-        }
-    }
-}
-
-/// Polls `/info` and publishes each result with its verdict, until all receivers are dropped.
-async fn poll_info(core: &StellarCore, mut judge: VotingJudge, started_at: Instant, sender: watch::Sender<LatestPoll>) {
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-
-        let poll = match core.info().await {
-            Ok(body) => {
-                let now = started_at.elapsed();
-                let mut verdict = judge.answer(now, &body);
-                // `/info` can say `Synced!` for a validator that is behind. If the judge needs more evidence, judge the
-                // response again with stellar-core's queue of consensus (SCP) messages, which reveals the lag.
-                if judge.needs_queue() {
-                    verdict = judge.answer_with_queue(now, &body, core.scp_queue().await);
-                }
-                LatestPoll::new(verdict, Some(&body))
-            }
-            Err(failure) => LatestPoll::failed(judge.silence(started_at.elapsed(), failure.clone()), &failure),
-        };
-
-        if sender.send(poll).is_err() {
-            return;
-        }
-    }
 }
 
 #[cfg(test)]
@@ -487,6 +220,9 @@ mod tests {
     use super::stellar_core::tests::{ok, stand_in};
     use super::voting::tests::info;
     use super::*;
+    use crate::core_config::pod_paths::VOTING_PATH;
+    use crate::ledger::diagnostics;
+    use crate::metrics::Format;
 
     #[tokio::test]
     async fn the_peer_port_is_open_while_stellar_core_listens() {

@@ -310,6 +310,9 @@ impl VotingJudge {
     }
 
     /// Records a successful poll, where `json` is the body of `/info`, and returns the new verdict.
+    ///
+    /// A negative verdict gives the first reason that applies: an unusable response, out of sync, no peer, stalled, or
+    /// no ledger in real time yet.
     pub fn answer(&mut self, now: Duration, json: &str) -> Verdict {
         let Ok(response) = serde_json::from_str::<Value>(json) else {
             return self.stop_voting("stellar-core's /info is not JSON");
