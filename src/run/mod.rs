@@ -3,6 +3,7 @@
 //! Every replica serves the webhook, keeps its caches up to date and takes part in the leader election. The leader also
 //! runs the controllers and maintains the webhook's certificate.
 
+mod cache_startup;
 mod client;
 pub mod connection;
 pub mod leader;
@@ -11,26 +12,20 @@ mod pages;
 mod proxy;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use clap::Args;
 use futures::FutureExt as _;
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::runtime::conditions::is_crd_established;
-use kube::runtime::wait::Condition as _;
-use kube::{Api, Client};
+use kube::Client;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::SetOnce;
-use tracing::{error, info};
+use tracing::info;
 
 use crate::admission::context::OnceComplete;
 use crate::admission::join::Sidecar;
 use crate::admission::reviewer::Rules;
 use crate::controller::model::options::Spacing;
 use crate::controller::{self, BuildSettings, Caches, ControllerConfig, Options, PodSecurity, Scope};
-use crate::kubernetes::api::deadline;
 use crate::kubernetes::names::is_dns_label;
-use crate::labels;
 use crate::metrics::probes::Readiness;
 use crate::metrics::{CountCalls, Metrics};
 use crate::tls::ca_bundle::Configurations;
@@ -39,14 +34,9 @@ use crate::tls::upkeep::Keeper;
 use crate::util::telemetry::LogFormat;
 use crate::webhook::config::WebhookConfig;
 use crate::webhook::server::{ServerError, Webhook};
+use cache_startup::run_caches;
 use client::Watches;
 use leader::{Election, LeaderConfig};
-
-/// How often the CRD is read until it is established.
-const CRD_POLL_INTERVAL: Duration = Duration::from_secs(2);
-
-/// How often `/readyz` updates its list of the caches that are still syncing.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The readiness check that passes once the CRD is installed.
 const CRD: &str = "crd";
@@ -234,53 +224,6 @@ pub async fn run(args: OperatorArgs) -> Result<(), OperatorError> {
     Ok(())
 }
 
-/// Starts the caches and publishes them to the other components. Returns only if a watch ends permanently.
-async fn run_caches(
-    client: &Client,
-    scope: &Scope,
-    own_namespace: &str,
-    started_caches: &SetOnce<Arc<Caches>>,
-    synced_caches: &OnceComplete<Caches>,
-    readiness: &Readiness,
-) -> OperatorError {
-    wait_for_crd(client).await;
-    readiness.met(CRD);
-
-    let caches = Arc::new(Caches::start(client, scope, own_namespace));
-    // This cannot fail, because the function is called only once.
-    let _ = started_caches.set(Arc::clone(&caches));
-
-    let sync = async {
-        wait_for_sync(&caches, readiness).await;
-        synced_caches.complete(Arc::clone(&caches));
-        readiness.met(CACHES);
-        // Never finish, so that the `select!` below goes on waiting for a broken watch.
-        std::future::pending::<()>().await;
-    };
-    tokio::select! {
-        () = sync => {}
-        () = caches.broken() => {}
-    }
-
-    OperatorError::Watch
-}
-
-/// Waits for the caches to sync. A missing namespace or permission blocks this for ever, so `/readyz` lists what is
-/// left.
-async fn wait_for_sync(caches: &Caches, readiness: &Readiness) {
-    while tokio::time::timeout(REPORT_INTERVAL, caches.wait_until_complete())
-        .await
-        .is_err()
-    {
-        let incomplete = caches.incomplete().join(", ");
-        let message = format!(
-            "the operator has not listed these objects yet: {incomplete}; see the operator's log for \
-            the API server's errors"
-        );
-        readiness.unmet(CACHES, message);
-    }
-}
-
 /// The tasks that run only on the leader. They start afresh each time this replica acquires the Lease.
 #[derive(Clone)]
 struct LeaderWork {
@@ -306,49 +249,6 @@ impl LeaderWork {
             () = self.certificate_keeper.run() => {}
             () = controllers => {}
         }
-    }
-}
-
-/// The reason why the CRD is not usable yet.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum CrdState {
-    Unreadable,
-    Missing,
-    NotEstablished,
-}
-
-/// Waits until the CRD is established, and logs each change of state.
-async fn wait_for_crd(client: &Client) {
-    let api: Api<CustomResourceDefinition> = Api::all(client.clone());
-    let mut logged_state = None;
-
-    loop {
-        let result = deadline(api.get_opt(labels::CRD_NAME)).await;
-        let state = match &result {
-            Ok(Some(crd)) if is_crd_established().matches_object(Some(crd)) => return,
-            Ok(Some(_)) => CrdState::NotEstablished,
-            Ok(None) => CrdState::Missing,
-            Err(_) => CrdState::Unreadable,
-        };
-
-        if logged_state != Some(state) {
-            logged_state = Some(state);
-            match result {
-                Ok(Some(_)) => info!(crd = labels::CRD_NAME, "CRD installed, not established yet; waiting"),
-                Ok(None) => error!(
-                    crd = labels::CRD_NAME,
-                    "the CRD is not installed; waiting for it. To install it: kubectl apply --server-side -f \
-                     manifests/crd/stellarnodes.yaml"
-                ),
-                Err(error) => error!(
-                    crd = labels::CRD_NAME,
-                    error = &error as &dyn std::error::Error,
-                    "the CRD cannot be read; retrying"
-                ),
-            }
-        }
-
-        tokio::time::sleep(CRD_POLL_INTERVAL).await;
     }
 }
 

@@ -13,6 +13,8 @@
 //! Both loops sleep until an object or a file changes, or the next rotation step is due, but for at most
 //! `LONGEST_REST`.
 
+mod source;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +36,7 @@ use crate::kubernetes::changes::{Changes, LONGEST_REST};
 use crate::metrics::Metrics;
 use crate::metrics::probes::Readiness;
 use crate::util::{clock, error_chain};
+use source::{SourceContent, read_bundle};
 
 /// Readiness condition: a certificate is available.
 pub const CERTIFICATE: &str = "certificate";
@@ -88,59 +91,6 @@ pub enum UpkeepError {
         #[source]
         source: CertificateError,
     },
-}
-
-/// The certificate to serve, and the bundle to trust.
-struct SourceContent {
-    chain: String,
-    key: String,
-    bundle: Option<String>,
-}
-
-impl Source {
-    /// Reads the current certificate. Returns `None` if the Secret has not been populated yet.
-    async fn read(&self) -> Result<Option<SourceContent>, UpkeepError> {
-        match self {
-            Self::Secret(store) => match store.read().await?.material {
-                Ok(Some(material)) => Ok(Some(SourceContent {
-                    bundle: Some(material.bundle()),
-                    chain: material.leaf.certificate.pem,
-                    key: material.leaf.key,
-                })),
-                Ok(None) => Ok(None),
-                Err(error) => Err(UpkeepError::Unusable(error)),
-            },
-            Self::Files { cert, key, ca } => Ok(Some(SourceContent {
-                chain: read_file(cert).await?,
-                key: read_file(key).await?,
-                bundle: match ca {
-                    Some(path) => Some(read_bundle(path).await?),
-                    None => None,
-                },
-            })),
-        }
-    }
-
-    /// Polls the files every `interval` until their content differs from `known`, then updates `known`.
-    ///
-    /// Never completes for a Secret, which is watched instead.
-    async fn wait_for_file_change(&self, known: &mut Vec<Option<Vec<u8>>>, interval: Duration) {
-        let Self::Files { cert, key, ca } = self else {
-            return std::future::pending().await;
-        };
-
-        loop {
-            let mut content = Vec::new();
-            for path in [Some(cert), Some(key), ca.as_ref()].into_iter().flatten() {
-                content.push(tokio::fs::read(path).await.ok());
-            }
-            if content != *known {
-                *known = content;
-                return;
-            }
-            tokio::time::sleep(interval).await;
-        }
-    }
 }
 
 /// The watched objects and files whose changes wake a loop.
@@ -252,7 +202,7 @@ impl Follower {
 
     /// Updates the `caBundle` readiness condition, and returns `true` if it is met.
     ///
-    /// It is met if the webhook configurations contain `bundle`, or if another program manages `caBundle` (`None`).
+    /// It is met if every existing configuration has `bundle`, or if another program manages `caBundle` (`None`).
     async fn check_ca_bundle(&self, bundle: Option<&str>) -> Result<bool, UpkeepError> {
         let configurations = &self.keeper.configurations;
         let name = configurations.name();
@@ -294,7 +244,7 @@ pub struct Keeper {
 /// The state that a keeper carries from one round to the next.
 #[derive(Default)]
 struct KeeperState {
-    trusted: Option<TrustedBundle>,
+    trusted_bundle: Option<TrustedBundle>,
     /// The kinds of configuration that were missing in the last round, so that the warning is not repeated.
     missing: Vec<&'static str>,
 }
@@ -360,7 +310,7 @@ impl Keeper {
         state.remember(self.configurations.name(), bundle, &found_before_write);
 
         // A bundle that has just been written must be read back in the next round.
-        let Some(trusted) = &state.trusted else {
+        let Some(trusted) = &state.trusted_bundle else {
             return Ok(Duration::ZERO);
         };
         match material {
@@ -410,7 +360,7 @@ impl Keeper {
 impl KeeperState {
     /// Returns when `bundle` was first seen in the webhook configurations, if it is the bundle that they contain.
     fn trusted_since(&self, bundle: Option<&str>) -> Option<Timestamp> {
-        match &self.trusted {
+        match &self.trusted_bundle {
             Some(trusted) if Some(trusted.pem.as_str()) == bundle => Some(trusted.first_seen_at),
             _ => None,
         }
@@ -432,9 +382,9 @@ impl KeeperState {
 
         // A bundle written in this round counts only once it has been read back, as the write may have lost a race.
         if !found.is_in_force() {
-            self.trusted = None;
+            self.trusted_bundle = None;
         } else if self.trusted_since(Some(bundle.as_str())).is_none() {
-            self.trusted = Some(TrustedBundle {
+            self.trusted_bundle = Some(TrustedBundle {
                 pem: bundle,
                 first_seen_at: clock::now(),
             });
@@ -446,24 +396,6 @@ impl KeeperState {
 fn signer(leaf: &Certificate, bundle: &str) -> Option<Certificate> {
     let authorities = Certificate::parse_all(bundle).ok()?;
     authorities.into_iter().find(|authority| leaf.is_signed_by(authority))
-}
-
-async fn read_file(path: &PathBuf) -> Result<String, UpkeepError> {
-    let read = tokio::fs::read_to_string(path).await;
-    read.map_err(|source| UpkeepError::File {
-        path: path.clone(),
-        source,
-    })
-}
-
-async fn read_bundle(path: &PathBuf) -> Result<String, UpkeepError> {
-    let text = read_file(path).await?;
-    // A bundle without any certificate is an error, too.
-    Certificate::parse(&text).map_err(|source| UpkeepError::Bundle {
-        path: path.clone(),
-        source,
-    })?;
-    Ok(text)
 }
 
 #[cfg(test)]
