@@ -38,6 +38,7 @@ pub(crate) fn add_template_needs(
     group: &Group<'_>,
     needs: &mut BTreeMap<NodeId, Vec<Need>>,
 ) {
+    // `other_network` has the nodes that name this group's peer list, but have a different network passphrase.
     for validator in group.validators.iter().chain(&group.other_network) {
         let Some(node) = roster.user_managed(validator) else {
             continue;
@@ -55,6 +56,8 @@ pub(crate) fn add_template_needs(
 }
 
 /// Returns the restart that the user has requested, if the node restarts through its pod template.
+///
+/// A request has no [`Cause`] of its own, and counts as a spec change.
 pub(super) fn requested_restart(
     snapshot: &Snapshot,
     options: &Options,
@@ -109,6 +112,7 @@ pub(crate) fn pod_replacement_needs(
     })
 }
 
+/// Returns a pending restart if the pod's protected template has changed, or the user has asked to replace the pod.
 fn replacement_need(
     snapshot: &Snapshot,
     options: &Options,
@@ -151,6 +155,7 @@ fn replacement_need(
 /// bad change, and a return to revision 1 as a repair.
 fn wait_until_recorded(pod: &UserManagedPod<'_>) -> Option<Wait> {
     let needs_record = pod.availability.is_up() && pod.node.is_protected();
+    // The record is current if it names both the revision that the pod runs and the latest revision.
     let is_record_current = pod.has_same_revisions_as_when_up();
     let is_record_pending = needs_record && !is_record_current;
     if pod.availability == Availability::NotPolled || is_record_pending {
