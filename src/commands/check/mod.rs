@@ -54,7 +54,6 @@ use crate::core_config::Tolerance;
 use crate::crd::{self, StellarNode};
 use crate::kubernetes::field_error::FieldError;
 use crate::labels;
-use crate::util::json::Json;
 use crate::util::text::plain;
 use crate::webhook::wire::response::{bounded_errors, bounded_warnings};
 use manifests::{Manifests, flatten_list, list_files, parse_documents, read, render_kustomization};

@@ -244,6 +244,8 @@ mod tests {
 
     use super::*;
     use crate::controller::model::consumer::{Consumer, PersistentData};
+    use crate::controller::model::starts::StartState;
+    use crate::controller::observe::observed::Observed;
     use crate::controller::samples::{member, snapshot};
     use crate::ledger::live::SeenLedgers;
     use crate::ledger::{Ledger, to_text};

@@ -79,8 +79,15 @@ fn documented_reasons_of_ledger_equal_those_of_the_code() {
 
 #[test]
 fn documented_reasons_of_labelled_pods_are_in_the_code() {
-    let source =
-        read("src/controller/user_managed/condition.rs") + &read("src/controller/user_managed/restart_status.rs");
+    let modules = [
+        "condition",
+        "condition/core_state",
+        "condition/stateful_set",
+        "restart_status",
+    ];
+    let source = modules
+        .map(|module| read(&format!("src/controller/user_managed/{module}.rs")))
+        .concat();
     let text = read("docs/own-statefulsets.md");
     let table = rows(section(&text, "## Status")).into_iter().skip(1);
     let explained: Vec<String> = table.flat_map(|row| code(&row[0])).collect();
