@@ -37,8 +37,8 @@ pub(crate) struct Report {
     pub(crate) earlier: Vec<Ledger>,
     /// The newest ledger that stellar-core believes the network to have closed. Set only while stellar-core cannot apply
     /// that ledger, because it is missing earlier ones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) heard: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none", rename = "heard")]
+    pub(crate) network_ledger: Option<u32>,
     #[serde(default, skip_serializing_if = "UpgradeReport::is_unknown")]
     pub(crate) upgrades: UpgradeReport,
 }
@@ -141,7 +141,7 @@ mod tests {
             ledger: ledger(ledgers[0]),
             protocol: 0,
             earlier: ledgers[1..].iter().copied().map(ledger).collect(),
-            heard: None,
+            network_ledger: None,
             upgrades: UpgradeReport::default(),
         };
         let reports: Vec<Report> = reports.iter().map(report).collect();

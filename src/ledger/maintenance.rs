@@ -28,7 +28,8 @@ pub(crate) struct MaintenanceReport {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) missed: BTreeMap<String, u32>,
     /// Whether a checkpoint is waiting to be published.
-    pub(crate) uploads: bool,
+    #[serde(rename = "uploads")]
+    pub(crate) has_pending_uploads: bool,
 }
 
 /// The state of another organisation member, as this validator sees it.

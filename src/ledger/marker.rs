@@ -65,7 +65,7 @@ impl Marker {
     /// Checks whether the pod may start without a permit. If so, returns the marker with `after` cleared.
     ///
     /// `volume` is the name in the pod template. `ledger` is the last ledger on the volume, if it has been read.
-    pub(crate) fn admit(&self, volume: &str, ledger: Option<Ledger>) -> Option<Self> {
+    pub(crate) fn start_without_permit(&self, volume: &str, ledger: Option<Ledger>) -> Option<Self> {
         let name_matches = self.volume == volume || self.claim.as_deref() == Some(volume);
         if !name_matches || self.unfinished || !self.has_caught_up(ledger) {
             return None;
@@ -156,7 +156,7 @@ mod tests {
     fn it_admits_the_volume_that_was_compared_and_no_copy_of_it() {
         let marker = ordered(Role::Start);
         for (volume, admits) in [("first", true), ("claim", true), ("copy", false), ("", false)] {
-            assert_eq!(marker.admit(volume, None).is_some(), admits, "{volume}");
+            assert_eq!(marker.start_without_permit(volume, None).is_some(), admits, "{volume}");
         }
         assert!(!to_text(&marker).contains("after"));
     }
@@ -172,16 +172,20 @@ mod tests {
         }));
         assert!(to_text(&marker).contains("after"));
         for (ledger, admits) in [(None, false), (at(1), false), (at(30), false), (at(31), true)] {
-            assert_eq!(marker.admit("first", ledger).is_some(), admits, "{ledger:?}");
+            assert_eq!(
+                marker.start_without_permit("first", ledger).is_some(),
+                admits,
+                "{ledger:?}"
+            );
             assert_eq!(Marker::report(Some(&marker), ledger, "B").claim.is_some(), admits);
         }
-        assert_eq!(marker.admit("first", at(31)), Some(ordered(Role::Start)));
+        assert_eq!(marker.start_without_permit("first", at(31)), Some(ordered(Role::Start)));
     }
 
     #[test]
     fn a_restore_that_was_cut_short_does_not_start_alone() {
         let marker = ordered(Role::Restore(at(63).unwrap()));
-        let admits = [1, 40, 63, 64].map(|number| marker.admit("first", at(number)).is_some());
+        let admits = [1, 40, 63, 64].map(|number| marker.start_without_permit("first", at(number)).is_some());
         assert_eq!(admits, [false, false, false, true]);
     }
 
@@ -194,7 +198,7 @@ mod tests {
             history: None,
             restored: false,
         }));
-        assert_eq!(marker.admit("first", at(1_000_000)), None);
+        assert_eq!(marker.start_without_permit("first", at(1_000_000)), None);
     }
 
     #[test]

@@ -257,7 +257,9 @@ impl AwaitLedger {
         }
 
         // The marker admits the pod only if it has this template's volume name and records no unfinished work.
-        pod.marker.as_ref()?.admit(&self.volume, pod.handover.ledger)
+        pod.marker
+            .as_ref()?
+            .start_without_permit(&self.volume, pod.handover.ledger)
     }
 
     /// Reports the contents of the volume, the external archives and the backup to the operator.

@@ -18,7 +18,7 @@ const RESTART_STATE_ANNOTATIONS: [&str; 3] = [labels::LAST_RESTART, labels::SLOT
 pub(super) const TEMPLATE_RESTART_ANNOTATIONS: [&str; 2] = [labels::RESTART, labels::RESTARTS];
 
 /// Records in the template that the new pod also satisfies the user's pending restart request.
-pub(super) fn mark_restart_done(set: &mut Value, object: &Json<'_>) {
+pub(super) fn mark_restart_request_satisfied(set: &mut Value, object: &Json<'_>) {
     if let Some(request) = object["metadata"]["annotations"][labels::RESTART].as_str() {
         let template = &mut set["spec"]["template"];
         set_metadata(template, "annotations", labels::RESTART, Some(&restart_digest(request)));

@@ -40,9 +40,10 @@ use crate::kubernetes::ledger_volume::MountedPvcs;
 use crate::labels;
 use crate::util::json::Json;
 use annotations::{
-    TEMPLATE_RESTART_ANNOTATIONS, mark_restart_done, remove_state_annotations, restore_operator_annotations,
+    TEMPLATE_RESTART_ANNOTATIONS, mark_restart_request_satisfied, remove_state_annotations,
+    restore_operator_annotations,
 };
-pub(crate) use hold::is_protection_requested as asks_for_protection;
+pub(crate) use hold::is_protection_requested;
 pub(crate) use template::Sidecar;
 use template::set_metadata;
 pub(super) use validation::check;
@@ -267,7 +268,7 @@ impl Change<'_> {
             // template. Otherwise that entry would just stop a rollback from reproducing the earlier template exactly.
             let operator_deletes_pods = self.is_held || desired.distinct_seeds;
             if !operator_deletes_pods {
-                mark_restart_done(set, self.object);
+                mark_restart_request_satisfied(set, self.object);
             }
         } else if self.is_leaving() && self.previous.is_some() {
             for name in TEMPLATE_RESTART_ANNOTATIONS {

@@ -48,7 +48,7 @@ impl<'a> Budget<'a> {
 }
 
 pub(super) fn warnings(object: &Value, budgets: &[Budget<'_>]) -> Vec<String> {
-    if !is_user_managed(object) || !join::asks_for_protection(&object.into()) {
+    if !is_user_managed(object) || !join::is_protection_requested(&object.into()) {
         return Vec::new();
     }
     update_strategy_warning(object)

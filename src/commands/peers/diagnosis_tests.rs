@@ -111,7 +111,7 @@ fn ledger_report(hash: u64) -> live::Report {
         ledger: Ledger { number: 19, hash },
         protocol: 27,
         earlier: Vec::new(),
-        heard: None,
+        network_ledger: None,
         upgrades: live::UpgradeReport::default(),
     }
 }

@@ -185,7 +185,7 @@ mod tests {
                 ledger: Ledger { number, hash: 0 },
                 protocol: 0,
                 earlier: Vec::new(),
-                heard: None,
+                network_ledger: None,
                 upgrades: Default::default(),
             });
             let reports = report.map(|report| (String::new(), report)).into_iter().collect();

@@ -214,7 +214,7 @@ fn relevant_fields(target: &Target, report: &MaintenanceReport) -> MaintenanceRe
     } else {
         // Evictions depend on whether the validator is voting (`Some`), but not on the ledger number or on uploads.
         report.ledger = report.ledger.map(|_| 0);
-        report.uploads = false;
+        report.has_pending_uploads = false;
     }
 
     report

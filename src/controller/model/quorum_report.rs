@@ -118,7 +118,8 @@ pub(crate) struct Veto {
     /// The message for the user.
     pub(crate) why: String,
     /// Whether the user has to act, because waiting will not help.
-    pub(crate) needs_person: bool,
+    #[serde(rename = "needsPerson")]
+    pub(crate) needs_user: bool,
 }
 
 #[cfg(test)]

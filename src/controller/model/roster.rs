@@ -16,7 +16,7 @@ use super::quorum_report::Veto;
 use super::rollout::PendingUpdate;
 use super::snapshot::{Cause, Validator};
 use super::starts::{ComparisonRequest, LedgerProgress, StartState};
-use super::upgrade_votes::UpgradeState;
+use super::upgrade_votes::UpgradeInputs;
 use super::user_managed::UserManagedNode;
 use crate::crd::{BackupStatus, RecoveryStatus};
 use crate::ledger::Ledger;
@@ -53,7 +53,7 @@ pub(crate) struct Details {
     /// The pod to poll for problems with its volume or release, if there is one.
     pub(crate) diagnostics_target: Option<Arc<DiagnosticsTarget>>,
     pub(crate) volume: Shared<VolumeState>,
-    pub(crate) upgrades: Shared<UpgradeState>,
+    pub(crate) upgrades: Shared<UpgradeInputs>,
     /// `None` unless the spec or the pod names a validator with the same home domain.
     pub(crate) organisation: Option<OrgMembership>,
     /// The value of the [`RESTART_ANYWAY`](crate::labels::RESTART_ANYWAY) annotation, with which the user overrides a

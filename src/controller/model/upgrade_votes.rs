@@ -15,7 +15,7 @@ pub(crate) const CONDITION: &str = "Upgraded";
 
 /// What the spec, pod and status of one validator say about upgrades.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct UpgradeState {
+pub(crate) struct UpgradeInputs {
     /// The `upgrades` field of the spec, or an error message if it is invalid.
     pub(crate) desired: Option<Result<Upgrades, String>>,
     pub(crate) stored_status: UpgradeStatus,
@@ -95,7 +95,7 @@ impl UpgradedReason {
     }
 }
 
-impl UpgradeState {
+impl UpgradeInputs {
     /// Returns `true` if an upgrade is requested, and has neither been applied nor expired.
     pub(crate) fn is_pending(&self) -> bool {
         let reason = self.stored_status.condition.as_ref().map(|condition| condition.reason);

@@ -86,7 +86,7 @@ pub(crate) enum NoUpstream {
 
 /// Returns `true` for only those consumers that need an [`Upstream`]: the node ingests a private network, and its spec
 /// omits the validators or the archives.
-pub(crate) fn is_consumer(spec: &StellarNodeSpec) -> bool {
+pub(crate) fn needs_upstream(spec: &StellarNodeSpec) -> bool {
     let (captive_config, archives) = match (spec.node_type, &spec.horizon_config, &spec.soroban_config) {
         (NodeType::Horizon, Some(config), _) if config.enable_ingest => {
             (&config.captive_core_config, &config.history_archive_urls)

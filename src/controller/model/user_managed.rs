@@ -29,12 +29,12 @@ pub(crate) struct UserManagedStatefulSet {
     pub(crate) uid: String,
     pub(crate) replicas: u32,
     /// What the webhook added to the pod template. `None` if the template was stored while the webhook was down.
-    pub(crate) injected: Option<AdmissionRecord>,
+    pub(crate) template_additions: Option<AdmissionRecord>,
     /// Whether the template and update strategy are what the webhook would produce for the current label and annotations.
     pub(crate) is_admitted: bool,
     /// The name of a StellarNode that has this StatefulSet's name or is named by its labels. If there is one, the pods
     /// count as that StellarNode's and not as user-managed validators.
-    pub(crate) claimed_by: Option<String>,
+    pub(crate) claiming_stellar_node: Option<String>,
     pub(crate) protection: Option<Protection>,
     /// The `partition` of the user's original update strategy.
     pub(crate) partition: u64,
@@ -149,14 +149,14 @@ impl UserManagedNode {
     /// Returns `true` if the user declared that each replica has its own seed, which allows several replicas.
     pub(crate) fn has_distinct_seeds(&self) -> bool {
         self.stateful_set
-            .injected
+            .template_additions
             .as_ref()
             .is_some_and(|injected| injected.distinct_seeds)
     }
 
     /// Returns `true` if the operator restarts this node by deleting its pod instead of changing the template.
     pub(crate) fn restarts_by_pod_deletion(&self) -> bool {
-        self.stateful_set.claimed_by.is_none() && (self.is_protected() || self.has_distinct_seeds())
+        self.stateful_set.claiming_stellar_node.is_none() && (self.is_protected() || self.has_distinct_seeds())
     }
 
     /// Returns the role that the sidecar last reported.
@@ -234,8 +234,8 @@ impl UserManagedNode {
 
     /// Returns `true` if the node belongs among the snapshot's validators. Other nodes only read the peer list.
     pub(crate) fn is_validator(&self) -> bool {
-        self.stateful_set.injected.is_some()
-            && self.stateful_set.claimed_by.is_none()
+        self.stateful_set.template_additions.is_some()
+            && self.stateful_set.claiming_stellar_node.is_none()
             && self.identity().is_some()
             && !self.is_watcher()
     }

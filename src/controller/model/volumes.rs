@@ -103,7 +103,7 @@ impl Volume {
     }
 
     /// Returns `true` if the validator has voted with this very PVC, and not only with a PVC that it was restored from.
-    pub(crate) fn has_voted(&self) -> bool {
+    pub(crate) fn was_used_to_vote(&self) -> bool {
         // The operator never writes a record on an unlabelled PVC, so a missing record proves nothing. Assuming a vote
         // avoids mistaking an existing network for a new one.
         if !self.is_labelled {

@@ -24,7 +24,7 @@ use super::stored::{Orphan, Stored};
 use super::volume::Retention;
 use crate::controller::exclusivity::seeds::Present;
 use crate::controller::exclusivity::{self, Claims, Contest, Start};
-use crate::controller::model::upstream::{NoUpstream, Upstream, is_consumer};
+use crate::controller::model::upstream::{NoUpstream, Upstream, needs_upstream};
 use crate::controller::observe::cached_node::{CachedNode, base_nodes};
 use crate::crd::{NodeType, StellarNode};
 use crate::kubernetes::api::{ApiError, deadline};
@@ -120,7 +120,7 @@ impl Reader {
 
     /// Returns the validators that a Horizon or RPC node follows, or `None` if the operator does not choose them.
     pub(crate) fn upstream(&self, node: &StellarNode) -> Option<Result<Upstream, NoUpstream>> {
-        if !is_consumer(&node.spec) {
+        if !needs_upstream(&node.spec) {
             return None;
         }
 

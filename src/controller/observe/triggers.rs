@@ -19,7 +19,7 @@ use super::cached_node::CachedNode;
 use super::consumer_pods::stored_fault;
 use crate::controller::model::diagnosis;
 use crate::controller::model::quorum::is_suspended_but_needed;
-use crate::controller::model::upstream::{is_consumer, public_key};
+use crate::controller::model::upstream::{needs_upstream, public_key};
 use crate::crd::GuardedNode;
 use crate::kubernetes::watched::StatefulSet;
 use crate::labels;
@@ -79,7 +79,7 @@ fn affected_nodes(id: &NodeId, store: &Store<CachedNode>) -> Vec<Arc<CachedNode>
         if node.meta().namespace.as_ref() != Some(&id.namespace) {
             return false;
         }
-        node.meta().name.as_ref() == Some(&id.name) || node.parsed().is_some_and(|node| is_consumer(&node.spec))
+        node.meta().name.as_ref() == Some(&id.name) || node.parsed().is_some_and(|node| needs_upstream(&node.spec))
     });
     nodes
 }

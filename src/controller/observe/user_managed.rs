@@ -4,7 +4,7 @@
 //! [`Record`]) is pieced together from annotations on the StatefulSet and the pod:
 //!
 //! - The *admission record* (`labels::ADDED`) describes what the webhook injected into the pod template, such as the
-//!   sidecar. Each pod inherits a copy. The template's own is the field `injected`.
+//!   sidecar. Each pod inherits a copy. The template's own is the field `template_additions`.
 //! - The [`RecordedStatus`] (`labels::STANDING`) has the network, public key and state that the sidecar last reported.
 //!
 //! Some annotations exist once for each pod. `record_name` gives their names, by appending the pod's ordinal.
@@ -234,7 +234,7 @@ fn node_state(
     let is_sidecar_running =
         pod_admission.is_some() && pod.is_some_and(|pod| container_started_at(pod, labels::HEALTH_CONTAINER).is_some());
 
-    let ledger_retention = match &set_state.injected {
+    let ledger_retention = match &set_state.template_additions {
         Some(template_admission) => ledger_retention(set, template_admission, pod, pod_admission.as_ref()),
         None => LedgerRetention::Lost,
     };

@@ -14,7 +14,7 @@ use super::blocked::is_ready;
 use super::cached_node::CachedNode;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::upgrade_votes::{
-    CONDITION, NodeVersion, UpgradeState, UpgradeStatus, UpgradedCondition, UpgradedReason,
+    CONDITION, NodeVersion, UpgradeInputs, UpgradeStatus, UpgradedCondition, UpgradedReason,
 };
 use crate::crd::{AddedFields, Network, NodeType, StellarNode};
 use crate::kubernetes::stored::StoredStatefulSet as _;
@@ -27,11 +27,11 @@ type PodsByNode<'a> = BTreeMap<NodeId, Vec<&'a Pod>>;
 /// Returns the upgrade that a validator's spec requests, and how far its status and pod reflect it.
 ///
 /// `added` holds the fields that the released `StellarNode` type lacks.
-pub(super) fn for_validator(node: &StellarNode, added: Option<&AddedFields>, pod: Option<&Pod>) -> UpgradeState {
+pub(super) fn for_validator(node: &StellarNode, added: Option<&AddedFields>, pod: Option<&Pod>) -> UpgradeInputs {
     let desired = added.and_then(|added| added.spec.validator_config.upgrades.as_ref());
     let capable_pod = pod.filter(|pod| pod.annotations().contains_key(labels::ARMS_UPGRADES));
 
-    UpgradeState {
+    UpgradeInputs {
         desired: desired.map(|upgrades| upgrades.read().map_err(|error| error.to_string())),
         stored_status: UpgradeStatus {
             ledger: added.and_then(|added| added.status.ledger.clone()),
@@ -137,7 +137,7 @@ fn node_version(cached: &CachedNode, pods_by_node: &PodsByNode<'_>) -> Option<No
 /// A validator from an earlier release therefore restarts once, in its slot, when it first has an upgrade to vote for.
 pub(super) fn mark_outdated_if_unable_to_vote(
     validator: &mut Validator,
-    upgrades: &UpgradeState,
+    upgrades: &UpgradeInputs,
     set: Option<&StatefulSet>,
 ) {
     let is_upgrade_requested = matches!(upgrades.desired, Some(Ok(_)));

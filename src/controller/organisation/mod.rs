@@ -151,7 +151,7 @@ impl<'a> OrganisationGuard<'a> {
     /// Returns `true` if the validator's pod reports a checkpoint that is waiting to be published.
     pub(crate) fn has_pending_uploads(&self, validator: &Validator) -> bool {
         let report = self.roster.get(&validator.id).polled.maintenance.report();
-        report.is_some_and(|report| report.uploads)
+        report.is_some_and(|report| report.has_pending_uploads)
     }
 
     pub(crate) fn plan(&self) -> OrganisationPlan {

@@ -501,7 +501,7 @@ fn a_slot_ends_only_when_no_upload_is_pending() {
     let mut ends = |uploads: Option<bool>, spec: &str| {
         cluster.validator(0).spec_hash = Some(spec.to_owned());
         let answer = uploads.map(|uploads| MaintenanceReport {
-            uploads,
+            has_pending_uploads: uploads,
             ..MaintenanceReport::default()
         });
         let slots = cluster.answers(answer).plan().slots.into_values().next().unwrap();

@@ -10,14 +10,16 @@
 //! A new set reaches each validator's status first (`recorded_set`), then its pod template, then its pod. The *newest*
 //! set is the latest in any status of the group, and every other set is *older*. Three tests track this progress:
 //!
-//! - `is_built_with`: the status, template and pod all have the set, or need no update.
+//! - `is_configured_with`: the status, template and pod all have the set, or need no update.
 //! - `has_older_quorum_set`: the pod actually uses another set, because it is outdated or is a follower.
 //! - `runs_with`: the first holds and the second does not.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::tally::{is_built_with, is_in_set, is_quorum, is_staying, newest_set, recorded_set, runs_with, threshold};
+use super::tally::{
+    is_configured_with, is_in_set, is_quorum, is_staying, newest_set, recorded_set, runs_with, threshold,
+};
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::core_config::QuorumSet;
@@ -136,7 +138,7 @@ fn find_in_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stag
     let needed_for_quorum = quorum_needs_candidates(snapshot, group, set, &set_members);
     let needed_as_spare = shrinking_needs_spare(set, &set_members);
     let set_is_in_effect =
-        is_quorum(group, set, Validator::is_voting) && set_members.iter().all(|member| is_built_with(member, set));
+        is_quorum(group, set, Validator::is_voting) && set_members.iter().all(|member| is_configured_with(member, set));
     // The snapshot shows that a pod uses another set, but not who is in that set, so the pod may need any voter.
     let older_set_in_use = set_members
         .iter()

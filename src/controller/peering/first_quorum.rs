@@ -14,7 +14,7 @@ use jiff::Timestamp;
 
 use super::approval;
 use super::groups::Group;
-use super::tally::{has_voted, is_staying, recorded_set};
+use super::tally::{has_voted_since_joining, is_staying, recorded_set};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Snapshot, Validator};
 use crate::controller::model::times::{is_credible, later};
@@ -121,7 +121,7 @@ fn initial_members<'a>(staying: &[&'a Validator]) -> Vec<&'a Validator> {
     let established: Vec<&Validator> = staying
         .iter()
         .copied()
-        .filter(|validator| validator.is_voting() || has_voted(validator))
+        .filter(|validator| validator.is_voting() || has_voted_since_joining(validator))
         .collect();
     if established.is_empty() {
         staying.to_vec()

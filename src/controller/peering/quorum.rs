@@ -25,7 +25,8 @@ use super::departing::DepartingValidators;
 use super::first_quorum;
 use super::groups::Group;
 use super::tally::{
-    awaits_only_spec_change, has_voted, is_in_set, is_quorum, is_staying, newest_set, runs_with, threshold,
+    awaits_only_spec_change, has_voted_since_joining, is_in_set, is_quorum, is_staying, newest_set, runs_with,
+    threshold,
 };
 use crate::controller::model::ledger_condition;
 use crate::controller::model::options::Options;
@@ -350,9 +351,9 @@ fn find_step_blocker(
     if next.validators.len() >= current.validators.len() {
         return None;
     }
-    let rekeyed = staying
-        .iter()
-        .find(|validator| !is_in_set(validator, current) && !validator.is_voting() && has_voted(validator))?;
+    let rekeyed = staying.iter().find(|validator| {
+        !is_in_set(validator, current) && !validator.is_voting() && has_voted_since_joining(validator)
+    })?;
     Some(format!("{} has a new seed, and is not voting with it yet", rekeyed.id))
 }
 

@@ -44,14 +44,14 @@ pub(crate) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, predicate
     set.validators.iter().filter(|key| keys.contains(key)).count() >= threshold(set)
 }
 
-/// Returns `true` if the validator `is_built_with` the set, and its pod does not use another set, as a follower does.
+/// Returns `true` if the validator `is_configured_with` the set, and its pod does not use another set, as a follower does.
 pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
     let has_generated_set = validator.made_quorum.is_some();
     let runs_with_other_set = has_generated_set
         && validator.workload.is_some()
         && validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
 
-    is_built_with(validator, set) && !runs_with_other_set
+    is_configured_with(validator, set) && !runs_with_other_set
 }
 
 /// Returns `true` if the validator already runs with `set`, and only another change, such as a new version, is pending.
@@ -69,7 +69,7 @@ pub(super) fn awaits_only_spec_change(validator: &Validator, set: &QuorumStatus)
 /// Returns `true` if the validator's status, pod template and pod have all been updated to `set`, or need no update.
 ///
 /// Unlike [`runs_with`], this accepts a follower, whose pod is configured with `set` but temporarily ignores it.
-pub(super) fn is_built_with(validator: &Validator, set: &QuorumStatus) -> bool {
+pub(super) fn is_configured_with(validator: &Validator, set: &QuorumStatus) -> bool {
     let has_written_set = validator.made_quorum.is_none();
     let should_run = validator.is_wanted();
     // A stopped validator gets the current pod template before it starts again.
@@ -94,7 +94,7 @@ pub(super) fn is_built_with(validator: &Validator, set: &QuorumStatus) -> bool {
 }
 
 /// Returns `true` if the validator's StatefulSet records that it has voted since it joined the group.
-pub(super) fn has_voted(validator: &Validator) -> bool {
+pub(super) fn has_voted_since_joining(validator: &Validator) -> bool {
     let record = validator
         .workload
         .as_ref()

@@ -140,11 +140,15 @@ fn extends_volume_history(group: &RecoveryGroup<'_>, ledger: Ledger) -> bool {
     group
         .active()
         .filter(|participant| volume_has_history(participant))
-        .any(|participant| restorable_ledger(participant) == Some(ledger) || participant.ledger() == Some(ledger))
+        .any(|participant| {
+            restorable_ledger(participant) == Some(ledger) || participant.ledger_to_compare() == Some(ledger)
+        })
 }
 
 fn volume_has_history(participant: &Participant<'_>) -> bool {
-    participant.ledger().is_some_and(|ledger| !ledger.is_genesis())
+    participant
+        .ledger_to_compare()
+        .is_some_and(|ledger| !ledger.is_genesis())
 }
 
 /// Finds a validator whose backup belongs to another network, or has diverged from a volume or another backup.
@@ -160,7 +164,7 @@ fn find_conflicting_backup<'a, 'b>(group: &'b RecoveryGroup<'a>) -> Option<&'b P
 
 /// Returns `true` if a volume or a restorable backup ends at the same ledger number with a different hash.
 fn has_hash_conflict(group: &RecoveryGroup<'_>, ledger: Ledger) -> bool {
-    let on_volumes = group.active().filter_map(Participant::ledger);
+    let on_volumes = group.active().filter_map(Participant::ledger_to_compare);
     let in_backups = group.active().filter_map(restorable_ledger);
     on_volumes.chain(in_backups).any(|other| other.conflicts_with(ledger))
 }

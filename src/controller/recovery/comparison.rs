@@ -44,7 +44,9 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     }
     stop_validators(group, &to_stop, recovery);
 
-    let unreported = group.active().find(|participant| participant.ledger().is_none());
+    let unreported = group
+        .active()
+        .find(|participant| participant.ledger_to_compare().is_none());
     if let Some(participant) = unreported.or(to_stop.first().copied()) {
         let (reason, message) = describe_missing_report(group, participant);
         show_status(group, reason, &message, recovery);

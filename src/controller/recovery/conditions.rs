@@ -22,7 +22,7 @@ const HALT_TIMEOUT: Duration = Duration::from_secs(120);
 ///
 /// The text must not contain the separators that older releases parse: see [`for_plan`].
 pub(super) fn describe_volume(participant: &Participant<'_>) -> String {
-    match participant.ledger() {
+    match participant.ledger_to_compare() {
         Some(ledger) if ledger.is_genesis() => "the validator's volume is empty".to_owned(),
         Some(ledger) => format!("the validator's volume holds {ledger}"),
         None if participant.waiting_report().is_some() => {

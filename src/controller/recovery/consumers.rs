@@ -62,7 +62,7 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, newest
 /// Returns `true` if no local validator has reported a ledger that a consumer could have ingested.
 fn is_new_cluster(group: &RecoveryGroup<'_>) -> bool {
     group.local().all(|participant| {
-        is_none_or_genesis(participant.ledger()) && is_none_or_genesis(participant.last_live_ledger())
+        is_none_or_genesis(participant.ledger_to_compare()) && is_none_or_genesis(participant.highest_live_ledger())
     })
 }
 

@@ -134,7 +134,7 @@ fn stored_fork_ledger(participant: &Participant<'_>) -> Option<Ledger> {
     let is_restored = reports_pvc_uid && !participant.has_original_pvc();
 
     // Until the validator votes with the restored data, the stored fork describes the data that was replaced.
-    if is_restored && participant.volume.is_some_and(|volume| !volume.has_voted()) {
+    if is_restored && participant.volume.is_some_and(|volume| !volume.was_used_to_vote()) {
         return None;
     }
 
@@ -165,7 +165,11 @@ pub(super) struct VolumeFork<'a> {
 pub(super) fn among_volumes<'a>(group: &RecoveryGroup<'a>) -> Option<VolumeFork<'a>> {
     let mut ledgers = BTreeSet::new();
     for participant in group.active() {
-        for ledger in participant.ledger().into_iter().chain(stored_fork_ledger(participant)) {
+        for ledger in participant
+            .ledger_to_compare()
+            .into_iter()
+            .chain(stored_fork_ledger(participant))
+        {
             ledgers.insert((ledger, participant.id()));
         }
     }

@@ -59,12 +59,12 @@ fn has_no_history(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> b
         if has_reported {
             return has_empty_volume(participant);
         }
-        let runs_with_ledgers = participant.is_running() && participant.has_voted();
+        let runs_with_ledgers = participant.is_running() && participant.has_voted_since_resume();
         return !runs_with_ledgers;
     }
 
     let has_closed_ledgers = participant
-        .last_live_ledger()
+        .highest_live_ledger()
         .is_some_and(|ledger| !ledger.is_genesis());
     let pvc_records_vote = participant.volume.is_some_and(|volume| volume.record.is_some());
     // `has_ever_voted` consults the StatefulSet and the StellarNode's status.

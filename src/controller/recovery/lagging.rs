@@ -71,9 +71,9 @@ fn is_lagging(member: &Participant<'_>, network_ledger: u32) -> bool {
         return false;
     }
 
-    // `heard` is the ledger that this stellar-core believes the network to be at.
+    // `network_ledger` is the ledger that this stellar-core believes the network to be at.
     let tracks_old_ledger = live
-        .heard
+        .network_ledger
         .is_some_and(|heard| heard.saturating_add(MAX_LEDGER_SKEW) < network_ledger);
     let is_stuck = tracks_old_ledger && is_too_far_behind(live.ledger, network_ledger);
 

@@ -201,7 +201,8 @@ fn has_recovery_state(validator: &Validator, roster: &Roster) -> bool {
     let has_generated_set = validator.made_quorum.is_some();
     let uses_start_permits = volume.start.is_some();
     let is_in_recovery = volume.comparison_request.is_some() || volume.recovery_status.is_some();
-    let was_suspended_after_voting = validator.suspended && Participant::new(validator, roster).has_voted();
+    let was_suspended_after_voting =
+        validator.suspended && Participant::new(validator, roster).has_voted_since_resume();
     let has_reported_ledger = polled.last_ledger.is_some();
 
     has_generated_set || uses_start_permits || is_in_recovery || was_suspended_after_voting || has_reported_ledger

@@ -215,7 +215,7 @@ impl<'a> Participant<'a> {
     }
 
     /// Returns the ledger that represents the validator in a comparison.
-    pub(super) fn ledger(&self) -> Option<Ledger> {
+    pub(super) fn ledger_to_compare(&self) -> Option<Ledger> {
         match self.startup_ledger() {
             // Restarting the pod to get a volume report would delete ephemeral data, so use the live report instead.
             None if self.is_ephemeral() => Some(self.live_report()?.ledger),
@@ -224,12 +224,12 @@ impl<'a> Participant<'a> {
     }
 
     /// Returns the highest ledger that is remembered from live reports, including those of a pod that has stopped.
-    pub(super) fn last_live_ledger(&self) -> Option<Ledger> {
-        self.stored_live_ledger().max(self.details.polled.last_ledger)
+    pub(super) fn highest_live_ledger(&self) -> Option<Ledger> {
+        self.live_ledger_in_status().max(self.details.polled.last_ledger)
     }
 
     /// Returns the live ledger that was saved in the status when stellar-core stopped.
-    pub(super) fn stored_live_ledger(&self) -> Option<Ledger> {
+    pub(super) fn live_ledger_in_status(&self) -> Option<Ledger> {
         Ledger::from_status(self.stored_status()?.last_reported.as_ref()?)
     }
 
@@ -291,7 +291,7 @@ impl<'a> Participant<'a> {
         }
 
         // Data that was restored to another PVC may lack the latest votes, and a PVC that never voted has none.
-        if !self.has_original_pvc() || !self.volume.is_some_and(Volume::has_voted) {
+        if !self.has_original_pvc() || !self.volume.is_some_and(Volume::was_used_to_vote) {
             return false;
         }
         let Some(volume_ledger) = self.startup_ledger() else {
@@ -300,9 +300,9 @@ impl<'a> Participant<'a> {
 
         // Once the new pod runs, polling returns later ledgers, so only the status still dates from before the stop.
         let ledger_before_stop = if self.is_running() {
-            self.stored_live_ledger()
+            self.live_ledger_in_status()
         } else {
-            self.last_live_ledger()
+            self.highest_live_ledger()
         };
         // The volume must be past that ledger, or at that ledger with the same hash.
         ledger_before_stop.is_none_or(|ledger| ledger.number < volume_ledger.number || ledger == volume_ledger)
@@ -318,16 +318,16 @@ impl<'a> Participant<'a> {
     }
 
     /// Returns `true` if the StatefulSet records that the validator has voted. Suspending it clears that record.
-    pub(super) fn has_voted(&self) -> bool {
+    pub(super) fn has_voted_since_resume(&self) -> bool {
         let workload = self.validator.workload.as_ref();
         let record = workload.and_then(|workload| workload.member.as_ref());
         record.is_some_and(|record| !record.never_voted)
     }
 
-    /// Like [`Self::has_voted`], but also consults the status, which survives a suspension.
+    /// Like [`Self::has_voted_since_resume`], but also consults the status, which survives a suspension.
     pub(super) fn has_ever_voted(&self) -> bool {
         let is_stored = self.stored_status().is_some_and(|stored| stored.has_voted);
-        self.has_voted() || (is_stored && Clause::TraceLasts.applies())
+        self.has_voted_since_resume() || (is_stored && Clause::TraceLasts.applies())
     }
 
     /// Returns `true` if the user has changed the written quorum set since the validator last voted.

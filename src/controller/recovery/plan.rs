@@ -101,7 +101,7 @@ impl<'a, 'b> Plan<'a, 'b> {
         drops_votes: bool,
         backup: Option<Ledger>,
     ) -> Option<Self> {
-        let newest_on_volumes = group.active().filter_map(Participant::ledger).max()?;
+        let newest_on_volumes = group.active().filter_map(Participant::ledger_to_compare).max()?;
         let newest = backup.unwrap_or(newest_on_volumes);
         let from_backup = newest != newest_on_volumes;
         let source = choose_source(group, newest)?;
@@ -215,7 +215,7 @@ impl<'a, 'b> Plan<'a, 'b> {
 
 /// Returns `true` if the validator can resume from the ledger on its own volume.
 fn can_continue(participant: &Participant<'_>, newest: Ledger, drops_votes: bool) -> bool {
-    let Some(ledger) = participant.ledger() else {
+    let Some(ledger) = participant.ledger_to_compare() else {
         return false;
     };
 
@@ -311,9 +311,9 @@ fn has_lost_quorum(group: &RecoveryGroup<'_>) -> bool {
 fn choose_source<'a, 'b>(group: &'b RecoveryGroup<'a>, newest: Ledger) -> Option<&'b Participant<'a>> {
     group
         .active()
-        .filter(|participant| participant.ledger() == Some(newest) || can_restore(participant, Some(newest)))
+        .filter(|participant| participant.ledger_to_compare() == Some(newest) || can_restore(participant, Some(newest)))
         .min_by_key(|participant| {
-            let needs_restore = participant.ledger() != Some(newest);
+            let needs_restore = participant.ledger_to_compare() != Some(newest);
             let has_left_set = group.has_left_generated_set(participant);
             let serves_no_archive = participant
                 .validator
@@ -383,7 +383,7 @@ fn confirmation_hash(group: &RecoveryGroup<'_>, backup: Option<Ledger>) -> Strin
         let ledger = if can_restore(participant, backup) {
             backup
         } else {
-            participant.ledger()
+            participant.ledger_to_compare()
         };
 
         validators.push(participant.validator);

@@ -86,7 +86,7 @@ fn delay_unsafe_restarts(
     pending: &mut [Need],
 ) {
     let would_lose_needed_data = participant.is_ephemeral()
-        && participant.has_voted()
+        && participant.has_voted_since_resume()
         && participant.is_running()
         && is_indispensable(group, participant.validator);
 

@@ -208,7 +208,7 @@ fn follow(source: &Participant<'_>, halted_at: Option<u32>) -> Option<Role> {
 fn is_new_validator(participant: &Participant<'_>) -> bool {
     participant.startup_ledger().is_some_and(Ledger::is_genesis)
         && !participant.has_ever_voted()
-        && participant.stored_live_ledger().is_none()
+        && participant.live_ledger_in_status().is_none()
 }
 
 /// Returns `true` if the pod waits only because an older release (format 2) did not mark its volume as verified.
@@ -222,7 +222,7 @@ fn has_trusted_legacy_volume(participant: &Participant<'_>) -> bool {
 
     !report.is_marked
         && report.ledger.is_some_and(|ledger| !ledger.is_genesis())
-        && participant.has_voted()
+        && participant.has_voted_since_resume()
         && !participant.is_comparison_requested()
         && participant.start.is_some_and(|start| !start.is_for_inspection())
 }

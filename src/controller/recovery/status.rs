@@ -20,7 +20,11 @@ pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             .conditions
             .get(id)
             .and_then(|condition| phase(condition.reason));
-        let volume_ledger = if phase.is_some() { participant.ledger() } else { None };
+        let volume_ledger = if phase.is_some() {
+            participant.ledger_to_compare()
+        } else {
+            None
+        };
         let request = participant.last_request().map(|request| RecoveryRequest {
             digest: request.digest.to_owned(),
             open: request.is_open,
@@ -48,11 +52,11 @@ pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
 /// status writes.
 fn ledger_to_remember(participant: &Participant<'_>) -> Option<Ledger> {
     if !participant.is_active() || !participant.is_running() {
-        participant.last_live_ledger()
+        participant.highest_live_ledger()
     } else if participant.validator.is_voting() {
         None
     } else {
-        participant.stored_live_ledger()
+        participant.live_ledger_in_status()
     }
 }
 
@@ -65,7 +69,7 @@ fn must_remember_history(participant: &Participant<'_>) -> bool {
         return false;
     }
 
-    let was_stopped_after_voting = !participant.is_active() && participant.has_voted();
+    let was_stopped_after_voting = !participant.is_active() && participant.has_voted_since_resume();
     let volume_has_ledgers = participant.startup_ledger().is_some_and(|ledger| !ledger.is_genesis());
     let archive_has_ledgers = participant.archives().checkpoint > 0;
     let backup_has_ledgers = participant.backup().and_then(BackupContents::ledger).is_some();

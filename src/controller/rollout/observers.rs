@@ -233,7 +233,7 @@ impl<'a> Observers<'a> {
             }
             Some(Veto {
                 why: self.describe_veto(observer, proposal, key, &name(key)),
-                needs_person: self.is_gone(key),
+                needs_user: self.is_gone(key),
             })
         })
     }

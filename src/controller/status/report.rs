@@ -33,11 +33,11 @@ const JUDGED_BY_READINESS: [ConditionType; 2] = [ConditionType::PodBlocked, Cond
 pub(crate) struct Report {
     /// The report on peering and rollouts.
     pub(crate) base: PeersReport,
-    pub(crate) ledger: Option<LedgerCondition>,
+    pub(crate) ledger_condition: Option<LedgerCondition>,
     pub(crate) upgraded: Option<UpgradedCondition>,
     pub(crate) problems: Vec<Problem>,
     /// Whether the pod is about to be replaced. Its faults then do not stall the node, as the new pod may fix them.
-    pub(crate) is_pod_being_replaced: bool,
+    pub(crate) is_pod_outdated_or_unwanted: bool,
     /// Whether the pod uses a readiness probe that is not the operator's, so that being Ready does not prove voting.
     pub(crate) has_foreign_probe: bool,
     /// The status fields that the released `StellarNode` type lacks.
@@ -51,10 +51,10 @@ impl From<PeersReport> for Report {
     fn from(base: PeersReport) -> Self {
         Self {
             base,
-            ledger: None,
+            ledger_condition: None,
             upgraded: None,
             problems: Vec::new(),
-            is_pod_being_replaced: false,
+            is_pod_outdated_or_unwanted: false,
             has_foreign_probe: false,
             added: AddedStatus::default(),
             observed_recovery: None,
@@ -81,7 +81,7 @@ impl Report {
             raise_severity_of_cause(progress, &mut conditions);
         }
 
-        conditions.extend(self.ledger.iter().map(Condition::from));
+        conditions.extend(self.ledger_condition.iter().map(Condition::from));
         conditions.extend(self.upgraded.iter().map(Condition::from));
         conditions.extend(self.problems.iter().map(Condition::from));
         if self.owns_progress_condition() {
@@ -115,7 +115,7 @@ impl Report {
         rollout_progress: Option<Condition<'a>>,
     ) -> Option<Condition<'a>> {
         let ledger_progress = self
-            .ledger
+            .ledger_condition
             .iter()
             .map(Condition::from)
             .filter(|condition| condition.severity > Severity::Healthy)
@@ -136,7 +136,7 @@ impl Report {
         if condition.severity != Severity::NeedsUser || is_one_of(condition.r#type, &JUDGED_BY_READINESS) {
             return false;
         }
-        if self.is_pod_being_replaced {
+        if self.is_pod_outdated_or_unwanted {
             // The new pod may fix any other fault, but a pod on a lost machine cannot be replaced.
             return condition.r#type == problems::MACHINE;
         }
@@ -252,7 +252,7 @@ mod tests {
             observed: Some(1),
         };
         Report {
-            ledger: ledger.map(|reason| LedgerCondition::new(reason, "ledger")),
+            ledger_condition: ledger.map(|reason| LedgerCondition::new(reason, "ledger")),
             upgraded: upgraded.map(|reason| UpgradedCondition::new(reason, "upgraded", Some(1))),
             ..base.into()
         }
@@ -301,7 +301,7 @@ mod tests {
             for (is_replaced, expected) in [(false, ("Stalled", reason.condition_type())), (true, while_replaced)] {
                 let report = Report {
                     problems: vec![Problem::new(*reason, "")],
-                    is_pod_being_replaced: is_replaced,
+                    is_pod_outdated_or_unwanted: is_replaced,
                     ..report(None, None, Some(Reconciling::Progressing.into()))
                 };
                 let progress = report.conditions().pop().unwrap();

@@ -313,7 +313,7 @@ fn with_newest_state<'a>(node: &StellarNode, stored: &AddedStatus, report: &'a R
         let report = report.to_mut();
         report.added.recovery.clone_from(&stored.recovery);
         // The `Ledger` condition describes the recovery's phase, so the two have to stay together.
-        report.ledger = LedgerCondition::from_node(node);
+        report.ledger_condition = LedgerCondition::from_node(node);
     }
 
     let stored_peers = node.status.as_ref().and_then(|status| status.peers.as_ref());
@@ -368,7 +368,10 @@ mod tests {
             observed: None,
         });
         let kept = with_newest_state(&base, &added.status, &report).into_owned();
-        assert!(kept.added == added.status && kept.ledger.is_some(), "{kept:?}");
+        assert!(
+            kept.added == added.status && kept.ledger_condition.is_some(),
+            "{kept:?}"
+        );
         report.observed_recovery.clone_from(&added.status.recovery);
         assert_eq!(*with_newest_state(&base, &added.status, &report), report);
     }

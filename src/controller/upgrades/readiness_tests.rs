@@ -65,7 +65,7 @@ impl Cluster {
             ledger: ledger(9),
             protocol,
             earlier: Vec::new(),
-            heard: None,
+            network_ledger: None,
             upgrades: UpgradeReport::default(),
         });
     }

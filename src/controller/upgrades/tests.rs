@@ -64,7 +64,7 @@ impl World {
             ledger: "9:ab".to_owned().try_into().unwrap(),
             protocol,
             earlier: Vec::new(),
-            heard: None,
+            network_ledger: None,
             upgrades: UpgradeReport {
                 vote,
                 ..UpgradeReport::default()

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 
 use super::support::ProtocolSupport;
 use crate::controller::model::snapshot::Validator;
-use crate::controller::model::upgrade_votes::{UpgradeState, UpgradeStatus, UpgradedCondition, UpgradedReason};
+use crate::controller::model::upgrade_votes::{UpgradeInputs, UpgradeStatus, UpgradedCondition, UpgradedReason};
 use crate::crd::upgrades::{LedgerStatus, Protocol, Upgrades};
 use crate::ledger::live::Report;
 use crate::ledger::upgrade::{EXPIRED_MESSAGE, Parameters, Progress};
@@ -25,7 +25,7 @@ const APPLIED_MESSAGE: &str = "the requested upgrades have been applied to the l
 pub(super) struct Voter<'a> {
     pub(super) now: Timestamp,
     pub(super) validator: &'a Validator,
-    pub(super) state: &'a UpgradeState,
+    pub(super) state: &'a UpgradeInputs,
     /// The protocols that the network's nodes can run.
     pub(super) support: &'a ProtocolSupport,
     /// The sidecar's response to the last poll.

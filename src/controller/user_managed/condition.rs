@@ -16,7 +16,7 @@ use std::cmp::Reverse;
 use jiff::Timestamp;
 
 use super::drains::DrainPlan;
-use super::{GroupDecisions, published_peer_list, restart_status, restarts};
+use super::{GroupDecisions, peer_list_on_same_network, restart_status, restarts};
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, PodBlocked};
 use crate::controller::model::options::Options;
 use crate::controller::model::severity::Condition;
@@ -252,8 +252,8 @@ fn check_peer_list(snapshot: &Snapshot, validator: &Validator) -> Option<Connect
     }
 
     let list_network = config_map.list.as_ref()?.network.as_ref()?;
-    // `published_peer_list` omits a list whose network differs from the passphrase that the sidecar has reported.
-    let may_be_same_network = published_peer_list(snapshot, validator).is_some();
+    // `peer_list_on_same_network` omits a list whose network differs from the passphrase that the sidecar has reported.
+    let may_be_same_network = peer_list_on_same_network(snapshot, validator).is_some();
     if may_be_same_network {
         return None;
     }

@@ -221,7 +221,7 @@ fn plan_stateful_set_write(
 }
 
 /// Returns the node's published peer list, unless the list is known to belong to another network.
-fn published_peer_list<'a>(snapshot: &'a Snapshot, validator: &Validator) -> Option<&'a PeerList> {
+fn peer_list_on_same_network<'a>(snapshot: &'a Snapshot, validator: &Validator) -> Option<&'a PeerList> {
     let peer_list = snapshot.list(&validator.list)?.list.as_ref()?;
 
     // The passphrase is empty until the sidecar has reported it.

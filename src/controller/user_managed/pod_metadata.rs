@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::drains::DrainPlan;
-use super::{Change, Edits, UserManagedWrite, published_peer_list};
+use super::{Change, Edits, UserManagedWrite, peer_list_on_same_network};
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::model::times::{is_credible, is_past};
 use crate::controller::model::user_managed::UserManagedNode;
@@ -58,7 +58,7 @@ pub(super) fn plan_pod_write(
 
     // Any change to a pod prompts its kubelet to mount the latest peer list.
     if node.is_sidecar_running
-        && let Some(peer_list) = published_peer_list(snapshot, validator)
+        && let Some(peer_list) = peer_list_on_same_network(snapshot, validator)
     {
         let version = list_version_annotation(report, peer_list, snapshot.now);
         if node.peer_list_version.as_ref() != Some(&version) {

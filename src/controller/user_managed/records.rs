@@ -11,7 +11,7 @@
 
 use jiff::Timestamp;
 
-use super::{Edits, published_peer_list};
+use super::{Edits, peer_list_on_same_network};
 use crate::controller::model::snapshot::{Pod, Snapshot, Validator};
 use crate::controller::model::times::is_credible;
 use crate::controller::model::user_managed::{LedgerRetention, ProvenState, RecordedStatus, Role, UserManagedNode};
@@ -38,7 +38,7 @@ pub(super) fn update(
     if node.is_sidecar_running
         && let (Some(pod), Some(report)) = (pod, report)
     {
-        let peer_list = published_peer_list(snapshot, validator);
+        let peer_list = peer_list_on_same_network(snapshot, validator);
         let status = next_status(validator, pod, node, report, peer_list, snapshot.now);
         if node.recorded_status.as_ref() == Some(&status) {
             is_status_current = true;

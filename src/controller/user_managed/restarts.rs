@@ -65,8 +65,8 @@ pub(super) fn requested_restart(
     node: &UserManagedNode,
 ) -> Option<Need> {
     let request = node.stateful_set.requested_restart.as_ref()?;
-    let has_injected_sidecar = node.stateful_set.injected.is_some();
-    let belongs_to_stellar_node = node.stateful_set.claimed_by.is_some();
+    let has_injected_sidecar = node.stateful_set.template_additions.is_some();
+    let belongs_to_stellar_node = node.stateful_set.claiming_stellar_node.is_some();
     if !has_injected_sidecar || belongs_to_stellar_node || node.restarts_by_pod_deletion() || !validator.is_wanted() {
         return None;
     }
@@ -166,7 +166,7 @@ fn wait_until_recorded(pod: &UserManagedPod<'_>) -> Option<Wait> {
 
 /// With `OrderedReady`, waits until all lower ordinals are Ready. Kubernetes would not recreate the pod before then.
 fn wait_for_lower_ordinals(list: &UserManagedList<'_>, node: &UserManagedNode) -> Option<Wait> {
-    if !node.stateful_set.injected.as_ref()?.is_ordered {
+    if !node.stateful_set.template_additions.as_ref()?.is_ordered {
         return None;
     }
 

@@ -83,8 +83,8 @@ impl LedgerReporter {
         let state = self.lock();
         Some(Report {
             ledger,
-            // `heard` is the network's ledger. It is reported only if this node is more than one ledger behind.
-            heard: state
+            // `network_ledger` is the network's ledger. It is reported only if this node is more than one ledger behind.
+            network_ledger: state
                 .network_ledger
                 .filter(|number| number.saturating_sub(ledger.number) > 1),
             protocol: as_u32(&info["ledger"]["version"])?,
@@ -127,7 +127,7 @@ mod tests {
             let mut info = info(36);
             (info["state"], info["quorum"]) = (json!(state), json!({ "qset": { "ledger": slot } }));
             ledgers.record(&core, &info).await;
-            assert_eq!(ledgers.report(&info, None, "").unwrap().heard, heard, "{info}");
+            assert_eq!(ledgers.report(&info, None, "").unwrap().network_ledger, heard, "{info}");
         }
     }
 

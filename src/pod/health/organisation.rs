@@ -66,7 +66,7 @@ impl OrganisationReporter {
             return (StatusCode::SERVICE_UNAVAILABLE, "stellar-core is not responding\n").into_response();
         };
 
-        report.uploads = has_pending_uploads;
+        report.has_pending_uploads = has_pending_uploads;
         json_response(to_text(&report))
     }
 
@@ -121,7 +121,7 @@ impl OrganisationReporter {
             colleagues: presences,
             missed: state.last_missed_ledger.clone(),
             // `respond` fills this in, so that it is not cached.
-            uploads: false,
+            has_pending_uploads: false,
         })
     }
 

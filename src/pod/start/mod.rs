@@ -233,7 +233,7 @@ fn is_volume_verified(host: &Host) -> Result<bool, StartError> {
     // A follower's marker is valid only once the volume has passed a certain ledger. The volume's ledger has not been
     // read yet, so such a marker counts as unverified here.
     let last_ledger = None;
-    let may_start_without_permit = marker.admit(&volume_name, last_ledger).is_some();
+    let may_start_without_permit = marker.start_without_permit(&volume_name, last_ledger).is_some();
     Ok(may_start_without_permit)
 }
 

@@ -34,11 +34,11 @@ impl Plan {
         let has_foreign_probe = manages_stellar_nodes && validator.is_some_and(Validator::has_foreign_pod);
 
         Report {
-            is_pod_being_replaced: validator
+            is_pod_outdated_or_unwanted: validator
                 .is_some_and(|validator| !validator.is_wanted() || !pod_matches_spec(validator, &base.conditions)),
             has_foreign_probe,
             base,
-            ledger: self.recovery.conditions.get(node).cloned(),
+            ledger_condition: self.recovery.conditions.get(node).cloned(),
             upgraded: upgrades.condition,
             problems: self.problems.get(node).cloned().unwrap_or_default(),
             added: AddedStatus {

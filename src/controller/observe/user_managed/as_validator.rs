@@ -1,7 +1,7 @@
 //! Fits a user-managed node into the snapshot types, which were designed for StellarNodes.
 //!
 //! The node has no spec, so its network and key come from the sidecar's stored report, and its port from the webhook's
-//! admission record (`injected`). The two `spec_hash` fields identify restarts instead: the workload's is the ID of the
+//! admission record (`template_additions`). The two `spec_hash` fields identify restarts instead: the workload's is the ID of the
 //! current template, and the validator's is the [`restart_target`].
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -42,7 +42,7 @@ pub(super) fn to_validator(
         // Append the ordinal, so that each node of a StatefulSet has its own UID.
         uid: record_name(&set_state.uid, node.ordinal),
         spec_port: set_state
-            .injected
+            .template_additions
             .as_ref()
             .map_or_else(default_peer_port, |admission| admission.peer_port),
         suspended: workload.replicas == 0,
@@ -66,7 +66,7 @@ fn to_workload(id: &NodeId, set: &StatefulSet, pod: Option<&Pod>, node: &UserMan
     let slot_returned_at = pod_annotation(pod, labels::SLOT_GIVEN_BACK).and_then(|time| time.parse().ok());
     Workload {
         // A valid admission record lets the operator write, even if the webhook's other changes are missing.
-        ours: set_state.injected.is_some(),
+        ours: set_state.template_additions.is_some(),
         // Each node appears to have its own StatefulSet, which is scaled to zero if the node's ordinal is scaled away.
         replicas: i32::from(node.ordinal < set_state.replicas),
         member: member_record(set.annotations(), &record_name(labels::MEMBER, node.ordinal), id),
@@ -136,7 +136,7 @@ pub(super) fn blank_validator(id: NodeId, peer_list: &str, metadata: &ObjectMeta
 /// in SDF's chart passes at ledger 1, without any peers.
 pub(super) fn to_snapshot_pod(object: &Pod, node: &UserManagedNode) -> snapshot::Pod {
     let admission = json_annotation::<AdmissionRecord>(object.annotations(), labels::ADDED)
-        .or_else(|| node.stateful_set.injected.clone())
+        .or_else(|| node.stateful_set.template_additions.clone())
         .unwrap_or_default();
     let base = convert_pod(object, admission.peer_port);
 

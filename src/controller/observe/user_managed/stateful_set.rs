@@ -7,7 +7,7 @@
 //!   decides when each pod is replaced. It also notes whether the update that added the join label changed nothing
 //!   else.
 //!
-//! `ordinals` has an entry for each node, and `claimed_by` names a StellarNode that has the StatefulSet's name or uses
+//! `ordinals` has an entry for each node, and `claiming_stellar_node` names a StellarNode that has the StatefulSet's name or uses
 //! it as its workload.
 
 use kube::ResourceExt as _;
@@ -25,7 +25,7 @@ pub(super) fn stateful_set_state(
     set: &StatefulSet,
     peer_list: &str,
     ordinals: &PodsByOrdinal,
-    claimed_by: Option<String>,
+    claiming_stellar_node: Option<String>,
 ) -> UserManagedStatefulSet {
     // The admission record counts only if it is well formed and was written for this peer list.
     let admission = set
@@ -60,7 +60,7 @@ pub(super) fn stateful_set_state(
         uid: set.uid().unwrap_or_default(),
         replicas: desired_replicas(set),
         is_admitted,
-        claimed_by,
+        claiming_stellar_node,
         partition: hold.as_ref().map_or(0, |hold| partition(&hold.strategy)),
         only_label_changed: hold.as_ref().is_some_and(|hold| hold.is_only_labelled),
         min_ready: extra_fields::min_ready(set),
@@ -74,7 +74,7 @@ pub(super) fn stateful_set_state(
         is_up_to_date: status.observed_generation == set.metadata.generation
             && status.updated_replicas.unwrap_or_default() == existing_pods,
         stale_records: stale_annotations,
-        injected: admission,
+        template_additions: admission,
     }
 }
 

@@ -64,7 +64,7 @@ fn highest_live_ledger(group: &RecoveryGroup<'_>) -> Option<u32> {
         .participants
         .iter()
         .chain(&group.user_managed)
-        .filter_map(Participant::last_live_ledger);
+        .filter_map(Participant::highest_live_ledger);
     let from_consumers = consumers::in_group(group).filter_map(|consumer| consumer.last_ledger);
     from_validators.chain(from_consumers).map(|ledger| ledger.number).max()
 }

@@ -177,7 +177,7 @@ impl World {
             _ => data
                 .marker
                 .as_ref()
-                .and_then(|marker| marker.admit(volume, Some(ledger))),
+                .and_then(|marker| marker.start_without_permit(volume, Some(ledger))),
         };
 
         let mut started = Started::default();

@@ -207,7 +207,7 @@ impl Fingerprint<'_> {
         let report = Marker::report(data.marker.as_ref(), ledger, "");
         let template = node.and_then(|node| node.template.as_ref());
         let starts_without_permit = match (&data.marker, template) {
-            (Some(marker), Some(template)) => marker.admit(&template.volume, ledger).is_some(),
+            (Some(marker), Some(template)) => marker.start_without_permit(&template.volume, ledger).is_some(),
             _ => false,
         };
         self.add(Keys::parse(&report.earlier_keys).0);

@@ -198,7 +198,7 @@ impl World {
             earlier,
             // Only a lagging stellar-core reports where it believes the network to be. That belief is stale: just
             // ahead of its own ledger, however far the network has moved on.
-            heard: if instance.is_lagging {
+            network_ledger: if instance.is_lagging {
                 Some(ledger.number + 30)
             } else {
                 None

@@ -1,6 +1,6 @@
 use super::*;
 use crate::controller::model::options::PodSecurity;
-use crate::controller::model::upstream::{NoUpstream, is_consumer};
+use crate::controller::model::upstream::{NoUpstream, needs_upstream};
 use crate::crd::CompleteNode;
 
 const NETWORK: &str = "Orchard ; 2026";
@@ -188,7 +188,7 @@ fn explicit_settings_win() {
     );
 
     let both = json!({ "captiveCoreConfig": own_set, "historyArchiveUrls": ["http://archive"] });
-    assert!(!is_consumer(&rpc(&both).base.spec));
+    assert!(!needs_upstream(&rpc(&both).base.spec));
 }
 
 #[test]

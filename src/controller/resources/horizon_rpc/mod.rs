@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::{BuildError, owned_metadata, pvc, selector};
 use crate::controller::model::node::Node;
 use crate::controller::model::options::PodSecurity;
-use crate::controller::model::upstream::is_consumer;
+use crate::controller::model::upstream::needs_upstream;
 use crate::core_config::TestingKeys;
 use crate::crd::{
     AddedSpec, HorizonConfig, Network, NodeType, SorobanConfig, StellarNode, StellarNodeSpec, StorageConfig,
@@ -112,7 +112,7 @@ pub(super) fn check(spec: &StellarNodeSpec) -> Result<(), BuildError> {
     let kind = Kind::new(spec)?;
 
     // On a private network, the `consumer` module later fills in missing settings from the namespace's validators.
-    let is_completed_from_validators = is_consumer(spec);
+    let is_completed_from_validators = needs_upstream(spec);
     if !is_completed_from_validators {
         kind.captive_core_config(spec)?;
         kind.archive_urls(spec)?;

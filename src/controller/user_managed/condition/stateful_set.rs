@@ -54,7 +54,7 @@ fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<
     let namespace = &validator.id.namespace;
     let name = validator.stateful_set();
 
-    if let Some(stellar_node) = &stateful_set.claimed_by {
+    if let Some(stellar_node) = &stateful_set.claiming_stellar_node {
         let message = format!(
             "StellarNode {stellar_node} already covers this StatefulSet, so the label {} has no effect: delete that \
              StellarNode",

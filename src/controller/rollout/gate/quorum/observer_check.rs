@@ -51,7 +51,7 @@ pub(in crate::controller::rollout::gate) fn observers(stop: &Stop<'_, '_>) -> Op
 
 fn refusal_for_veto(veto: Veto) -> Refusal {
     let message = plain(&veto.why).into();
-    let wait = if veto.needs_person {
+    let wait = if veto.needs_user {
         Wait::ForPerson(message)
     } else {
         Wait::For(message)
