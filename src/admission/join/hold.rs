@@ -48,7 +48,7 @@ pub(crate) fn is_protection_requested(object: &Json<'_>) -> bool {
 /// Places, keeps or ends the hold, and returns the hold that the StatefulSet has afterwards.
 ///
 /// - `object` is the StatefulSet in the request, and `old` is the stored StatefulSet.
-/// - `set` and `old_set` are their copies without the additions. Changes to `set` become the webhook's patch.
+/// - `set` and `old_stripped` are their copies without the additions. Changes to `set` become the webhook's patch.
 /// - `desired` describes the additions to make. It is `None` without the join label, or if the settings are invalid.
 ///
 /// Fails if a StellarNode tries to adopt the StatefulSet before the hold can end.
@@ -56,7 +56,7 @@ pub(super) fn update(
     set: &mut Value,
     object: &Json<'_>,
     old: Option<&Json<'_>>,
-    old_set: Option<&Value>,
+    old_stripped: Option<&Value>,
     desired: Option<&AdmissionRecord>,
 ) -> Result<Option<HoldRecord>, FieldError> {
     let stored_hold = old.and_then(read_hold);
@@ -71,7 +71,7 @@ pub(super) fn update(
     }
 
     let is_only_labelled = was_only_labelled(old, stored_hold.as_ref())
-        && old_set.is_some_and(|old_set| has_same_user_template(old_set, set));
+        && old_stripped.is_some_and(|old_stripped| has_same_user_template(old_stripped, set));
 
     // The API server may call the webhook twice for one request. The second call carries the hold from the first.
     let previous_hold = read_hold(object).or(stored_hold);
@@ -132,8 +132,8 @@ fn was_only_labelled(old: Option<&Json<'_>>, stored_hold: Option<&HoldRecord>) -
 }
 
 /// Compares the pod templates of two StatefulSets, ignoring the operator's labels and annotations.
-fn has_same_user_template(old_set: &Value, new_set: &Value) -> bool {
-    let old = &old_set["spec"]["template"];
+fn has_same_user_template(old_stripped: &Value, new_set: &Value) -> bool {
+    let old = &old_stripped["spec"]["template"];
     let new = &new_set["spec"]["template"];
     old["spec"] == new["spec"] && user_metadata(old).eq(user_metadata(new))
 }

@@ -15,7 +15,7 @@
 //!   Such a StatefulSet is *held*, which is unrelated to the gate's hold on a restart.
 //!
 //! Throughout, `object` is the StatefulSet in the request and `old` is the stored StatefulSet. Both are read-only, so
-//! the webhook edits a copy, `set`, and derives the patch from that copy. `old_set` is `old` without its additions.
+//! the webhook edits a copy, `patched` (`set` in helpers). `old_stripped` is `old` without its additions.
 
 mod annotations;
 mod hold;
@@ -86,28 +86,28 @@ pub(crate) fn without_additions(object: Value) -> Value {
 /// Fails, among other cases, if changed additions would replace a pod and lose its ledger. The validating webhook
 /// cannot check that, because it cannot tell whether the user or the patch changed the template.
 pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sidecar) -> Result<Mutation, FieldError> {
-    // `requested` and `stored` are `object` and `old` as `Value`s, with their additions. Neither is edited.
-    let requested = copy_relevant_fields(object)?;
-    let stored = old.and_then(|old| copy_relevant_fields(old).ok());
+    // Both copies keep their additions, and neither is edited.
+    let object_copy = copy_relevant_fields(object)?;
+    let old_copy = old.and_then(|old| copy_relevant_fields(old).ok());
     let previous_additions = old.and_then(read_record);
     let was_held = old.and_then(hold::read_hold).is_some();
 
     // Start from the StatefulSet as the user wrote it. A request may have the sidecar but lack the annotation with the
     // record, in which case the stored record says what to remove.
     let record = read_record(object).or_else(|| previous_additions.clone());
-    let mut set = strip_additions(&requested, record.as_ref());
-    if let Some(stored) = &stored
+    let mut patched = strip_additions(&object_copy, record.as_ref());
+    if let Some(old_copy) = &old_copy
         && (previous_additions.is_some() || was_held)
     {
-        restore_operator_annotations(&mut set, stored);
+        restore_operator_annotations(&mut patched, old_copy);
     }
 
     // Invalid settings are not an error here, because `check` reports them.
-    let (desired, _) = settings::desired_additions(&set);
-    let old_set = stored
+    let (desired, _) = settings::desired_additions(&patched);
+    let old_stripped = old_copy
         .as_ref()
-        .map(|stored| strip_additions(stored, previous_additions.as_ref()));
-    let hold = hold::update(&mut set, object, old, old_set.as_ref(), desired.as_ref())?;
+        .map(|old_copy| strip_additions(old_copy, previous_additions.as_ref()));
+    let hold = hold::update(&mut patched, object, old, old_stripped.as_ref(), desired.as_ref())?;
     let change = Change {
         object,
         old,
@@ -117,28 +117,28 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
         is_held: hold.is_some(),
     };
 
-    let template_changed = old_set
+    let template_changed = old_stripped
         .as_ref()
-        .is_none_or(|old_set| old_set["spec"]["template"] != set["spec"]["template"]);
-    let settings_changed = change.changes_settings(old_set.as_ref(), template_changed);
-    let edited_sidecar = find_edited_sidecar(&requested, stored.as_ref());
+        .is_none_or(|old_stripped| old_stripped["spec"]["template"] != patched["spec"]["template"]);
+    let settings_changed = change.changes_settings(old_stripped.as_ref(), template_changed);
+    let edited_sidecar = find_edited_sidecar(&object_copy, old_copy.as_ref());
 
     let mut warnings = Vec::new();
-    if let Some(stored) = &stored
+    if let Some(old_copy) = &old_copy
         && !template_changed
         && !settings_changed
     {
-        set["spec"]["template"] = stored["spec"]["template"].clone();
+        patched["spec"]["template"] = old_copy["spec"]["template"].clone();
         if edited_sidecar.is_some() {
             warnings.push(sidecar_reverted_warning());
         }
     } else {
         change.check_pod_replacement(settings_changed, &mut warnings)?;
-        change.rebuild_template(&mut set, sidecar, edited_sidecar);
+        change.rebuild_template(&mut patched, sidecar, edited_sidecar);
     }
 
     if change.is_leaving() && !change.is_held {
-        remove_state_annotations(&mut set);
+        remove_state_annotations(&mut patched);
     }
 
     // The user's `JOIN` label requests a peer list, and the webhook's `JOINED` label names the list in effect. After
@@ -147,9 +147,9 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
         Some((_, peer_list)) => Some(peer_list),
         None => hold.as_ref().map(|hold| hold.pods.list.as_str()),
     };
-    set_metadata(&mut set, "labels", labels::JOINED, peer_list);
+    set_metadata(&mut patched, "labels", labels::JOINED, peer_list);
 
-    let patch = json_patch::diff(&requested, &set);
+    let patch = json_patch::diff(&object_copy, &patched);
     Ok(Mutation { patch, warnings })
 }
 
@@ -174,20 +174,20 @@ impl Change<'_> {
 
     /// Returns `true` if the settings in the request call for different additions than the stored settings do.
     ///
-    /// `old_set` is the stored object without its additions.
-    fn changes_settings(&self, old_set: Option<&Value>, template_changed: bool) -> bool {
+    /// `old_stripped` is the stored object without its additions.
+    fn changes_settings(&self, old_stripped: Option<&Value>, template_changed: bool) -> bool {
         // A StellarNode that adopts the StatefulSet replaces the pod later, in a slot.
         if is_operator_managed(self.object) {
             return false;
         }
-        let Some(old_set) = old_set else {
+        let Some(old_stripped) = old_stripped else {
             return true;
         };
         if self.corrects_command_port() {
             return true;
         }
 
-        let (mut old_desired, _) = settings::desired_additions(old_set);
+        let (mut old_desired, _) = settings::desired_additions(old_stripped);
         // `has_claim` says whether the ledger is known to be on a PVC. An annotation that names the ledger's volume can
         // change that flag alone, which is no reason to replace the pod.
         if !template_changed && let (Some(old_desired), Some(desired)) = (&mut old_desired, self.desired) {
@@ -218,10 +218,10 @@ impl Change<'_> {
         };
 
         // `check` only warns about a replica count that has not changed. But an unchanged count of 3 becomes invalid
-        // when the StatefulSet joins without distinct seeds, or stops declaring them. The rollout would stop the extra
+        // when the StatefulSet joins without a seed per pod, or stops declaring that. The rollout would stop the extra
         // pods, and the operator's ValidatingAdmissionPolicy would refuse their replacements, so fail here.
-        let previously_allowed_several_pods = self.previous.is_none_or(|previous| previous.distinct_seeds);
-        if self.desired.is_some() && previously_allowed_several_pods {
+        let was_joined_with_one_seed = self.previous.is_some_and(|previous| !previous.distinct_seeds);
+        if self.desired.is_some() && !was_joined_with_one_seed {
             check_replicas(self.object)?;
         }
 
@@ -264,8 +264,9 @@ impl Change<'_> {
         if let Some(desired) = self.desired {
             template::add(set, desired, sidecar, edited_sidecar);
 
-            // A finished restart is recorded in the template only if the operator restarts pods by changing that
-            // template. Otherwise that entry would just stop a rollback from reproducing the earlier template exactly.
+            // The new template replaces the pod, which also satisfies any pending restart request. Record that only if
+            // the operator restarts pods through the template. Otherwise the entry would just stop a rollback from
+            // reproducing the earlier template exactly.
             let operator_deletes_pods = self.is_held || desired.distinct_seeds;
             if !operator_deletes_pods {
                 mark_restart_request_satisfied(set, self.object);

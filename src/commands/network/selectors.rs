@@ -3,6 +3,12 @@
 //! `--group` is the name of a peer list. `--name` is a *network name*: the text that was added to the default object
 //! names, such as `dev` in `dev-rpc`. Both are matched against `components`, the namespace's StellarNodes and
 //! friendbots. If the choice is ambiguous or unknown, the error lists the flags to use.
+//!
+//! | method | result | without flags |
+//! |---|---|---|
+//! | [`GroupSelector::select`] | one peer list to modify | the default peer list |
+//! | [`NetworkSelector::select`] | one network | the unnamed network, or else the only network |
+//! | [`NetworkSelector::includes`] | a filter for user-managed nodes | every node passes |
 
 use std::collections::BTreeSet;
 
@@ -159,6 +165,7 @@ impl NetworkSelector {
             return Ok(SelectedNetwork::named(name));
         }
 
+        // The empty name sorts first, so the unnamed network takes precedence.
         names
             .into_iter()
             .find(|name| name.is_empty() || is_only_network(name, components))
@@ -167,6 +174,7 @@ impl NetworkSelector {
     }
 }
 
+/// Returns `true` if all components belong to this network. A component with another name can belong by passphrase.
 fn is_only_network(name: &str, components: &[Component]) -> bool {
     let passphrase = find_passphrase(name, components.iter());
     components

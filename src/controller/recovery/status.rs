@@ -2,7 +2,7 @@
 //!
 //! Besides informing users and tools, this field is the operator's persistent memory. Later planning cycles read back
 //! the *last live ledger* (the newest that stellar-core reported while running), the state of the user's request for a
-//! comparison, and whether the validator has ever voted.
+//! comparison, and evidence that the network has had ledgers (the released field `has_voted`).
 
 use super::Recovery;
 use super::group::RecoveryGroup;
@@ -36,6 +36,7 @@ pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             last_reported: ledger_to_remember(participant).map(Into::into),
             has_voted: must_remember_history(participant),
             follows: participant.followed_key().map(str::to_owned),
+            // Readiness already shows a voting validator. This flags one that may be working without being Ready.
             may_close_ledgers: participant.may_close_ledgers() && !participant.validator.is_voting(),
             request,
             ..recovery.statuses.remove(id).unwrap_or_default()
@@ -52,10 +53,12 @@ pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
 /// status writes.
 fn ledger_to_remember(participant: &Participant<'_>) -> Option<Ledger> {
     if !participant.is_active() || !participant.is_running() {
+        // Stopped: record the highest ledger that stellar-core reached.
         participant.highest_live_ledger()
     } else if participant.validator.is_voting() {
         None
     } else {
+        // Restarted but not voting yet: keep the ledger from before the stop, and ignore the new pod's reports.
         participant.live_ledger_in_status()
     }
 }

@@ -97,7 +97,8 @@ impl Archive {
             return Ok(false);
         }
 
-        // The claim has expired. If its write time has changed, a third writer has taken it over already.
+        // The claim has expired. Repeat the conditional write, whose conflict reveals the current claim's write time.
+        // If that time has changed, a third writer has taken over already. Otherwise overwrite the expired claim.
         if let HeadersWrite::Conflict { written_at } = self.try_write_headers(headers).await?
             && written_at != claimed_at
         {
@@ -192,16 +193,18 @@ impl Backup {
     /// compared. This function walks back to 127, 63 and so on, until the backup has a hash to compare with the
     /// volume's. A match at 127 does not rule out a fork after 127. So each state file that the backup has for a later
     /// checkpoint must also list the same buckets as the volume's.
+    ///
+    /// Returns `None` if anything differs, or if too little is left to compare.
     async fn find_replacement_headers(&self, backup_end: u32) -> Result<Option<Headers>, BackupError> {
         let mut on_volume = self.volume.checkpoint(backup_end).await?;
         let replacement = on_volume.headers.content.clone();
 
-        // The root state is a second copy of the newest state file.
+        // The root state is a second copy of the newest state file. The loop does not read it, so compare it here.
         let newest_state = match self.remote.state(backup_end).await?.valid() {
             Some(state) => Some(state),
             None => self.remote.root_state_at(backup_end).await?,
         };
-        let end_state_was_compared = newest_state.is_some();
+        let has_end_state = newest_state.is_some();
         if newest_state.is_some_and(|state| state.content.buckets != on_volume.state.content.buckets) {
             return Ok(None);
         }
@@ -224,18 +227,19 @@ impl Backup {
                 None => {}
             }
 
-            on_volume = self.volume.checkpoint(previous.number).await?;
+            let earlier_checkpoint = self.volume.checkpoint(previous.number).await?;
 
-            // The backup has no usable headers for this checkpoint either, so only a state file can reveal a fork:
-            // the state at `backup_end`, compared above, or this checkpoint's state, which the next iteration compares.
-            let has_state_to_compare = end_state_was_compared || self.remote.has_state(previous.number).await?;
+            // The backup has no usable headers for the earlier checkpoint either, so only a state file can reveal a
+            // fork. Go on only if the backup has one, at `backup_end` or at the earlier checkpoint.
+            let has_state_to_compare = has_end_state || self.remote.has_state(previous.number).await?;
             if !has_state_to_compare {
                 return Ok(None);
             }
-            if on_volume.last_ledger() != previous {
+            if earlier_checkpoint.last_ledger() != previous {
                 // The volume's own hash chain is broken, so an older match would prove nothing about `backup_end`.
                 return Ok(None);
             }
+            on_volume = earlier_checkpoint;
         }
     }
 }

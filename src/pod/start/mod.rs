@@ -4,6 +4,10 @@
 //! - `start exec` runs in the main container. It carries out the operator's start permit, if the pod needed one, and
 //!   then replaces itself with stellar-core.
 //!
+//! A *marker* file on the volume records an earlier permit, and can let a pod start without a new one. Otherwise
+//! `prepare` writes the ledger and the state of the archives to the *handover* file. The `await-ledger` container then
+//! waits for a permit and adds its *tasks*, such as a restore or a catch-up, to that file for `exec` to run.
+//!
 //! The checks inspect the pod through a [`Host`], decide in a pure function, and then act. docs/architecture.md shows
 //! all the containers of a validator's start.
 //!
@@ -152,7 +156,8 @@ impl Start {
 /// Creating the database is never interrupted. It takes seconds, and a half-created database may need manual repair.
 fn cancellable_host(root: PathBuf, is_terminating: Arc<AtomicBool>) -> Host {
     Host::new(root, move |step, _operation| {
-        step == Step::CreateDatabase || !is_terminating.load(Ordering::Relaxed)
+        let must_stop = step != Step::CreateDatabase && is_terminating.load(Ordering::Relaxed);
+        !must_stop
     })
 }
 
@@ -233,8 +238,7 @@ fn is_volume_verified(host: &Host) -> Result<bool, StartError> {
     // A follower's marker is valid only once the volume has passed a certain ledger. The volume's ledger has not been
     // read yet, so such a marker counts as unverified here.
     let last_ledger = None;
-    let may_start_without_permit = marker.start_without_permit(&volume_name, last_ledger).is_some();
-    Ok(may_start_without_permit)
+    Ok(marker.start_without_permit(&volume_name, last_ledger).is_some())
 }
 
 /// Logs an error and makes it the termination message, which the operator copies into the `PodBlocked` condition.

@@ -30,6 +30,7 @@ impl Plan {
 
         // A pod that this operator did not build may be Ready without voting, and the status should say so. But if
         // another operator manages all StellarNodes (`--no-node-controller`), that operator's probes are trusted.
+        // `tells_progress` is set on a validator's report exactly when that flag is absent.
         let manages_stellar_nodes = base.tells_progress;
         let has_foreign_probe = manages_stellar_nodes && validator.is_some_and(Validator::has_foreign_pod);
 
