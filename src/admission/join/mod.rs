@@ -294,7 +294,7 @@ fn has_command_port_annotation(object: &Json<'_>) -> bool {
 
 fn sidecar_reverted_warning() -> String {
     format!(
-        "spec.template.spec.containers: the webhook reverts changes to the operator's sidecar: to set the sidecar's \
+        "spec.template.spec.containers: the webhook reverts changes to the operator's sidecar. To set the sidecar's \
          resources, use the annotation {}",
         labels::SIDECAR_RESOURCES
     )

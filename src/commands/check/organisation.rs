@@ -165,8 +165,8 @@ impl<'a> Validator<'a> {
                 .any(|ours| other.endpoints().any(|theirs| ours == theirs))
             {
                 verdict.warnings.push(format!(
-                    "{QUORUM_SET}: {name} is on {}, but lists the same ADDRESS or HISTORY for this home domain: use \
-                     separate addresses and archives for each network",
+                    "{QUORUM_SET}: this node and {name} list the same ADDRESS or HISTORY for their home domain, but \
+                     {name} is on another network ({}): use separate addresses and archives for each network",
                     other.network.display_name()
                 ));
             }

@@ -90,9 +90,9 @@ impl<'a> SecretIndex<'a> {
 
         if field == SEED_FIELD && self.should_contain_seed(node) {
             let message = format!(
-                "the input has Secrets of this network, but not {}: add that Secret to secretGenerator, or correct \
-                 the name. If the Secret is managed elsewhere, also pass a manifest of the Secret, which may omit the \
-                 values",
+                "{} is missing from the input, which has this network's other Secrets: add that Secret to \
+                 secretGenerator, or correct the name. If the Secret is managed elsewhere, also pass its manifest; \
+                 the values are not needed",
                 describe_secret(name, node.namespace())
             );
             verdict.errors.push(FieldError::invalid(field, message));

@@ -15,8 +15,8 @@ pub(crate) fn wait_if_ledger_lost(validator: &Validator, node: &UserManagedNode)
     }
 
     let message = format!(
-        "the pod has no PVC for its ledger, so a restart would lose the ledger. If the pod does keep its ledger on a \
-         PVC, name that volume in the annotation {annotation}. To accept the loss",
+        "the pod has no PVC that is known to hold its ledger, so a restart may lose the ledger. If the ledger is on \
+         a PVC, name that volume in the annotation {annotation}. To accept the loss",
         annotation = labels::LEDGER_VOLUME
     );
     Some(wait_for_annotation(

@@ -29,8 +29,8 @@ const MAX_QUOTED_TAG_LENGTH: usize = 40;
 // Clauses that follow a node's name in "protocol 23 waits for {node}, ...".
 const NOT_READY: &str = "which is not Ready: repair or suspend that node, or revert the version change";
 const OUTDATED: &str = "whose pods have yet to be replaced: if the rollout does not complete, fix or revert its spec";
-const SLOTS_UNREADABLE: &str =
-    "which may be restarting: the Lease that records restarts cannot be read; see that node's RolloutStalled condition";
+const SLOTS_UNREADABLE: &str = "whose restart status is unknown because the operator cannot read the Lease that \
+    records restarts: see that node's RolloutStalled condition";
 const RESTARTING: &str = "which is still restarting: if the restart does not complete, fix or revert its spec";
 
 /// The protocols that the nodes of one network can run. A public network has no known nodes, and so no limits.
