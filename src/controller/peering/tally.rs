@@ -44,7 +44,8 @@ pub(crate) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, predicate
     set.validators.iter().filter(|key| keys.contains(key)).count() >= threshold(set)
 }
 
-/// Returns `true` if the validator `is_configured_with` the set, and its pod does not use another set, as a follower does.
+/// Returns `true` if the validator `is_configured_with` the set, and its pod does not use another set, as a follower
+/// does.
 pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
     let has_generated_set = validator.made_quorum.is_some();
     let runs_with_other_set = has_generated_set

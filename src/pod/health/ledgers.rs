@@ -83,7 +83,8 @@ impl LedgerReporter {
         let state = self.lock();
         Some(Report {
             ledger,
-            // `network_ledger` is the network's ledger. It is reported only if this node is more than one ledger behind.
+            // `network_ledger` is the network's ledger. It is reported only if this node is more than one ledger
+            // behind.
             network_ledger: state
                 .network_ledger
                 .filter(|number| number.saturating_sub(ledger.number) > 1),

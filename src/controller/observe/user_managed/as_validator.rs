@@ -1,8 +1,8 @@
 //! Fits a user-managed node into the snapshot types, which were designed for StellarNodes.
 //!
 //! The node has no spec, so its network and key come from the sidecar's stored report, and its port from the webhook's
-//! admission record (`template_additions`). The two `spec_hash` fields identify restarts instead: the workload's is the ID of the
-//! current template, and the validator's is the [`restart_target`].
+//! admission record (`template_additions`). The two `spec_hash` fields identify restarts instead: the workload's is the
+//! ID of the current template, and the validator's is the [`restart_target`].
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt as _;

@@ -7,8 +7,8 @@
 //!   decides when each pod is replaced. It also notes whether the update that added the join label changed nothing
 //!   else.
 //!
-//! `ordinals` has an entry for each node, and `claiming_stellar_node` names a StellarNode that has the StatefulSet's name or uses
-//! it as its workload.
+//! `ordinals` has an entry for each node, and `claiming_stellar_node` names a StellarNode that has the StatefulSet's
+//! name or uses it as its workload.
 
 use kube::ResourceExt as _;
 

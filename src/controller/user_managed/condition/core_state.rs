@@ -22,7 +22,8 @@ pub(super) fn describe_core_state(
     node: &UserManagedNode,
 ) -> (ConnectedCondition, Option<Timestamp>) {
     let status = node.recorded_status_for(validator.pod.as_ref());
-    // `template_additions` records what the webhook added to the pod template, including the ports that the sidecar uses.
+    // `template_additions` records what the webhook added to the pod template, including the ports that the sidecar
+    // uses.
     let (Some(status), Some(injected)) = (status, &node.stateful_set.template_additions) else {
         let message = describe_missing_report(validator, node);
         return (ConnectedCondition::new(Waiting, "Starting", message), None);
