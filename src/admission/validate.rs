@@ -36,7 +36,8 @@ pub fn validate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context
 /// Unlike [`validate`], this ignores a seed pasted into the spec and an invalid StorageClass name, because an existing
 /// node may be running despite them.
 pub(crate) fn validate_stored(object: &Json<'_>) -> Verdict {
-    with_omitted_count(check_can_run(object, None, &NoContext))
+    let old = None;
+    with_omitted_count(check_can_run(object, old, &NoContext))
 }
 
 /// Applies the rules that decide whether an object, or a change to it, can work.
@@ -140,7 +141,8 @@ fn check_object(object: &Json<'_>, context: &dyn Context) -> Verdict {
 }
 
 fn check_annotations(object: &Json<'_>, verdict: &mut Verdict) {
-    for warning in ignored_setting_warnings(object, None) {
+    let old = None;
+    for warning in ignored_setting_warnings(object, old) {
         verdict.warn(warning);
     }
 }

@@ -90,7 +90,8 @@ pub(crate) const PERMIT_FILE: &str = "order.json";
 pub(crate) const PERMIT_PEERS_FILE: &str = "peers.json";
 /// The pod's UID.
 pub(crate) const UID_FILE: &str = "uid";
-/// The annotation [`labels::VOLUME`]: a token that must match `LEDGER_MARKER`, or else the volume is unverified.
+/// The annotation [`labels::VOLUME`]: a token that must match the token saved in `LEDGER_MARKER`, or else the volume is
+/// unverified.
 pub(crate) const VOLUME_FILE: &str = "volume";
 /// The annotation [`labels::EMPTY_DATABASE`], which allows `new-db` to empty a PostgreSQL database.
 pub(crate) const EMPTY_DATABASE_FILE: &str = "empty-database";

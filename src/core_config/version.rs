@@ -158,8 +158,8 @@ pub(crate) fn supported_protocol(tag: &str) -> Option<u32> {
 /// Parses the version numbers at the start of an image tag such as `26.0.1-3109.e78c97ed0.jammy`, `v26.0.0rc1` or
 /// `26.0.1@sha256:…`. Unlike a `Release`, the result has exactly as many numbers as the tag.
 pub fn release(tag: &str) -> Option<Vec<u32>> {
-    let numbers = tag.strip_prefix('v').unwrap_or(tag).split(['-', '@', '_']).next()?;
-    let numbers = numbers.split("rc").next()?.trim_end_matches('.');
+    let version = tag.strip_prefix('v').unwrap_or(tag).split(['-', '@', '_']).next()?;
+    let numbers = version.split("rc").next()?.trim_end_matches('.');
     numbers.split('.').map(|number| number.parse().ok()).collect()
 }
 

@@ -128,7 +128,7 @@ pub(crate) fn body_length(prefix: [u8; 4]) -> Result<usize, HelloError> {
 /// This does not authenticate the sender, because anyone who has received that HELLO can replay it.
 pub(crate) fn decode(body: &[u8]) -> Result<PeerInfo, HelloError> {
     let (peer, certificate) = parse_fields(&mut Reader(body)).ok_or(HelloError::Malformed)?;
-    UnparsedPublicKey::new(&ED25519, certificate.key)
+    UnparsedPublicKey::new(&ED25519, certificate.node_key)
         .verify(
             &certificate_digest(&peer.network_id, peer.expires, &certificate.session_key),
             certificate.signature,
@@ -139,7 +139,7 @@ pub(crate) fn decode(body: &[u8]) -> Result<PeerInfo, HelloError> {
 
 /// A node's signature over its session key, the network and an expiry time.
 struct Certificate<'a> {
-    key: [u8; 32],
+    node_key: [u8; 32],
     session_key: [u8; 32],
     signature: &'a [u8],
 }
@@ -160,7 +160,7 @@ fn parse_fields<'a>(body: &mut Reader<'a>) -> Option<(PeerInfo, Certificate<'a>)
     if body.read_u32()? != PUBLIC_KEY_TYPE_ED25519 {
         return None;
     }
-    let key = body.read_array()?;
+    let node_key = body.read_array()?;
     let session_key = body.read_array()?;
     let expires = u64::from_be_bytes(body.read_array()?);
     let signature = body.read_opaque()?;
@@ -172,7 +172,7 @@ fn parse_fields<'a>(body: &mut Reader<'a>) -> Option<(PeerInfo, Certificate<'a>)
     }
 
     let peer = PeerInfo {
-        key: PublicKey(key).to_string().as_str().to_owned(),
+        key: PublicKey(node_key).to_string().as_str().to_owned(),
         version,
         protocol,
         overlay_versions: (min_overlay_version, max_overlay_version),
@@ -181,7 +181,7 @@ fn parse_fields<'a>(body: &mut Reader<'a>) -> Option<(PeerInfo, Certificate<'a>)
         expires,
     };
     let certificate = Certificate {
-        key,
+        node_key,
         session_key,
         signature,
     };

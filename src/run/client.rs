@@ -170,7 +170,8 @@ where
                 return Ok(Response::from_parts(head, Body::from_stream(events)));
             }
 
-            // Buffer the body, so that a timeout cannot truncate it. kube logs the text of any response it cannot parse.
+            // Buffer the body, so that a timeout cannot truncate it. kube would fail to parse a truncated body, and log
+            // its text.
             let buffered = async {
                 let (head, body) = response.await.map_err(Into::into)?.into_parts();
                 let body = Body::new(body).collect().await?.to_bytes();

@@ -50,13 +50,13 @@ pub fn plan(material: Option<&Material>, policy: &Policy, trusted_since: Option<
     let Material {
         ca,
         leaf,
-        next,
-        previous,
+        next: next_ca,
+        previous: former_cas,
     } = material;
-    let next = next.as_ref().filter(|next| is_usable(next, now));
+    let next_ca = next_ca.as_ref().filter(|next_ca| is_usable(next_ca, now));
 
     if !is_usable(ca, now) {
-        return if next.is_some() {
+        return if next_ca.is_some() {
             Step::PromoteNextCa
         } else {
             Step::CreateAll
@@ -64,17 +64,17 @@ pub fn plan(material: Option<&Material>, policy: &Policy, trusted_since: Option<
     }
 
     let has_settled = trusted_since.is_some_and(|since| now.duration_since(since) >= policy.settle);
-    if next.is_some() && has_settled {
+    if next_ca.is_some() && has_settled {
         return Step::PromoteNextCa;
     }
-    if next.is_none() && ca.certificate.is_old_at(now) {
+    if next_ca.is_none() && ca.certificate.is_old_at(now) {
         return Step::AddNextCa;
     }
 
     if needs_renewal(leaf, ca, policy, now) {
         return Step::RenewLeaf;
     }
-    if previous.iter().any(|certificate| !certificate.is_good_at(now)) {
+    if former_cas.iter().any(|certificate| !certificate.is_good_at(now)) {
         return Step::ForgetExpired;
     }
     Step::Keep

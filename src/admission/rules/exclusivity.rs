@@ -30,7 +30,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     check_service_name(namespace, name, context, verdict);
 
     let mut other_networks = Vec::new();
-    let mut config_map_is_peer_list = false;
+    let mut config_map_name_is_taken = false;
     context.each_validator(namespace, &mut |other| {
         let (Some(other_name), Some(other_config)) = (&other.metadata.name, &other.spec.validator_config) else {
             return;
@@ -40,7 +40,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
         }
 
         let other_peer_list = other_config.known_peers_config_map();
-        config_map_is_peer_list |= is_config_map_of(name, other_peer_list);
+        config_map_name_is_taken |= is_config_map_of(name, other_peer_list);
         let other_network = Network::parse(&other.spec.network);
         if other_network != network && other_peer_list == peer_list {
             other_networks.push(format!("{other_name} ({})", other_network.display_name()));
@@ -60,7 +60,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
         }
     });
 
-    if config_map_is_peer_list {
+    if config_map_name_is_taken {
         verdict.error(config_map_name_in_use(name));
     }
     if !other_networks.is_empty() {
@@ -109,12 +109,12 @@ pub(crate) fn check_name(node: &Json<'_>, context: &dyn Context, verdict: &mut V
     let namespace = raw::namespace(node);
     let name = raw::name(node);
 
-    let mut config_map_is_peer_list = false;
+    let mut config_map_name_is_taken = false;
     let mut budget_name_is_taken = false;
     let mut service_owner = None;
     context.each_validator(namespace, &mut |other| {
         if let Some(config) = &other.spec.validator_config {
-            config_map_is_peer_list |= is_config_map_of(name, config.known_peers_config_map());
+            config_map_name_is_taken |= is_config_map_of(name, config.known_peers_config_map());
             // The validators' PodDisruptionBudget is named after their peer list.
             budget_name_is_taken |= config.known_peers_config_map() == name;
         }
@@ -125,7 +125,7 @@ pub(crate) fn check_name(node: &Json<'_>, context: &dyn Context, verdict: &mut V
         }
     });
 
-    if config_map_is_peer_list {
+    if config_map_name_is_taken {
         verdict.error(config_map_name_in_use(name));
     }
     if budget_name_is_taken {

@@ -1,7 +1,7 @@
 //! Checks that the validators of an organisation are consistent with each other.
 //!
-//! They usually run in different clusters, so no webhook sees them together. Copying an overlay can leave two of them
-//! with the same seed or archive, or with quorum sets that disagree about the organisation's members.
+//! They usually run in different clusters, so no webhook sees them together. Copying a Kustomize overlay can leave two
+//! of them with the same seed or archive, or with quorum sets that disagree about the organisation's members.
 
 use std::collections::BTreeSet;
 
@@ -135,7 +135,7 @@ impl<'a> Validator<'a> {
     fn compare(&self, other: &Self, verdict: &mut Verdict) {
         let name = format!("validator {} in {}", other.metadata("name"), other.source.file);
 
-        if self.has_unreported_duplicate_seed(other) {
+        if self.shares_seed_unseen_by_webhook(other) {
             verdict.errors.push(FieldError::duplicate(
                 "spec.validatorConfig.seedSecretRef",
                 format!(
@@ -149,7 +149,7 @@ impl<'a> Validator<'a> {
         if self.config.home_domain.is_none() || self.config.home_domain != other.config.home_domain {
             return;
         }
-        if self.has_unreported_duplicate_archive(other) {
+        if self.shares_archive_unseen_by_webhook(other) {
             verdict.errors.push(FieldError::duplicate(
                 "spec.validatorConfig.history.commands.put",
                 format!(
@@ -185,7 +185,7 @@ impl<'a> Validator<'a> {
         self.metadata("namespace") == other.metadata("namespace") && self.metadata("name") != other.metadata("name")
     }
 
-    fn has_unreported_duplicate_seed(&self, other: &Self) -> bool {
+    fn shares_seed_unseen_by_webhook(&self, other: &Self) -> bool {
         // The webhook reports two references to the same Secret, but cannot see that two Secrets hold the same seed.
         if self.is_compared_by_webhook(other) && self.config.seed_source() == other.config.seed_source() {
             return false;
@@ -193,12 +193,12 @@ impl<'a> Validator<'a> {
         self.network == other.network && self.key.is_some() && self.key == other.key
     }
 
-    fn has_unreported_duplicate_archive(&self, other: &Self) -> bool {
+    fn shares_archive_unseen_by_webhook(&self, other: &Self) -> bool {
         if self.is_compared_by_webhook(other) {
             return false;
         }
-        self.archives()
-            .any(|ours| other.archives().any(|theirs| ours == theirs))
+        self.archive_destinations()
+            .any(|ours| other.archive_destinations().any(|theirs| ours == theirs))
     }
 
     /// Returns the addresses and archives that the quorum set lists for the organisation.
@@ -235,7 +235,7 @@ impl<'a> Validator<'a> {
     }
 
     /// Returns, for each remote archive, the words of its `put` command that identify the destination.
-    fn archives(&self) -> impl Iterator<Item = Vec<&str>> {
+    fn archive_destinations(&self) -> impl Iterator<Item = Vec<&str>> {
         self.put_commands.iter().filter_map(|put| destination(put))
     }
 

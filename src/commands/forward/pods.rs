@@ -52,20 +52,20 @@ impl Pods {
         selector: &NetworkSelector,
     ) -> Result<Self, ForwardError> {
         let list_api = Api::namespaced(client.clone(), namespace);
-        let all_pods = list_pods(&list_api).await.map_err(list_error)?;
+        let server_pods = list_pods(&list_api).await.map_err(list_error)?;
 
         let components = if selector.group.is_some() {
-            // `--group` refers to validators, but `all_pods` has no validator pods. Read the StellarNodes instead.
+            // `--group` refers to validators, but `server_pods` has no validator pods. Read the StellarNodes instead.
             let api = Api::namespaced(client.clone(), namespace);
             let nodes = deadline(api.list(&ListParams::default())).await.map_err(list_error)?;
             network::components(&nodes.items)
         } else {
-            all_pods.iter().map(|(component, _)| component.clone()).collect()
+            server_pods.iter().map(|(component, _)| component.clone()).collect()
         };
         let kind_for_errors = "RPC, Horizon or friendbot pod";
         let network = selector.select(&components, namespace, kind_for_errors)?;
 
-        let selected = network.filter(all_pods);
+        let selected = network.filter(server_pods);
         let pods = Self {
             list_api,
             forward_api: Api::namespaced(client, namespace),
@@ -177,6 +177,7 @@ fn servers_in_pod(component: &Component, pod: &Pod) -> Vec<Server> {
         Role::Validator => Vec::new(),
     };
 
+    // Native sidecars are declared as init containers.
     let mut sidecars = pod.spec.iter().flat_map(|spec| &spec.init_containers).flatten();
     if sidecars.any(|sidecar| sidecar.name == labels::HISTORY_CONTAINER) {
         servers.push(Server::Archive);

@@ -168,7 +168,8 @@ fn take_database_reference(node: &mut ImportedNode) -> Option<Value> {
         return Some(json!({ "name": format!("{}-app", node.name), "key": "uri" }));
     }
 
-    match node.take_field("database")?.get("secretKeyRef") {
+    let database = node.take_field("database")?;
+    match database.get("secretKeyRef") {
         Some(reference) => Some(reference.clone()),
         None => Some(json!({ "name": FILL_IN, "key": FILL_IN })),
     }
@@ -245,9 +246,10 @@ fn take_embedded_config(field: &str, node: &mut ImportedNode) -> Result<ConfigFi
     ConfigFile::read(input, node.config_keys())
 }
 
-/// Converts the seed's source. If it has no equivalent, the seed stays unset and `config::convert` handles it later.
+/// Converts the seed's source. If it has no equivalent, the source stays unset, and `config::convert` later uses the
+/// config's `NODE_SEED` or a placeholder.
 fn convert_seed(node: &mut ImportedNode) {
-    let source = node.take_field("validatorConfig.seedSecretSource").unwrap_or_default();
+    let secret_source = node.take_field("validatorConfig.seedSecretSource").unwrap_or_default();
     let key_source = node.take_field("validatorConfig.keySource").unwrap_or_default();
     let uses_kms = key_source.as_str().is_some_and(|text| text.eq_ignore_ascii_case("kms"));
     let secret_name = node.take_field("validatorConfig.seedSecretRef").filter(is_set);
@@ -259,13 +261,13 @@ fn convert_seed(node: &mut ImportedNode) {
         );
     }
 
-    if let Some(local) = source.get("localRef") {
+    if let Some(local) = secret_source.get("localRef") {
         node.set_validator_field("seedSecretRef", &local["name"]);
         node.set_validator_field("seedSecretKey", &local["key"]);
-    } else if source.get("externalRef").is_some() {
+    } else if secret_source.get("externalRef").is_some() {
         node.add_note("the ExternalSecret for the seed stays in use, and is now yours to manage");
         node.set_validator_field("seedSecretRef", format!("{}-seed", node.name));
-    } else if let Some(csi) = source.get("csiRef") {
+    } else if let Some(csi) = secret_source.get("csiRef") {
         let directory = csi["mountPath"]
             .as_str()
             .unwrap_or("/mnt/secrets/validator")
@@ -275,7 +277,7 @@ fn convert_seed(node: &mut ImportedNode) {
         let volume = json!({ "driver": "secrets-store.csi.k8s.io", "readOnly": true, "volumeAttributes": attributes });
         node.set_validator_field("keySource", "KMS");
         node.set_validator_field("kmsConfig", json!({ "seedPath": path, "csi": volume }));
-    } else if is_set(&source) {
+    } else if is_set(&secret_source) {
         node.record_dropped(
             "spec.validatorConfig.seedSecretSource",
             "this seed source is not supported; see docs/security.md for how to load a seed from a vault",

@@ -14,8 +14,8 @@ use crate::labels;
 /// The values that go into the templates.
 #[derive(Debug)]
 pub(super) struct NewNetwork {
-    /// A random ID that marks these objects, so that the output of another `init` cannot overwrite them in a cluster,
-    /// even if the passphrase is the same.
+    /// A random ID that goes into immutable fields, such as the type of each Secret, so that the output of another
+    /// `init` cannot overwrite these objects in a cluster, even if the passphrase is the same.
     pub(super) id: String,
     /// The start of each object's name: empty, or a name and `-`.
     pub(super) prefix: String,
@@ -99,6 +99,7 @@ impl NewNetwork {
         (1..=self.seeds.len()).map(|number| format!("{}validator-{number}", self.prefix))
     }
 
+    /// Returns `true` if the RPC image no longer has the contract runtime of the chosen protocol.
     fn is_rpc_too_new(&self) -> bool {
         match (self.images.private_tag("rpc"), self.protocol) {
             (Some(tag), Some(protocol)) => simulation_warning(tag, protocol).is_some(),

@@ -1,7 +1,8 @@
 //! `peers --dry-run`: describes the writes that the operator would make next, and why pending restarts are waiting.
 //!
-//! The input is one [`Plan`] per operator, computed locally. A plan lists the writes of one discovery cycle. Where a
-//! write replaces a whole object, it is compared with the current state in the [`Snapshot`] to show what changes.
+//! The input is a locally computed [`Plan`] for each operator that is installed in the cluster. A plan lists the writes
+//! of one discovery cycle. Where a write replaces a whole object, it is compared with the current state in the
+//! [`Snapshot`] to show what changes.
 
 use std::collections::BTreeSet;
 

@@ -50,7 +50,7 @@ pub(crate) struct ClusterView<'a> {
     pub(crate) can_list_slots: bool,
     /// Whether `slots_namespace` comes from `--operator-namespace`, in which case it applies to every operator.
     is_slots_namespace_explicit: bool,
-    options: &'a OptionOverrides,
+    overrides: &'a OptionOverrides,
     /// Prevents repeated plans from repeating the warning about unreadable PVCs.
     pvc_warning: Once,
 }
@@ -118,7 +118,7 @@ impl ViewArgs {
             slots_namespace,
             can_list_slots: !skipped_kinds.contains(&OptionalKind::Slots),
             is_slots_namespace_explicit: self.operator_namespace.is_some(),
-            options: &self.options,
+            overrides: &self.options,
             pvc_warning: Once::new(),
         })
     }
@@ -157,7 +157,7 @@ impl ClusterView<'_> {
     /// Returns an output row for each validator in `plans`.
     pub(crate) fn rows(&self, plans: &[(OperatorState, Plan)]) -> Vec<Row> {
         let mut rows = rows::rows(plans);
-        // The plans assume a running operator. If no operator has seen a validator, correct its state from "starting".
+        // The plans assume a running operator. They would show a validator that no operator has seen as starting.
         rows::mark_unseen(&mut rows, &self.caches.nodes());
         rows
     }
@@ -195,6 +195,6 @@ impl ClusterView<'_> {
             Some(self.slots_namespace.as_str())
         };
 
-        settings::split_by_operator(&observed, self.options, slots_namespace)
+        settings::split_by_operator(&observed, self.overrides, slots_namespace)
     }
 }

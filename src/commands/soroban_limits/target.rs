@@ -66,8 +66,8 @@ impl Target {
             return Err(FileError::TooLarge);
         }
 
-        // Report only the line number. The parser's message may quote the file, which could be the seed file by
-        // mistake.
+        // Report only the line number. The parser's message may quote the file, and so leak a secret if the user has
+        // passed the wrong file.
         let (text, _, _) = encoding_rs::UTF_8.decode(&bytes);
         let set: UpgradeSet = serde_json::from_str(&text).map_err(|error| FileError::Format(error.line()))?;
 
@@ -98,7 +98,7 @@ impl Target {
     }
 
     fn add_entry(&mut self, name_in_file: &str, entry: &Value) -> Result<(), FileError> {
-        let Some(&(_, name, fields)) = ENTRIES.iter().find(|(_, known, _)| *known == name_in_file) else {
+        let Some(&(_, entry_name, fields)) = ENTRIES.iter().find(|(_, known, _)| *known == name_in_file) else {
             self.skipped.push(truncate(plain(name_in_file), 64));
             return Ok(());
         };
@@ -117,12 +117,12 @@ impl Target {
             };
 
             // An entry that is a bare number has the same name as its field.
-            let value = if field == name { entry } else { &entry[field] };
+            let value = if field == entry_name { entry } else { &entry[field] };
             let number = parse_integer(value)
                 .filter(|number| (min..=max).contains(number))
                 .ok_or(FileError::Number { field, min, max })?;
             if self.values.insert(field, number).is_some() {
-                return Err(FileError::Duplicate(name));
+                return Err(FileError::Duplicate(entry_name));
             }
         }
 

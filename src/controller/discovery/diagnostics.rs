@@ -1,7 +1,7 @@
 //! Polls the `health` sidecars for their [`Diagnostics`]: free space, protocol versions, and backup and startup progress.
 //!
-//! Pods on all networks are polled, public or private. A reported hang can restart the pod that reports it. All other
-//! results only affect status conditions.
+//! Pods on all networks are polled, public or private. The operator may restart a pod whose stellar-core hangs. All
+//! other results only affect status conditions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,8 +23,11 @@ type Target = (String, SidecarAddress);
 
 /// Returns the pods that have a sidecar to poll.
 pub(super) fn targets<'a>(pods: impl Iterator<Item = &'a DiagnosticsTarget>) -> Vec<Target> {
-    pods.filter_map(|pod| Some((pod.pod_uid.clone(), pod.sidecar.clone()?)))
-        .collect()
+    pods.filter_map(|pod| {
+        let address = pod.sidecar.clone()?;
+        Some((pod.pod_uid.clone(), address))
+    })
+    .collect()
 }
 
 /// Polls the node's pod again if it has reported a hang, so that a stellar-core that has just recovered is not restarted.

@@ -15,7 +15,8 @@ use crate::controller::model::starts::{LedgerProgress, LiveLedgers};
 use crate::ledger::Ledger;
 use crate::ledger::live::{Report, STALL_TIMEOUT};
 
-/// How long a node's last ledger is kept after its last report. It is saved to the validator's status well before then.
+/// How long a node's last ledger is kept after its last report. The ledger is saved to the validator's status well
+/// before then.
 const LAST_LEDGER_TTL: Duration = Duration::from_secs(600);
 
 /// How far a pod must advance past its baseline. The first ledger may have been agreed on before the wait began.

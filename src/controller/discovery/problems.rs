@@ -210,7 +210,7 @@ fn diagnose_crash(termination_message: &str) -> Option<Problem> {
              \"{error}\"): set spec.version to that newer release. To stay on this release, restore a snapshot from \
              before the upgrade, which loses any later ledgers that only this volume holds"
         ),
-        // This is `DataCorrupt`. The advice depends on the other validators, and is added by the `wipes` module.
+        // This is `DataCorrupt`. The advice depends on the other validators, and is added later.
         _ => format!("the database or a bucket is corrupt (stellar-core exited with \"{error}\")"),
     };
     Some(Problem::new(reason, &message))
@@ -254,8 +254,10 @@ fn protocol_problem(
         return Some(Problem::new(ProblemReason::ReleaseTooOld, &message));
     }
 
-    // What the peers support is only a hint, so it is ignored if a Ready pod shows the network's actual protocol.
-    let peers = protocols?.peers?;
+    // The protocol that most peers support is only a hint, so it is ignored if a Ready pod shows the network's actual
+    // protocol.
+    let reported = protocols?;
+    let peers = reported.peers?;
     if network_protocol.is_some() || peers <= supported {
         return None;
     }

@@ -126,15 +126,15 @@ impl Present {
             return false;
         };
 
-        let owner = stateful_set_uid.and_then(|uid| self.owners.get(uid));
-        let pod_network = pod_metadata.and_then(|metadata| network_hash(metadata, owner, nodes));
+        let node_uid = stateful_set_uid.and_then(|uid| self.owners.get(uid));
+        let pod_network = pod_metadata.and_then(|metadata| network_hash(metadata, node_uid, nodes));
         pod_network.is_some_and(|hash| hash != network.short_hash())
     }
 }
 
 /// Groups StatefulSets and pods by their namespace and seed.
 pub fn by_seed(stateful_sets: &[Arc<StatefulSet>], pods: &[Arc<Pod>]) -> HashMap<(String, SeedSource), Present> {
-    let empty = Present {
+    let only_owners = Present {
         owners: Arc::new(stateful_sets.iter().filter_map(|set| uid_and_owner(set)).collect()),
         ..Present::default()
     };
@@ -143,14 +143,14 @@ pub fn by_seed(stateful_sets: &[Arc<StatefulSet>], pods: &[Arc<Pod>]) -> HashMap
     for set in stateful_sets {
         for seed in template(set).map(seeds_of).unwrap_or_default() {
             let key = (set.namespace().unwrap_or_default(), seed);
-            let users = index.entry(key).or_insert_with(|| empty.clone());
+            let users = index.entry(key).or_insert_with(|| only_owners.clone());
             users.stateful_sets.push(Arc::clone(set));
         }
     }
     for pod in pods {
         for seed in pod.spec.as_ref().map(seeds_of).unwrap_or_default() {
             let key = (pod.namespace().unwrap_or_default(), seed);
-            let users = index.entry(key).or_insert_with(|| empty.clone());
+            let users = index.entry(key).or_insert_with(|| only_owners.clone());
             users.pods.push(Arc::clone(pod));
         }
     }
@@ -163,10 +163,10 @@ pub(crate) fn uid_and_owner(set: &StatefulSet) -> Option<(String, String)> {
     Some((set.uid()?, controller_uid(&set.metadata)?.to_owned()))
 }
 
-/// Returns the short hash of the network that a pod signs for, if it is known. `owner` is its StellarNode's UID.
+/// Returns the short hash of the network that a pod signs for, if it is known. `node_uid` is its StellarNode's UID.
 pub(crate) fn network_hash(
     metadata: &ObjectMeta,
-    owner: Option<&String>,
+    node_uid: Option<&String>,
     nodes: &[Arc<GuardedNode>],
 ) -> Option<String> {
     if let Some(network) = metadata.labels.as_ref().and_then(|all| all.get(labels::NETWORK)) {
@@ -174,11 +174,10 @@ pub(crate) fn network_hash(
     }
 
     // Older releases set no label. Use the StellarNode's network instead, provided that the pod was built from the
-    // current spec. The hash of `node.spec` leaves out newer spec fields, but the releases that built such pods did not
-    // have those fields either.
-    let owner = owner?;
+    // current spec. Hashing `node.spec` without the added fields is enough, because those releases had no such fields.
+    let node_uid = node_uid?;
     let mut parsed_nodes = nodes.iter().filter_map(|parse_result| parse_result.0.as_ref().ok());
-    let node = parsed_nodes.find(|node| node.metadata.uid.as_ref() == Some(owner))?;
+    let node = parsed_nodes.find(|node| node.metadata.uid.as_ref() == Some(node_uid))?;
     let pod_spec_hash = metadata.annotations.as_ref()?.get(labels::SPEC_HASH)?;
     if *pod_spec_hash != resources::spec_hash(&node.spec) {
         return None;

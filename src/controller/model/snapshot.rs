@@ -3,8 +3,8 @@
 //! These types are plain data, reduced to the fields that decisions need. `observe` fills them from the reflector
 //! caches, and tests build them directly.
 //!
-//! A `spec_hash` identifies a pod template: the hash of the spec that it was built from, plus any restart request.
-//! For a user-managed node that is restarted by deleting its pod, the field can contain a fixed marker instead.
+//! A `spec_hash` identifies a pod template: the hash of the spec that it was built from, plus any restart request. For
+//! a user-managed node that is restarted by deleting its pod, the field can contain a placeholder instead of a hash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -127,11 +127,11 @@ impl Validator {
 
     /// Returns when a change was last requested, either by an edit of the node or by a newly generated quorum set.
     pub fn asked(&self) -> Option<Timestamp> {
-        let generated = self
+        let generated_set = self
             .made_quorum
             .as_ref()
             .and_then(|generated| generated.present.as_ref());
-        self.changed.max(generated.map(|generated| generated.since.0))
+        self.changed.max(generated_set.map(|set| set.since.0))
     }
 
     /// Returns `true` if the pod is Ready, which means that the validator takes part in consensus.
@@ -177,6 +177,7 @@ impl Validator {
         // The refusal to create the pod is read from an Event, which outlives its cause. For a member, it counts only
         // if it came after the member lost its last pod. Event timestamps have a resolution of one second.
         if let Some(member) = &workload.member {
+            // `lost` is unset until the loss of the pod has been recorded.
             let pod_lost_at = member.lost?;
             if refused_at.as_second() < pod_lost_at.as_second() {
                 return None;
@@ -309,8 +310,8 @@ pub struct Blocked {
 impl Pod {
     /// Returns `true` if the pod mounts a peer list other than `list`, so that a restart would not load `list`.
     pub fn mounts_another(&self, list: &ListId) -> bool {
-        let value = labels::peers_value(&list.name);
-        self.list.as_ref().is_some_and(|mounted| *mounted != value)
+        let expected_label = labels::peers_value(&list.name);
+        self.list.as_ref().is_some_and(|mounted| *mounted != expected_label)
     }
 
     /// Returns the peer address (`IP:PORT`) and the port of a running pod. `fallback` is used if it declares no port.

@@ -72,13 +72,12 @@ impl Writer {
                 apply_object(&api, object, manager, Some(&preconditions)).await?;
             }
             // StatefulSet annotations go through the status subresource, where webhooks cannot alter the pod template.
-            // A patch with labels adopts the StatefulSet for its StellarNode. Admission webhooks must see the new
-            // labels and owner, so that patch goes to the main resource in the next arm.
             Change::Metadata(patch, manager)
                 if write.resource.kind == "StatefulSet" && patch["metadata"]["labels"].is_null() =>
             {
                 annotate_stateful_set(&self.client, namespace, &write.name, manager, patch).await?;
             }
+            // This includes the patch that adopts a StatefulSet, because webhooks must see its new labels and owner.
             Change::Metadata(patch, manager) => {
                 deadline(api.patch_metadata(&write.name, &patch_params(manager), &Patch::Merge(patch))).await?;
             }

@@ -75,8 +75,8 @@ fn only_reports_key(stored: &StatefulSet) -> bool {
 
 /// Returns a warning if somebody scaled the StatefulSet to several pods, which would all use the same seed.
 ///
-/// `replicas` is the count that it is being scaled back to. The warning lists the PVCs of the extra pods, because
-/// Kubernetes does not delete them.
+/// `replicas` is the count that the StatefulSet is being scaled back to. The warning lists the PVCs of the extra pods,
+/// because Kubernetes does not delete them.
 pub(crate) fn extra_pods_warning(stored: &StatefulSet, replicas: i32) -> Option<String> {
     let spec = stored.spec.as_ref()?;
     let requested = spec.replicas.unwrap_or(1);

@@ -200,7 +200,8 @@ impl Caches {
         wait_for_stores(&reflector_stores(&self.config_map_metadata)).await;
         wait_for_stores(&self.budgets).await;
         wait_for_stores(&self.leases).await;
-        self.namespaces.wait_for(None).await;
+        let all_namespaces = None;
+        self.namespaces.wait_for(all_namespaces).await;
     }
 
     /// Waits until a new leader can safely act on one part of the scope.
@@ -411,21 +412,22 @@ impl Caches {
         Ok(self.observe_with_fresh_pods(client, namespaces, now).await?.snapshot)
     }
 
-    /// Builds the input for a decision, using `fresh_pods` in place of the cached pods in `namespaces`.
-    fn observe_with(&self, namespaces: &BTreeSet<&str>, fresh_pods: Vec<Arc<Pod>>, now: Timestamp) -> Observed {
+    /// Builds the input for a decision, using `fresh_pods` in place of the cached pods in `fresh_namespaces`.
+    fn observe_with(&self, fresh_namespaces: &BTreeSet<&str>, fresh_pods: Vec<Arc<Pod>>, now: Timestamp) -> Observed {
         let nodes = self.cached_nodes();
         let node_names = names_of_nodes(&nodes);
 
         let mut pods = relevant_objects(&self.pods.concat(), &node_names);
-        pods.retain(|pod| !namespaces.contains(pod.metadata.namespace.as_deref().unwrap_or_default()));
+        pods.retain(|pod| !fresh_namespaces.contains(pod.metadata.namespace.as_deref().unwrap_or_default()));
         pods.extend(fresh_pods);
 
         let stateful_sets = relevant_objects(&self.stateful_sets, &node_names);
         let peer_list_names = names_of_peer_lists(&nodes, &stateful_sets, &pods);
+        let config_maps_with_peer_list_names = relevant_objects(&self.config_map_metadata, &peer_list_names);
         let objects = Objects {
             nodes: base_nodes(&nodes),
             lists: all_objects(&self.peer_lists),
-            foreign: relevant_objects(&self.config_map_metadata, &peer_list_names),
+            foreign: config_maps_with_peer_list_names,
             stateful_sets,
             pods,
             budgets: all_objects(&self.budgets),

@@ -36,15 +36,15 @@ pub(super) fn for_consumers(nodes: &[Arc<GuardedNode>], pods: &[Arc<Pod>]) -> Ve
     let unready_pods = LazyCell::new(|| {
         let mut by_node: BTreeMap<_, Vec<&Pod>> = BTreeMap::new();
         for pod in pods.iter().filter(|pod| !is_ready(pod) && is_live_node_pod(pod)) {
-            let node = (&pod.metadata.namespace, pod.labels().get(labels::INSTANCE));
-            by_node.entry(node).or_default().push(pod);
+            let node_id = (&pod.metadata.namespace, pod.labels().get(labels::INSTANCE));
+            by_node.entry(node_id).or_default().push(pod);
         }
         by_node
     });
 
     let mut targets = Vec::new();
-    for node in nodes {
-        if let Ok(node) = &node.0
+    for parse_result in nodes {
+        if let Ok(node) = &parse_result.0
             && node.spec.node_type != NodeType::Validator
             && let Some(pods) = unready_pods.get(&(&node.metadata.namespace, node.metadata.name.as_ref()))
             && let Some(pod) = pods.iter().min_by_key(|pod| &pod.metadata.name)

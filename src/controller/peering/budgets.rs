@@ -1,4 +1,5 @@
-//! Plans a PodDisruptionBudget for each group, so that a node drain takes down no more validators than a rollout would.
+//! Plans a PodDisruptionBudget for each group, so that draining a machine takes down no more validators than a rollout
+//! would.
 //!
 //! A budget is named after the group's peer list, and selects pods by the label that names this list. An organisation
 //! gets a *strict* budget, which also limits the eviction of pods that are not Ready. Other budgets are *ordinary*.
@@ -31,7 +32,7 @@ pub enum BudgetStep {
 
 /// Returns the changes to all budgets, and the peer lists whose budgets should be strict.
 ///
-/// - `organisations` are the peer lists that contain validators of an organisation.
+/// - `organisation_lists` are the peer lists that contain validators of an organisation.
 /// - `stored_strict_limits` has the number of evictions that each existing strict budget allows.
 /// - `has_user_managed` selects the peer lists with user-managed nodes, whose budgets are not planned here.
 /// - `allowed_evictions` takes a peer list and its usual limit, and returns how many evictions are safe right now.
@@ -39,7 +40,7 @@ pub(crate) fn plan_with(
     snapshot: &Snapshot,
     options: &Options,
     groups: &[Group<'_>],
-    organisations: &BTreeSet<ListId>,
+    organisation_lists: &BTreeSet<ListId>,
     stored_strict_limits: &BTreeMap<ListId, u32>,
     has_user_managed: impl Fn(&ListId) -> bool,
     mut allowed_evictions: impl FnMut(&ListId, u32) -> u32,
@@ -50,7 +51,7 @@ pub(crate) fn plan_with(
             continue;
         }
 
-        let usual_limit = if organisations.contains(&group.id) {
+        let usual_limit = if organisation_lists.contains(&group.id) {
             1
         } else {
             options.max_unavailable
@@ -66,7 +67,7 @@ pub(crate) fn plan_with(
 
         // A strict budget lets Kubernetes evict an unready pod only while another pod is Ready. If all pods may be
         // unavailable, as with a single validator, that could block a drain forever, so the budget stays ordinary.
-        let is_strict = organisations.contains(id) && expected_pods.count(id) > max_unavailable;
+        let is_strict = organisation_lists.contains(id) && expected_pods.count(id) > max_unavailable;
         if is_strict {
             strict_lists.insert(id.clone());
         }

@@ -8,8 +8,9 @@
 //! it is voting. The set also stays unchanged while the membership is uncertain: two validators share a public key, a
 //! member of the set runs outside the group, or a StellarNode cannot be parsed.
 //!
-//! Below, `nodes` are the validators that are StellarNodes, and `staying` are those that are neither suspended nor being
-//! deleted. A validator's `made_quorum` is set if its spec requests a generated set.
+//! Below, `nodes` are the validators that are StellarNodes, and `staying` are those that are neither suspended nor
+//! being deleted. The predicate `is_staying` is wider: it also accepts a suspended validator whose pod still has to
+//! run. A validator's `made_quorum` is set if its spec requests a generated set.
 
 #[cfg(test)]
 #[path = "quorum_tests.rs"]
@@ -108,7 +109,7 @@ impl<'a> Generator<'a> {
             .nodes
             .iter()
             .filter_map(|validator| validator.made_quorum.as_ref());
-        let percent = specs.map(|spec| spec.percent).max()?;
+        let desired_percent = specs.map(|spec| spec.percent).max()?;
         let staying: Vec<&Validator> = group
             .nodes
             .iter()
@@ -117,8 +118,8 @@ impl<'a> Generator<'a> {
             .collect();
 
         Some(match newest_set(&group.nodes) {
-            None => self.first_set(group, &staying, percent),
-            Some(current) => Ok(self.updated_set(group, &staying, current, percent)),
+            None => self.first_set(group, &staying, desired_percent),
+            Some(current) => Ok(self.updated_set(group, &staying, current, desired_percent)),
         })
     }
 
@@ -141,13 +142,13 @@ impl<'a> Generator<'a> {
         group: &Group<'_>,
         staying: &[&Validator],
         current: &QuorumStatus,
-        percent: u8,
+        desired_percent: u8,
     ) -> GeneratedSet {
         let uncertainty = find_uncertainty(self.snapshot, group, staying)
             .or_else(|| self.key_index.find_outside_group(&group.id, current));
 
         // Uncertainty matters only if the set needs to change. It then takes precedence over any other blocker.
-        let blocker = match self.next_set(group, staying, current, percent) {
+        let blocker = match self.next_set(group, staying, current, desired_percent) {
             Ok(None) => None,
             _ if uncertainty.is_some() => uncertainty.map(Blocker::Temporary),
             Ok(Some(set)) => return GeneratedSet { set, blocker: None },
@@ -168,7 +169,7 @@ impl<'a> Generator<'a> {
         group: &Group<'_>,
         staying: &[&Validator],
         current: &QuorumStatus,
-        percent: u8,
+        desired_percent: u8,
     ) -> Result<Option<QuorumStatus>, Blocker> {
         let nodes = &group.nodes;
         if staying.is_empty() {
@@ -193,8 +194,8 @@ impl<'a> Generator<'a> {
         // Change the members first and the threshold last, never both at once.
         let next = if next_keys != current_keys {
             self.new_set(current.threshold_percent, &next_keys)
-        } else if percent != current.threshold_percent {
-            self.new_set(percent, &current_keys)
+        } else if desired_percent != current.threshold_percent {
+            self.new_set(desired_percent, &current_keys)
         } else {
             return Ok(None);
         };
@@ -256,7 +257,7 @@ impl<'a> Generator<'a> {
         let can_separate_changes = update.is_none_or(|update| update.from.is_some());
 
         // A restart does not wait for a spare validator if the set can never spare any. Shrinking to such a set would
-        // therefore release the spec change, which could halt the network.
+        // therefore unblock the spec change, which could halt the network.
         can_separate_changes && QuorumSet::can_spare_one(size, percent)
     }
 
@@ -269,7 +270,8 @@ impl<'a> Generator<'a> {
         staying: &[&Validator],
         current: &QuorumStatus,
     ) -> Result<QuorumStatus, Blocker> {
-        let remaining_keys = keys_where(staying, |_| true);
+        let any_validator = |_: &Validator| true;
+        let remaining_keys = keys_where(staying, any_validator);
         let halted = describe_lost_quorum(group, staying, current, &remaining_keys);
 
         // Pods that still run with the old set could form a second quorum.

@@ -29,8 +29,9 @@ pub(super) fn in_group<'a>(group: &RecoveryGroup<'a>) -> impl Iterator<Item = &'
     })
 }
 
-/// Returns `true` if the consumer's data may contain a ledger that is lost when the network resumes from `newest`.
-pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, newest: Ledger) -> bool {
+/// Returns `true` if the consumer's data may contain a ledger that is lost when the network resumes from
+/// `resume_ledger`.
+pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, resume_ledger: Ledger) -> bool {
     if consumer.data == PersistentData::Nothing {
         return false;
     }
@@ -39,7 +40,7 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, newest
     // "Needs a reset" applies to every later plan. "Needs no reset" applies only to the same ledger: data that is fine
     // for a plan from ledger 100 is too new for a plan from ledger 90.
     if let Some(hold) = consumer.hold()
-        && (hold.needs_reset || hold.ledger == newest.into())
+        && (hold.needs_reset || hold.ledger == resume_ledger.into())
     {
         return awaits_reset(consumer, hold);
     }
@@ -49,14 +50,14 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, newest
         return false;
     }
 
-    if consumer.current_ledger != Some(newest) {
+    if consumer.current_ledger != Some(resume_ledger) {
         return true;
     }
 
     // A matching ledger proves nothing at genesis or at a checkpoint. For example, a captive core that restarts during
     // the halt stays at checkpoint 63, although the consumer's database has already ingested ledger 70.
-    let may_be_checkpoint = newest.number % MIN_CHECKPOINT_LENGTH == MIN_CHECKPOINT_LENGTH - 1;
-    may_be_checkpoint || newest.is_genesis()
+    let may_be_checkpoint = resume_ledger.number % MIN_CHECKPOINT_LENGTH == MIN_CHECKPOINT_LENGTH - 1;
+    may_be_checkpoint || resume_ledger.is_genesis()
 }
 
 /// Returns `true` if no local validator has reported a ledger that a consumer could have ingested.

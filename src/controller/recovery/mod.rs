@@ -153,7 +153,8 @@ pub(crate) fn plan(input: Input<'_>, groups: &[Group<'_>]) -> Recovery {
             other_networks.entry(&validator.network).or_default().push(validator);
         }
         for (network, validators) in other_networks {
-            plan_network(input, &group.id, network, &validators, &[], &mut recovery);
+            let remote_members = &[];
+            plan_network(input, &group.id, network, &validators, remote_members, &mut recovery);
         }
     }
 

@@ -66,7 +66,7 @@ pub(super) fn issue_permits<'a>(
         }
     });
     // The permit names the local voters' lowest ledger. A pod that is far behind first catches up from an archive.
-    let network_ledger = group
+    let lowest_voter_ledger = group
         .voting()
         .filter(|participant| participant.validator.list == *group.list)
         .filter_map(|participant| Some(participant.live_report()?.ledger.number))
@@ -85,7 +85,8 @@ pub(super) fn issue_permits<'a>(
             StartBasis::Plan(plan) if plan.is_lossless || plan.is_confirmed => role_in_plan(group, participant, plan),
             StartBasis::Plan(_) => None,
         };
-        let (Some(role), Some(pod), Some((report, _))) = (role, participant.pod, participant.waiting_report()) else {
+        let (Some(role), Some(pod), Some((volume_report, _))) = (role, participant.pod, participant.waiting_report())
+        else {
             continue;
         };
 
@@ -94,10 +95,10 @@ pub(super) fn issue_permits<'a>(
             node: participant.id().clone(),
             permit: StartPermit {
                 pod: pod.uid.clone(),
-                ledger: report.ledger,
+                ledger: volume_report.ledger,
                 claim: participant.volume.map(|volume| volume.uid.clone()),
                 role,
-                reached: network_ledger,
+                reached: lowest_voter_ledger,
                 request: participant.last_request().map(|request| request.digest.to_owned()),
             },
             peers: (*peers).clone(),
@@ -149,7 +150,8 @@ fn role_for_join<'a>(
                 .key()
                 .is_some_and(|key| voters.is_proven(key) && trusted_keys.contains(&key))
         })?;
-    follow(source, None)
+    let halted_at = None;
+    follow(source, halted_at)
 }
 
 /// Checks the rule at the top of this file for a waiting `participant` and its quorum set.
@@ -198,7 +200,8 @@ fn follow(source: &Participant<'_>, halted_at: Option<u32>) -> Option<Role> {
         node: source.id().clone(),
         key: source.key()?.to_owned(),
         ledger: halted_at,
-        // A source that halted exactly where its backup ends may have been restored, and then has no votes to replay.
+        // A source that halted exactly where its backup ends may have been restored. Such a source has no saved votes
+        // to send, so the follower can reach that ledger only through the source's archive.
         restored: backup_ledger.is_some_and(|ledger| Some(ledger.number) == halted_at),
         history: source.validator.workload.as_ref().and_then(|workload| workload.history),
     }))

@@ -115,8 +115,12 @@ fn pod_annotations(validator: &ValidatorInput<'_>) -> BTreeMap<String, String> {
 /// Hashes everything that the pod runs, apart from its peers and its quorum set.
 ///
 /// A restart request counts as a change, because the new pod may load changed Secrets.
-fn software_hash(validator: &ValidatorInput<'_>, spec_hash: &str) -> String {
-    let parts = json!([spec_hash, validator.settings.operator_image, validator.restart]);
+fn software_hash(validator: &ValidatorInput<'_>, spec_hash_without_quorum: &str) -> String {
+    let parts = json!([
+        spec_hash_without_quorum,
+        validator.settings.operator_image,
+        validator.restart
+    ]);
     digest::short_hex(parts.to_string().as_bytes(), 16)
 }
 

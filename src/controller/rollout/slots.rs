@@ -106,6 +106,7 @@ pub(crate) fn plan_with_gate(
     let joined = joined_lists(network, groups);
 
     let must_create_lease = planner.must_create_lease(lease);
+    // A new Lease can block restarts until it reaches this age, as `must_create_lease` explains.
     if let Some(created) = lease.created {
         planner.wake_at(later(created, options.rollout_deadline));
     }
@@ -239,6 +240,7 @@ impl<'a> Planner<'a, '_> {
             return self.advance_unused(slot, validator, workload, all_slots);
         }
 
+        // Later cycles use the polled ledger number to check that the new pod keeps closing ledgers.
         self.poll_ledger(validator);
         match self.gate.user_managed.holder(slot) {
             Some(pod) => self.advance_after_deletion(slot, pod),
@@ -255,13 +257,14 @@ impl<'a> Planner<'a, '_> {
         all_slots: &[Slot],
     ) -> Option<Slot> {
         let is_managed_by_operator = workload.ours;
-        let end = later(slot.since, UNUSED_TIMEOUT);
-        if end > self.snapshot.now && self.try_use_slot(slot, validator, all_slots) {
-            self.wake_at(end);
+        let give_back_at = later(slot.since, UNUSED_TIMEOUT);
+        if give_back_at > self.snapshot.now && self.try_use_slot(slot, validator, all_slots) {
+            self.wake_at(give_back_at);
         } else if is_managed_by_operator {
             // Marking the StatefulSet first makes a late attempt to use the slot fail with a conflict.
             self.plan.steps.push(Step::GiveBack(slot.clone()));
         } else {
+            // The operator must not mark a StatefulSet that it does not manage, so the slot is released at once.
             return None;
         }
 

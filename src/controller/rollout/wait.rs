@@ -79,8 +79,8 @@ pub(crate) fn pending_hash(kind: &str, content: &str) -> String {
 
 /// Returns the pending hash of a restart that reconnects the validator. It is valid only for the current pod.
 pub(crate) fn link_hash(validator: &Validator) -> String {
-    let pod = validator.pod.as_ref().map(|pod| pod.uid.as_str());
-    pending_hash("links", pod.unwrap_or_default())
+    let pod_uid = validator.pod.as_ref().map(|pod| pod.uid.as_str());
+    pending_hash("links", pod_uid.unwrap_or_default())
 }
 
 /// Blocks the restart if an annotation on the validator or its namespace has paused restarts.

@@ -280,7 +280,8 @@ impl World {
     /// Adds another tenant's validator with the same passphrase, and lets its restart stall on a bad version.
     pub(super) fn add_stalled_neighbour(&mut self, edit: impl Fn(&mut Values)) {
         // Each release has a range of keys, and a StellarNode uses only the first. The second key is therefore free.
-        let mut values = Values::new(Kind::StellarNode, 7);
+        let key_range_index = 7;
+        let mut values = Values::new(Kind::StellarNode, key_range_index);
         values.seed += 1;
         NEIGHBOUR.clone_into(&mut values.id.namespace);
 

@@ -185,6 +185,7 @@ impl World {
                 values.port = if values.port == 11625 { 11700 } else { 11625 }
             }),
             RandomEvent::NewVersion(index) => {
+                // The current time serves as a fresh version number.
                 self.upgrade(index % count, |values| values.version = Good(now.try_into().unwrap()));
             }
             RandomEvent::BadVersion(index) => self.upgrade(index % count, |values| values.version = Mute),

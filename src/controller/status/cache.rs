@@ -69,8 +69,8 @@ impl StatusCache {
             take_status_if_newer(&mut freshest, &response.metadata, response.status.as_ref());
         }
 
-        if let Some(watched) = self.watched(&node.metadata)
-            && let Ok(watched) = &watched.0
+        if let Some(parse_result) = self.watched(&node.metadata)
+            && let Ok(watched) = &parse_result.0
         {
             take_status_if_newer(&mut freshest, &watched.metadata, watched.status.as_ref());
         }
@@ -100,8 +100,9 @@ impl StatusCache {
         response.metadata.labels = None;
         response.metadata.owner_references = None;
 
-        // Drop the writes that the watch has delivered, and those of deleted nodes. This is done only when the map is
-        // full, because scanning it on every write would take quadratic time while a watch hangs.
+        // Drop the writes that the watch has delivered, and those of deleted nodes. This is done only when the map
+        // would otherwise have to grow, because scanning it on every write would take quadratic time while a watch
+        // hangs.
         let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
         if written.len() == written.capacity() {
             written.retain(|_, write| self.is_ahead_of_watch(&write.response.metadata));

@@ -4,7 +4,8 @@
 //! `Reconciling` means that the operator is making progress, and `Stalled` that the user has to act. A node has at most
 //! one of the two. With neither, it is done once its `Ready` condition is true. docs/gitops.md lists all cases.
 //!
-//! A `Finding` is a condition that has been computed but not yet written.
+//! A `Finding` is a condition that has been computed but not yet written. Its boolean is the status, which is always
+//! `true` for these two conditions: a condition that does not apply is omitted.
 
 use jiff::Timestamp;
 

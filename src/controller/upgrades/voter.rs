@@ -184,11 +184,11 @@ impl Voter<'_> {
         }
     }
 
-    /// Returns `true` if `parameters` have no protocol, unless an earlier vote for the protocol may have passed unseen.
+    /// Returns `true` if the status may say that the vote for a protocol is still to come.
     ///
-    /// For example, a lone validator votes while its sidecar is unreachable, so the reason is `NotReported`. A restart
-    /// erases the pod's annotation, the operator's only record of that vote, and the new parameters have no protocol.
-    /// `Waiting` would claim that the vote is still to come, so the reason stays until the ledger's protocol is known.
+    /// That is normally so if `parameters` have no protocol. However, a vote can pass while the sidecar is unreachable,
+    /// and a restart then erases the pod's annotation, the operator's only record of that vote. A stored `NotReported`
+    /// therefore stays until the ledger's protocol is known.
     fn is_protocol_withheld(&self, parameters: &Parameters) -> bool {
         if self.support.is_ledger_protocol_unknown() && self.stored_condition(UpgradedReason::NotReported).is_some() {
             return false;
@@ -197,7 +197,10 @@ impl Voter<'_> {
     }
 
     fn describe_applied_vote(&self, upgrades: &Upgrades, protocol_wait: Option<String>) -> (UpgradedReason, String) {
-        let note = protocol_wait.or_else(|| self.support.describe_newer_protocol(upgrades.protocol_version?));
+        let note = protocol_wait.or_else(|| {
+            let desired = upgrades.protocol_version?;
+            self.support.describe_newer_protocol(desired)
+        });
         (UpgradedReason::Applied, with_note(APPLIED_MESSAGE, note))
     }
 

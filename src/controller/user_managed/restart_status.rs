@@ -45,7 +45,7 @@ pub(crate) fn plan(
             let id = &pod.validator.id;
             let restart = Restart {
                 pod,
-                lease: &list.lease,
+                lease_key: &list.lease,
                 need: needs.get(id).and_then(|needs| needs.first()),
                 hold: rollout.holds.get(id),
                 are_votes_missing: rollout.missed_holders.contains(id),
@@ -65,7 +65,7 @@ pub(crate) fn plan(
 struct Restart<'a> {
     pod: &'a UserManagedPod<'a>,
     /// The key of the Lease that stores the pod's slot.
-    lease: &'a str,
+    lease_key: &'a str,
     /// The reason to replace the pod, if there is one.
     need: Option<&'a Need>,
     /// The gate's reason for blocking the replacement.
@@ -97,8 +97,8 @@ impl Restart<'_> {
         {
             return Some(condition);
         }
-        if self.need.is_some() && snapshot.slots.get(self.lease).is_some_and(|lease| !lease.readable) {
-            return Some(describe_unreadable_lease(self.lease));
+        if self.need.is_some() && snapshot.slots.get(self.lease_key).is_some_and(|lease| !lease.readable) {
+            return Some(describe_unreadable_lease(self.lease_key));
         }
 
         let wait = match self.hold {
@@ -152,10 +152,10 @@ pub(crate) fn describe_cause(validator: &Validator) -> &'static str {
 
 /// Returns the command that deletes the validator's pod, which bypasses every wait.
 pub(super) fn delete_command(validator: &Validator) -> Option<String> {
+    let pod = validator.pod.as_ref()?;
     Some(format!(
         "kubectl delete pod {} --namespace {}",
-        validator.pod.as_ref()?.name,
-        validator.id.namespace
+        pod.name, validator.id.namespace
     ))
 }
 
@@ -200,8 +200,8 @@ fn describe_first_role(new: &Role) -> String {
     }
 }
 
-fn describe_unreadable_lease(lease: &str) -> ConnectedCondition {
-    let name = labels::slots_lease_name(lease);
+fn describe_unreadable_lease(lease_key: &str) -> ConnectedCondition {
+    let name = labels::slots_lease_name(lease_key);
     let message = format!(
         "the Lease {name}, which records the restarts in progress, cannot be read: delete the Lease once no \
          validator is down"
@@ -283,6 +283,7 @@ fn describe_wait_for_slot(
     let has_command =
         hold.is_some_and(|hold| matches!(hold.remedy, Remedy::InMessage | Remedy::Override | Remedy::Approval(_)));
     if !has_command {
+        // Without a pod, there is no replacement to describe, and the function returns `None`.
         message += &format!(
             "; to replace the pod anyway, which can halt the network: {}",
             delete_command(validator)?

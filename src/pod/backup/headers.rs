@@ -65,9 +65,9 @@ pub(super) struct Headers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Header {
     number: u32,
-    transactions: Hash,
-    results: Hash,
-    bucket_list: Hash,
+    transactions_hash: Hash,
+    results_hash: Hash,
+    bucket_list_hash: Hash,
 }
 
 impl Headers {
@@ -155,10 +155,10 @@ impl Headers {
             let header = header.as_ref()?;
             Some(ExpectedSet {
                 hash: match kind {
-                    SetKind::Transactions => header.transactions,
-                    SetKind::Results => header.results,
+                    SetKind::Transactions => header.transactions_hash,
+                    SetKind::Results => header.results_hash,
                 },
-                needs_record: !empty_result_hashes.contains(&header.results),
+                needs_record: !empty_result_hashes.contains(&header.results_hash),
             })
         });
 
@@ -170,7 +170,7 @@ impl Headers {
 
     /// Returns the combined hash of the buckets (the files of ledger entries) at the last ledger.
     fn bucket_list(&self) -> Option<Hash> {
-        self.decoded.last()?.map(|header| header.bucket_list)
+        self.decoded.last()?.map(|header| header.bucket_list_hash)
     }
 
     /// Returns `true` if the checkpoint's state file lists the same buckets as the last header.
@@ -245,9 +245,9 @@ fn decode(record: &[u8]) -> Option<Header> {
 
     Some(Header {
         number,
-        transactions: *record.get(TX_SET_HASH_OFFSET..)?.first_chunk()?,
-        results: *results,
-        bucket_list: *bucket_list,
+        transactions_hash: *record.get(TX_SET_HASH_OFFSET..)?.first_chunk()?,
+        results_hash: *results,
+        bucket_list_hash: *bucket_list,
     })
 }
 
@@ -286,8 +286,8 @@ fn skip_opaque(bytes: &[u8]) -> Option<&[u8]> {
 
 /// Returns the first record, without its length prefix, and the bytes after it.
 fn split_record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (mark, rest) = split_u32(bytes)?;
-    rest.split_at_checked(record_length(mark))
+    let (length_prefix, rest) = split_u32(bytes)?;
+    rest.split_at_checked(record_length(length_prefix))
 }
 
 fn split_u32(bytes: &[u8]) -> Option<(u32, &[u8])> {

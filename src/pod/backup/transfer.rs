@@ -22,7 +22,7 @@ use crate::pod::history::layout::{ROOT_STATE, state_path};
 
 /// The part size of multipart uploads. This is the minimum that S3 accepts, because the container has only 64 MiB.
 pub(super) const PART_BYTES: usize = 5 * 1024 * 1024;
-/// Files above this size are copied one at a time.
+/// Files above this size are copied one at a time, to limit memory use.
 const LARGE_FILE_BYTES: u64 = 512 * 1024;
 
 /// The outcome of [`Archive::try_write_headers`].
@@ -63,6 +63,7 @@ impl Archive {
         // replaced first, an interruption would leave the other history's files under this history's headers.
         let [transactions, results] = headers.content.tx_and_result_files();
         for file in [transactions, results, scp_file(number)] {
+            // A file that is missing or damaged in `source` is skipped.
             none_if_damaged(self.transfer(source, &file, PutMode::Overwrite).await)?;
         }
         self.write(&headers_path(number), headers.bytes.clone(), PutMode::Overwrite)

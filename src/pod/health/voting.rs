@@ -217,10 +217,11 @@ fn excerpt(text: &str) -> String {
 
 impl Process {
     fn new(now: Duration, info: &Info<'_>) -> Self {
+        let counts_as_in_sync = info.age <= FRESH_LEDGER_AGE;
         Self {
             started_on: info.started_on.map(str::to_owned),
             is_voting: false,
-            last_ledger: Ledger::new(now, info, info.age <= FRESH_LEDGER_AGE),
+            last_ledger: Ledger::new(now, info, counts_as_in_sync),
             queue: ScpQueue::default(),
             queue_requested_at: now,
             needs_queue: false,
@@ -326,6 +327,7 @@ impl VotingJudge {
             Some(process) if process.started_on.as_deref() == info.started_on => process,
             _ => Process::new(now, &info),
         };
+        // The queue may show that the network is further ahead than `/info` says.
         info.decided = info.decided.max(process.queue.network_ledger(info.age));
         process.update(now, &info);
 

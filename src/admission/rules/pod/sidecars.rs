@@ -19,14 +19,14 @@ use crate::util::text::truncate;
 const SEED_VOLUMES: [&str; 2] = [labels::CONFIG_VOLUME, labels::SEED_VOLUME];
 
 pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
-    let mut names = reserved_names(spec);
-    let mut ports = reserved_ports(spec);
+    let mut taken_names = reserved_names(spec);
+    let mut taken_ports = reserved_ports(spec);
 
     for (index, sidecar) in raw::items(&spec["sidecars"]).enumerate() {
         let field = format!("spec.sidecars[{index}]");
         check_shape::<Container>(sidecar, &field, "container", verdict);
-        check_name(sidecar, &field, &mut names, verdict);
-        check_ports(sidecar, &field, &mut ports, verdict);
+        check_name(sidecar, &field, &mut taken_names, verdict);
+        check_ports(sidecar, &field, &mut taken_ports, verdict);
         check_mounts(spec, sidecar, &field, verdict);
 
         if sidecar["image"].as_str().is_none_or(str::is_empty) {
@@ -86,7 +86,7 @@ fn reserved_ports(spec: &Json<'_>) -> HashMap<i64, String> {
         let peer = spec["validatorConfig"]["peerPort"].as_i64();
         let peer = peer.unwrap_or_else(|| i64::from(crate::crd::default_peer_port()));
         let health = format!("the port of container {:?}", labels::HEALTH_CONTAINER);
-        // For equal numbers, the last entry wins.
+        // If the peer port equals another of these ports, the last entry provides the description.
         return HashMap::from([
             (i64::from(labels::HEALTH_PORT), health),
             core,
@@ -190,7 +190,8 @@ fn check_ports(sidecar: &Json<'_>, field: &str, ports: &mut HashMap<i64, String>
     }
 }
 
-/// Returns `true` if the container meets the `restricted` Pod Security Standard, given what the pod already sets.
+/// Returns `true` if the container has the settings that the `restricted` Pod Security Standard requires of each
+/// container, and does not turn off `runAsNonRoot`. The rest of the standard is not checked.
 fn is_restricted(sidecar: &Json<'_>) -> bool {
     let context = &sidecar["securityContext"];
     let drops_all = raw::items(&context["capabilities"]["drop"]).any(|capability| capability == "ALL");

@@ -39,7 +39,7 @@ pub(super) fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut I
     // A validator adds itself to `[[VALIDATORS]]` under its `NODE_HOME_DOMAIN`, but a watcher does not. The same
     // config can therefore yield two different quorum sets.
     let public_key = node.public_key.as_deref();
-    let watcher_set = imported::watcher_quorum_set(config);
+    let set_as_watcher = imported::watcher_quorum_set(config);
     let mut config_with_likely_domain = None;
     if config.contains_key("VALIDATORS") && !has_home_domain {
         // The user has to choose the home domain. Check the quorum set with the likely choice, if there is one.
@@ -50,10 +50,10 @@ pub(super) fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut I
         }
     }
     let config_to_check = config_with_likely_domain.as_ref().unwrap_or(&*config);
-    let (validator_set, problem) = imported::validator_quorum_set(config_to_check, public_key);
+    let (set_as_validator, problem) = imported::validator_quorum_set(config_to_check, public_key);
 
     if is_watcher {
-        let change = describe_threshold_change(watcher_set, validator_set)
+        let change = describe_threshold_change(set_as_watcher, set_as_validator)
             .map(|sentence| format!(". {sentence}"))
             .unwrap_or_default();
         if let Some(problem) = problem {
@@ -84,9 +84,9 @@ pub(super) fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut I
 }
 
 /// Returns a sentence to append to a message, if the thresholds change when a watcher becomes a validator.
-fn describe_threshold_change(watcher_set: Option<QuorumSet>, validator_set: Option<QuorumSet>) -> Option<String> {
-    let old = describe_thresholds(watcher_set?);
-    let new = describe_thresholds(validator_set?);
+fn describe_threshold_change(set_as_watcher: Option<QuorumSet>, set_as_validator: Option<QuorumSet>) -> Option<String> {
+    let old = describe_thresholds(set_as_watcher?);
+    let new = describe_thresholds(set_as_validator?);
     if old == new {
         return None;
     }

@@ -1,6 +1,7 @@
 //! Restarts a validator with a new generated quorum set, while a change of its spec keeps waiting.
 //!
-//! This is a restart for peers that also edits the set in the stored ConfigMap and pod template.
+//! Rebuilding the ConfigMap and the pod template would apply the waiting spec too. Instead, the quorum set is replaced
+//! in the stored objects, and `restart_patch` adds the annotations that trigger and record a restart.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -34,25 +35,29 @@ impl Patches {
         config_map: &ConfigMap,
         stateful_set: StatefulSet,
     ) -> Result<Self, ApplyError> {
-        let set = recorded_set(slot_holder(snapshot, slot)?).ok_or(ApplyError::Outdated)?;
+        let holder = slot_holder(snapshot, slot)?;
+        let quorum_set = recorded_set(holder).ok_or(ApplyError::Outdated)?;
 
         resources::check_ours(config_map)?;
-        let config = config_map
+        let old_config = config_map
             .data
             .as_ref()
-            .and_then(|data| data.get(labels::BASE_CONFIG_KEY));
-        let config = replace_in_config(config.ok_or(ApplyError::Outdated)?, set).map_err(BuildError::from)?;
+            .and_then(|data| data.get(labels::BASE_CONFIG_KEY))
+            .ok_or(ApplyError::Outdated)?;
+        let new_config = replace_in_config(old_config, quorum_set).map_err(BuildError::from)?;
 
-        // Clearing the old resource version makes the patch state the version on which the plan was based.
+        // `restart_patch` sets the resource version on which the plan was based. The diff would omit an unchanged
+        // version, and so lose the precondition, unless the version is cleared in `before`.
         let mut before = json!(stateful_set);
         before["metadata"]["resourceVersion"] = Value::Null;
-        let mut after = json!(generated_set::replace(stateful_set, set).ok_or(ApplyError::Outdated)?);
+        let updated = generated_set::replace(stateful_set, quorum_set).ok_or(ApplyError::Outdated)?;
+        let mut after = json!(updated);
         json_patch::merge(&mut after, &restart_patch(snapshot, plan, slot)?);
 
         Ok(Self {
             config_map: json!({
                 "metadata": { "resourceVersion": config_map.resource_version() },
-                "data": { labels::BASE_CONFIG_KEY: config },
+                "data": { labels::BASE_CONFIG_KEY: new_config },
             }),
             stateful_set: json_patch::diff(&before, &after),
         })
@@ -71,7 +76,7 @@ pub(crate) async fn restart(client: &Client, snapshot: &Snapshot, plan: &Plan, s
     let template_patch: Patch<()> = Patch::Json(patches.stateful_set);
 
     // A pod of the old template cannot start with the new config. The dry run keeps the old config if the API server is
-    // going to reject the template.
+    // going to reject the template. `patch_metadata` applies the whole patch; only its response is limited to metadata.
     let params = patch_params(labels::MANAGER_ROLLOUT);
     deadline(stateful_sets.patch_metadata(name, &params.clone().dry_run(), &template_patch)).await?;
     deadline(config_maps.patch_metadata(&config_name, &params, &Patch::Merge(&patches.config_map))).await?;

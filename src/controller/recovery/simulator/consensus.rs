@@ -88,10 +88,11 @@ impl World {
         }
 
         let (key, _) = pod.rendered?;
+        let core = pod.core?;
         Some(Voter {
             index,
             key,
-            set: pod.core?.set,
+            set: core.set,
             partition: Partition {
                 is_cut_off: instance.is_cut_off,
                 is_restored_copy: instance.kind == Kind::Copy,
@@ -177,7 +178,8 @@ impl World {
             if quorum.len() > 1 {
                 self.oracle.fork.get_or_insert(Fork::Violation);
             }
-            return self.oracle.add(parent, 1);
+            let distance = 1;
+            return self.oracle.add(parent, distance);
         }
 
         // Extending the head is never a fork, so the cause is unused in that case and need not be worked out.
@@ -244,8 +246,8 @@ impl World {
         if self.instances[index].has_backup {
             self.back_up(tip);
         }
-        if let Some(newest) = &mut self.instances[index].archive {
-            *newest = self.oracle.publish(*newest, tip);
+        if let Some(archive_end) = &mut self.instances[index].archive {
+            *archive_end = self.oracle.publish(*archive_end, tip);
         }
 
         if just_closed {

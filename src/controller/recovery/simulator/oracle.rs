@@ -107,13 +107,13 @@ impl Oracle {
         self.ledgers.len() - 1
     }
 
-    /// Publishes `ledger` to an archive that ends at `newest`, and returns the archive's new last ledger.
-    pub(super) fn publish(&mut self, newest: LedgerId, ledger: LedgerId) -> LedgerId {
-        if self.number(ledger) > self.number(newest) {
+    /// Publishes `ledger` to an archive that ends at `archive_end`, and returns the archive's new last ledger.
+    pub(super) fn publish(&mut self, archive_end: LedgerId, ledger: LedgerId) -> LedgerId {
+        if self.number(ledger) > self.number(archive_end) {
             return ledger;
         }
-        self.is_overwritten |= !self.leads_to(ledger, newest);
-        newest
+        self.is_overwritten |= !self.leads_to(ledger, archive_end);
+        archive_end
     }
 
     /// Closes the ledger after `parent`. If that turns out to be a fork, it is recorded with `cause_if_fork`.

@@ -38,14 +38,14 @@ const RATE_LIMIT: &str = "PER_HOUR_RATE_LIMIT";
 pub(crate) fn build(
     node: Node<'_>,
     upstream: &Upstream,
-    stored: Option<&Deployment>,
+    stored_deployment: Option<&Deployment>,
     settings: &BuildSettings,
 ) -> Result<HorizonRpcObjects, BuildError> {
     check_admission(node)?;
 
     let mut upstream = upstream.clone();
-    if let Some(stored) = stored
-        && let Some(quorum_set) = quorum_set_to_keep(node, stored, &upstream.quorum_set)
+    if let Some(stored_deployment) = stored_deployment
+        && let Some(quorum_set) = quorum_set_to_keep(node, stored_deployment, &upstream.quorum_set)
     {
         upstream.quorum_set = quorum_set;
     }
@@ -124,20 +124,24 @@ fn upstream_hash(upstream: &Upstream) -> String {
 /// quorum of `latest` satisfies it, and no minority of `latest` does.
 fn quorum_set_to_keep(node: Node<'_>, deployment: &Deployment, latest: &CaptiveQuorumSet) -> Option<CaptiveQuorumSet> {
     let spec = deployment.spec.as_ref()?;
-    let template = spec.template.metadata.as_ref()?;
+    let pod_metadata = spec.template.metadata.as_ref()?;
     let update_causes_outage = spec.strategy.as_ref()?.type_.as_deref() == Some("Recreate");
-    let applied_spec_hash = stored::template_from(template);
+    let applied_spec_hash = stored::template_from(pod_metadata);
     if !update_causes_outage || applied_spec_hash != Some(&node.spec_hash()) {
         return None;
     }
 
-    let annotation = template.annotations.as_ref()?.get(labels::TRUSTED)?;
+    let annotation = pod_metadata.annotations.as_ref()?.get(labels::TRUSTED)?;
     let existing: CaptiveQuorumSet = serde_json::from_str(annotation).ok()?;
     existing.can_stand_in_for(latest).then_some(existing)
 }
 
 /// Fills in the settings that the spec omits. Returns the completed node and whether it needs the `history` sidecar.
-fn complete_spec(node: &StellarNode, upstream: &Upstream, domain: &str) -> Result<(StellarNode, bool), BuildError> {
+fn complete_spec(
+    node: &StellarNode,
+    upstream: &Upstream,
+    cluster_domain: &str,
+) -> Result<(StellarNode, bool), BuildError> {
     let mut completed = node.clone();
     let spec = &mut completed.spec;
 
@@ -166,7 +170,7 @@ fn complete_spec(node: &StellarNode, upstream: &Upstream, domain: &str) -> Resul
         peers: upstream
             .members
             .iter()
-            .map(|member| dns_address(member, domain))
+            .map(|member| dns_address(member, cluster_domain))
             .collect(),
         threshold_percent: upstream.quorum_set.threshold_percent,
         public_keys: upstream.quorum_set.validators.clone(),

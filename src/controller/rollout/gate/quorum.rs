@@ -31,8 +31,10 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
     }
 
     let gate = stop.gate;
+    // The check skips a validator on a different network than its group, and an eviction, which has no cause.
     let group = stop.validator_group()?;
-    match gate.quorums.check_restart(stop.validator, stop.cause()?, stop.slots) {
+    let restart_cause = stop.cause()?;
+    match gate.quorums.check_restart(stop.validator, restart_cause, stop.slots) {
         Verdict::Wait(message) => Some(Refusal::waiting(message, Remedy::Override)),
         Verdict::Allow if !has_uncertain_voter(stop, group) => None,
         Verdict::Allow | Verdict::Unknown => limit_unavailable_members(stop, group),

@@ -51,7 +51,8 @@ impl Context<'_> {
     fn limit_drift_restarts(&self, workload: &Workload) -> Option<Wait> {
         let drift = workload.drift.as_ref()?;
         let message = "the operator updated the StatefulSet a short time ago, and is waiting to avoid a restart loop";
-        self.timed_wait(drift.applied, self.options.restart_fuse, message)
+        let min_restart_interval = self.options.restart_fuse;
+        self.timed_wait(drift.applied, min_restart_interval, message)
     }
 
     /// Delays a voter's spec change, so that the same restart picks up any validators that were added with it.

@@ -55,8 +55,8 @@ impl Database {
 
     /// Returns the content of the marker file that is written before `new-db` runs.
     ///
-    /// The marker says that a database may be half created, so it must not apply to another database that the user
-    /// configures later. It therefore contains the SQLite path, and is empty for the default path or PostgreSQL.
+    /// The marker says that a database may be half created. A custom SQLite path is included, so that the marker does
+    /// not apply if the user later changes the path. The default path and PostgreSQL share the empty marker.
     pub(super) fn marker_text(&self) -> &str {
         self.path().filter(|path| *path != DATABASE_FILE).unwrap_or_default()
     }
