@@ -164,7 +164,7 @@ impl StoredObjects {
     }
 
     /// Parses the peer list as `render-config` does: an unusable list causes a warning rather than a failure.
-    fn parse_peer_list(&self, network: Option<&str>, err: &mut dyn Write) -> std::io::Result<Option<PeerList>> {
+    fn parse_peer_list(&self, passphrase: Option<&str>, err: &mut dyn Write) -> std::io::Result<Option<PeerList>> {
         let data = self.peer_list.as_ref().and_then(|config_map| config_map.data.as_ref());
         let Some(text) = data.and_then(|data| data.get(labels::PEERS_JSON)) else {
             return Ok(None);
@@ -177,7 +177,7 @@ impl StoredObjects {
                 return Ok(None);
             }
         };
-        if let Some(problem) = network_mismatch(&peer_list, network) {
+        if let Some(problem) = network_mismatch(&peer_list, passphrase) {
             warn_about_peer_list(&format!("the ConfigMap {problem}"), err)?;
             return Ok(None);
         }

@@ -157,7 +157,7 @@ impl Restarter {
                 Ok(format!("statefulset/{name}"))
             }
             Target::Pod { stateful_set, ordinal } => {
-                // `RESTART` would restart every pod. Each ordinal has its own `REPLACE` annotation, which takes a UID.
+                // `RESTART` would restart every pod. The ordinal's `REPLACE` annotation names one pod by its UID.
                 let name = format!("{stateful_set}-{ordinal}");
                 let uid = deadline(self.pods.get_metadata(&name)).await?.uid();
                 let replace = annotation_patch(&record_name(labels::REPLACE, ordinal), uid.as_deref());
@@ -202,6 +202,7 @@ async fn list_active_validators(
         .await
         .map_err(|error| api_error("*", error))?;
 
+    // A `GuardedNode` wraps the result of parsing a StellarNode. Nodes that cannot be parsed are skipped.
     let node_names = nodes
         .into_iter()
         .filter_map(|node| node.0.ok())

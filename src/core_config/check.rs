@@ -28,8 +28,8 @@ pub fn check_validator(config: &ValidatorConfig, version: CoreVersion) -> Vec<Pr
     problems.extend(in_field("spec.validatorConfig.historyArchiveUrls", messages.collect()));
 
     if let Some(text) = &config.core_config {
-        let has_database = config.database.is_some();
-        let mut messages = core_config_problems(text, version, has_database);
+        let has_external_database = config.database.is_some();
+        let mut messages = core_config_problems(text, version, has_external_database);
         // The operator writes the peers to `KNOWN_PEERS` or `PREFERRED_PEERS`, so the user may not set that key.
         // `KNOWN_PEERS` is always reserved, and has been reported already.
         let key = peers_key(config.peers_as());
@@ -69,12 +69,12 @@ fn quorum_text_problems(text: &str, config: &ValidatorConfig) -> Problems {
         }
     };
 
-    let core = parse_core_config(config);
-    for key in quorum.keys().filter(|key| core.contains_key(*key)) {
+    let core_config = parse_core_config(config);
+    for key in quorum.keys().filter(|key| core_config.contains_key(*key)) {
         problems.push(format!("{key} is given in quorumSet and in coreConfig: keep one"));
     }
 
-    problems.append(quorum_problems(quorum, &core, config.home_domain.as_deref()));
+    problems.append(quorum_problems(quorum, &core_config, config.home_domain.as_deref()));
     problems
 }
 
@@ -92,8 +92,8 @@ pub fn quorum_warnings(config: &ValidatorConfig) -> Vec<String> {
 
 /// Returns a warning if the validator dials only preferred peers, but the discovered peers are not listed as preferred.
 pub fn preferred_warning(config: &ValidatorConfig) -> Option<String> {
-    let core = parse_core_config(config);
-    if !document::is_enabled(&core, "PREFERRED_PEERS_ONLY") || config.peers_as() != PeersAs::Known {
+    let core_config = parse_core_config(config);
+    if !document::is_enabled(&core_config, "PREFERRED_PEERS_ONLY") || config.peers_as() != PeersAs::Known {
         return None;
     }
 
@@ -139,7 +139,7 @@ fn valid_quorum_set(config: &ValidatorConfig, parse: fn(&Table) -> ParsedQuorum)
 }
 
 /// Returns the problems in `coreConfig`, including keys that are reserved for the operator.
-pub(super) fn core_config_problems(toml: &str, version: CoreVersion, has_database: bool) -> Problems {
+pub(super) fn core_config_problems(toml: &str, version: CoreVersion, has_external_database: bool) -> Problems {
     let mut table = match document::parse_untrusted("coreConfig", toml) {
         Ok(table) => table,
         Err(error) => return Problems::from_iter([error.to_string()]),
@@ -155,7 +155,7 @@ pub(super) fn core_config_problems(toml: &str, version: CoreVersion, has_databas
         }
     }
 
-    if has_database {
+    if has_external_database {
         set_postgres_placeholder(&mut table);
     }
     problems.extend(cross_key_problems(&table, version));
@@ -189,7 +189,7 @@ pub(super) fn check_document(table: &Table, own_key: Option<&str>, version: Core
 }
 
 /// Returns the problems in a parsed `quorumSet`, given the parsed `coreConfig`.
-pub(super) fn quorum_problems(mut quorum: Table, core: &Table, home_domain: Option<&str>) -> Problems {
+pub(super) fn quorum_problems(mut quorum: Table, core_config: &Table, home_domain: Option<&str>) -> Problems {
     let mut problems = Problems::default();
     for (key, value) in &quorum {
         if keys::QUORUM_KEYS.contains(&key.as_str()) {
@@ -212,16 +212,16 @@ pub(super) fn quorum_problems(mut quorum: Table, core: &Table, home_domain: Opti
         return problems;
     }
 
-    inherit_quorum_keys(&mut quorum, core);
+    inherit_quorum_keys(&mut quorum, core_config);
     problems.append(parse_standalone_quorum(&quorum, home_domain, parse_without_own_public_key).problems);
     problems
 }
 
 /// Copies the keys that affect a quorum set from `coreConfig`, unless `quorumSet` sets them itself.
-fn inherit_quorum_keys(quorum: &mut Table, core: &Table) {
+fn inherit_quorum_keys(quorum: &mut Table, core_config: &Table) {
     for key in ["UNSAFE_QUORUM", "FAILURE_SAFETY", "NODE_NAMES"] {
         if !quorum.contains_key(key)
-            && let Some(value) = core.get(key)
+            && let Some(value) = core_config.get(key)
         {
             quorum.insert(key.to_owned(), value.clone());
         }

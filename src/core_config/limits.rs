@@ -36,10 +36,10 @@ pub(super) fn check_text(text: &str) -> Result<(), String> {
         return Ok(());
     }
 
-    let mut tables = 0;
-    let mut values = 0;
+    let mut table_count = 0;
+    let mut value_count = 0;
     let mut previous = TokenKind::Newline;
-    for (tokens, token) in Source::new(text).lex().enumerate() {
+    for (token_count, token) in Source::new(text).lex().enumerate() {
         let kind = token.kind();
         // A table starts at each dot in a dotted key, at each `{`, and at a `[` that begins a line.
         let is_table = matches!(
@@ -50,22 +50,22 @@ pub(super) fn check_text(text: &str) -> Result<(), String> {
             kind,
             TokenKind::Equals | TokenKind::Comma | TokenKind::LeftSquareBracket | TokenKind::Newline
         );
-        tables += usize::from(is_table);
-        values += usize::from(is_value);
+        table_count += usize::from(is_table);
+        value_count += usize::from(is_value);
 
-        if tables > MAX_TABLES {
+        if table_count > MAX_TABLES {
             return Err(format!(
                 "the TOML defines more than {MAX_TABLES} tables (each dot in a key such as a.b counts as a table): \
                  remove sections that you do not need"
             ));
         }
-        if values > MAX_VALUES {
+        if value_count > MAX_VALUES {
             return Err(format!(
                 "the TOML has more than {MAX_VALUES} lines and values in total: remove comments, blank lines or \
                  entries that you do not need"
             ));
         }
-        if tokens > MAX_TOKENS {
+        if token_count > MAX_TOKENS {
             return Err(format!(
                 "the text has more than {MAX_TOKENS} TOML tokens (keys, values, punctuation and spaces): shorten the \
                  text"

@@ -51,6 +51,7 @@ impl RenderedConfig {
         self.0.get("DATABASE").and_then(Value::as_str).unwrap_or_default()
     }
 
+    /// Returns how many recent ledgers the validator can resend to its peers.
     pub(crate) fn remembered_ledgers(&self) -> Option<u32> {
         self.0.get(remembered_ledgers::KEY)?.as_integer()?.try_into().ok()
     }
@@ -130,7 +131,7 @@ impl RenderedConfig {
     ///   (`HerderImpl::sendSCPStateToPeer`, `recvSCPEnvelope`, `herderOutOfSync`).
     pub(crate) fn catchup(&self, permit: &StartPermit, cluster_domain: &str) -> Option<(String, Self)> {
         // The permit repeats the last ledger on the volume, as the pod reported it.
-        let local = permit.ledger?;
+        let on_volume = permit.ledger?;
         let replay_all = document::is_enabled(&self.0, "CATCHUP_COMPLETE");
 
         // A restore runs its own catchup.
@@ -142,21 +143,22 @@ impl RenderedConfig {
             // A source that was restored from a backup may have no votes to send. Its ledger can then be reached only
             // through its archive, however small the gap is.
             if source.restored {
-                let target = minimal_replay_target(source.ledger?);
+                let restored_ledger = source.ledger?;
+                let target = minimal_replay_target(restored_ledger);
                 return Some((target, self.catching_up_with(source, cluster_domain)));
             }
             if let Some(halted_at) = source.ledger {
-                let target = catchup_target(local, halted_at, replay_all)?;
+                let target = catchup_target(on_volume, halted_at, replay_all)?;
                 return Some((target, self.catching_up_with(source, cluster_domain)));
             }
         }
 
         // There is no halted source, so compare with the ledger that the voting validators are known to have reached.
         let newest = permit.reached?;
-        if !is_too_far_behind(local, newest) {
+        if !is_too_far_behind(on_volume, newest) {
             return None;
         }
-        let target = catchup_target(local, newest, replay_all)?;
+        let target = catchup_target(on_volume, newest, replay_all)?;
         Some((target, self.clone()))
     }
 
@@ -167,18 +169,18 @@ impl RenderedConfig {
         (minimal_replay_target(checkpoint), config)
     }
 
-    /// Returns the target and config for catching up from ledger `local` to `checkpoint`, from an external archive.
+    /// Returns the target and config for catching up from `on_volume` to `checkpoint`, from an external archive.
     ///
     /// Publishing is normally turned off, because stellar-core would publish each checkpoint that it replays, and so
     /// temporarily rewind the archive. The exception is a volume that is at most one checkpoint behind. It has partly
     /// written files for `checkpoint`, and stellar-core does not start again unless those files are completed.
-    pub(crate) fn restore_from_external(&self, archive: &str, local: u32, checkpoint: u32) -> (String, Self) {
+    pub(crate) fn restore_from_external(&self, archive: &str, on_volume: u32, checkpoint: u32) -> (String, Self) {
         let checkpoint_length = if document::is_enabled(&self.0, "ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING") {
             LEDGERS_PER_ACCELERATED_CHECKPOINT
         } else {
             LEDGERS_PER_CHECKPOINT
         };
-        let keep_publishing = checkpoint.saturating_sub(local) <= checkpoint_length;
+        let keep_publishing = checkpoint.saturating_sub(on_volume) <= checkpoint_length;
 
         let mut config = self.clone();
         archives::catch_up_from_external(&mut config.0, archive, keep_publishing);
@@ -222,21 +224,21 @@ fn collect_named_keys(set: &Value, names: &mut Vec<String>) {
     }
 }
 
-/// Returns `true` if the gap from ledger `local` to `newest` is too large for peers to fill, and so needs an archive.
-pub(crate) fn is_too_far_behind(local: Ledger, newest: u32) -> bool {
-    newest.saturating_sub(local.number) > MAX_LEDGERS_FROM_PEERS
+/// Returns `true` if the gap from `on_volume` to `newest` is too large for peers to fill, and so needs an archive.
+pub(crate) fn is_too_far_behind(on_volume: Ledger, newest: u32) -> bool {
+    newest.saturating_sub(on_volume.number) > MAX_LEDGERS_FROM_PEERS
 }
 
 /// Returns the target for the last checkpoint up to `newest`.
 ///
-/// Returns `None` if no such checkpoint is ahead of `local`, or if a non-empty volume can catch up from its peers.
-fn catchup_target(local: Ledger, newest: u32, replay_all: bool) -> Option<String> {
+/// Returns `None` if no such checkpoint is ahead of `on_volume`, or if a non-empty volume can catch up from its peers.
+fn catchup_target(on_volume: Ledger, newest: u32, replay_all: bool) -> Option<String> {
     // Checkpoints end at ledgers 63, 127, 191 and so on.
     let completed_checkpoints = newest.saturating_add(1) / LEDGERS_PER_CHECKPOINT;
     let checkpoint = (completed_checkpoints * LEDGERS_PER_CHECKPOINT).checked_sub(1)?;
 
-    let needs_archive = local.is_genesis() || is_too_far_behind(local, newest);
-    if !needs_archive || local.number >= checkpoint {
+    let needs_archive = on_volume.is_genesis() || is_too_far_behind(on_volume, newest);
+    if !needs_archive || on_volume.number >= checkpoint {
         return None;
     }
     if replay_all {

@@ -145,19 +145,19 @@ fn verb_and_resource(method: &Method, uri: &Uri) -> (&'static str, &'static str)
         ["namespaces", _, rest @ ..] if !rest.is_empty() => rest,
         rest => rest,
     };
-    let (resource, named) = match rest {
+    let (resource, names_object) = match rest {
         [resource, _, "status", ..] => (format!("{resource}/status"), true),
         [resource, _, ..] => ((*resource).to_owned(), true),
         [resource] => ((*resource).to_owned(), false),
         [] => (String::new(), false),
     };
 
-    let watches = uri
+    let is_watch = uri
         .query()
         .is_some_and(|query| query.split('&').any(|pair| pair == "watch=true"));
     let verb = match *method {
-        Method::GET if watches => "watch",
-        Method::GET if named => "get",
+        Method::GET if is_watch => "watch",
+        Method::GET if names_object => "get",
         Method::GET => "list",
         Method::POST => "create",
         Method::PATCH => "patch",

@@ -204,7 +204,7 @@ impl RenderConfig {
             pod_ip: self.pod_ipv4(),
             peers_as: self.peers_as,
             database: database.as_deref().map_or(Database::OnVolume, Database::Given),
-            // The release of stellar-core determines which config keys are valid.
+            // The release of stellar-core determines which config keys are valid. `Listed` accepts any known key.
             keys: self.core_version.as_deref().map_or(Keys::Listed, Keys::of),
             archives: self.archives(),
         };

@@ -99,9 +99,12 @@ pub(super) fn connector(config: &Config, tcp: HttpConnector) -> kube::Result<Con
         _ => return Err(unsupported_proxy(url)),
     };
 
-    let proxy = endpoint(proxy.uri());
+    let proxy_endpoint = endpoint(proxy.uri());
     let proxied = proxied.map_request(|server: Uri| endpoint(&server));
-    Ok(boxed(proxied.map_err(|source| ProxyError { proxy, source })))
+    Ok(boxed(proxied.map_err(|source| ProxyError {
+        proxy: proxy_endpoint,
+        source,
+    })))
 }
 
 fn unsupported_proxy(url: &Uri) -> kube::Error {

@@ -148,8 +148,8 @@ fn parse_resource(text: &str) -> Option<(String, String)> {
     let amount = amount.trim();
 
     let (_, minimum) = MIN_SIDECAR_RESOURCES.iter().find(|(known, _)| *known == name)?;
-    let is_enough = amount.len() <= MAX_QUANTITY_LENGTH && Quantity::parse(amount) >= Quantity::parse(minimum);
-    is_enough.then(|| (name.to_owned(), amount.to_owned()))
+    let is_valid = amount.len() <= MAX_QUANTITY_LENGTH && Quantity::parse(amount) >= Quantity::parse(minimum);
+    is_valid.then(|| (name.to_owned(), amount.to_owned()))
 }
 
 /// Catches a join label that is written as a boolean, although its value is the name of a peer list.
@@ -209,10 +209,11 @@ fn check_metadata(object: &Json<'_>, verdict: &mut Verdict) {
         }
     }
 
-    for warning in ignored_setting_warnings(object, None) {
+    let old_object = None;
+    for warning in ignored_setting_warnings(object, old_object) {
         verdict.warn(warning);
     }
-    for warning in ignored_setting_warnings(template, None) {
+    for warning in ignored_setting_warnings(template, old_object) {
         verdict.warn(format!("spec.template.{warning}"));
     }
 }

@@ -110,6 +110,7 @@ fn passphrase_from_map<'a>(fields: &'a Fields<'a>, spec: &'a Json<'a>) -> Option
         return Some(name);
     }
 
+    // Fall back to the first string, as in `{ name: testnet }`.
     maps.into_iter().flat_map(Fields::values).find_map(Json::as_str)
 }
 

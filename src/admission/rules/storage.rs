@@ -18,7 +18,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     check_database(&spec["validatorConfig"]["database"], verdict);
 }
 
-/// Refuses an invalid StorageClass name, because Kubernetes would refuse the PVC and no update may correct the class.
+/// Refuses an invalid StorageClass name, because Kubernetes would refuse the PVC and the class is hard to change.
 ///
 /// The rule applies only to a create, because a stored node may be running on a PVC that the user created.
 pub(crate) fn check_new(spec: &Json<'_>, verdict: &mut Verdict) {
@@ -32,9 +32,9 @@ pub(crate) fn check_new(spec: &Json<'_>, verdict: &mut Verdict) {
 }
 
 /// Refuses an update that would require moving or shrinking the node's data.
-pub(crate) fn check_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
-    let old_spec = &old["spec"];
-    check_volume_change(spec, old, verdict);
+pub(crate) fn check_change(spec: &Json<'_>, old_node: &Json<'_>, verdict: &mut Verdict) {
+    let old_spec = &old_node["spec"];
+    check_volume_change(spec, old_node, verdict);
     if spec["nodeType"] != "Validator" {
         return;
     }
@@ -136,25 +136,25 @@ fn has_condition_reason(node: &Json<'_>, reason: &str) -> bool {
     raw::items(&node["status"]["conditions"]).any(|condition| condition["reason"] == reason)
 }
 
-fn check_volume_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
+fn check_volume_change(spec: &Json<'_>, old_node: &Json<'_>, verdict: &mut Verdict) {
     // A validator always has a volume, even without `storage`. Other nodes have a volume to compare only if both the
     // old and the new spec have `storage`.
-    let keeps_storage = old["spec"]["storage"].is_object() && spec["storage"].is_object();
+    let keeps_storage = old_node["spec"]["storage"].is_object() && spec["storage"].is_object();
     if spec["nodeType"] == "Validator" || keeps_storage {
-        check_size_change(spec, old, verdict);
-        check_class_change(spec, old, verdict);
+        check_size_change(spec, old_node, verdict);
+        check_class_change(spec, old_node, verdict);
     }
 }
 
 /// Refuses a smaller size, unless the update reverts an expansion that failed.
-fn check_size_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
+fn check_size_change(spec: &Json<'_>, old_node: &Json<'_>, verdict: &mut Verdict) {
     const DEFAULT_SIZE: &str = "100Gi";
 
     let new_size = spec["storage"]["size"].as_str().unwrap_or(DEFAULT_SIZE);
-    let old_size = old["spec"]["storage"]["size"].as_str().unwrap_or(DEFAULT_SIZE);
+    let old_size = old_node["spec"]["storage"]["size"].as_str().unwrap_or(DEFAULT_SIZE);
     if let (Some(new_quantity), Some(old_quantity)) = (Quantity::parse(new_size), Quantity::parse(old_size))
         && new_quantity < old_quantity
-        && !has_condition_reason(old, "VolumeNotEnlarged")
+        && !has_condition_reason(old_node, "VolumeNotEnlarged")
     {
         let message = format!("a volume cannot shrink to {new_size}: use {old_size} or more");
         verdict.error(FieldError::forbidden("spec.storage.size", message));
@@ -164,13 +164,14 @@ fn check_size_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
 /// Refuses a change of StorageClass, unless the volume has no data yet.
 ///
 /// That is assumed if the pod is unschedulable and has never run far enough to report its public key.
-fn check_class_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
-    let old_class = &old["spec"]["storage"]["storageClass"];
+fn check_class_change(spec: &Json<'_>, old_node: &Json<'_>, verdict: &mut Verdict) {
+    let old_class = &old_node["spec"]["storage"]["storageClass"];
     if spec["storage"]["storageClass"] == *old_class {
         return;
     }
 
-    let has_no_data = old["status"]["peers"]["publicKey"].is_null() && has_condition_reason(old, "Unschedulable");
+    let has_no_data =
+        old_node["status"]["peers"]["publicKey"].is_null() && has_condition_reason(old_node, "Unschedulable");
     if has_no_data {
         verdict.warn(
             "spec.storage.storageClass: the existing PVC keeps its StorageClass; see this StellarNode's Degraded \

@@ -94,6 +94,7 @@ fn archive_commands(config: &mut Table) -> Vec<ArchiveCommand<'_>> {
     commands
 }
 
+/// Returns the `HISTORY` command of a `[[VALIDATORS]]` entry, or `None` if the entry lacks a command or a name.
 fn validator_command(validator: &mut Value) -> Option<ArchiveCommand<'_>> {
     let location = format!("HISTORY of {}", validator.get("NAME")?);
     let Value::String(text) = validator.get_mut("HISTORY")? else {
@@ -190,6 +191,7 @@ fn add_aws_placeholders(node: &mut ImportedNode) {
     for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"] {
         let reference = node.store_secret(SecretKind::Archive, name, FILL_IN);
         if node.validator_field("history")["publish"] == "Commands" {
+            // This is a merge, so `history` keeps its commands.
             node.set_validator_field("history", json!({ "credentialsSecretRef": reference["name"] }));
         } else {
             node.add_to_list(

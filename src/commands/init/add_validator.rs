@@ -103,10 +103,10 @@ fn new_file_names(name: &str) -> [String; 2] {
 }
 
 impl Addition {
-    /// Computes the changes. `path` is the main kustomization, and `public_key` is the new validator's.
-    fn plan(directory: &Path, path: &Path, public_key: &str) -> Result<Self, AddError> {
-        let text = fs::read_to_string(path)?;
-        let validators = read_validators(directory, path)?;
+    /// Computes the changes. `main_path` is the main kustomization, and `public_key` is the new validator's.
+    fn plan(directory: &Path, main_path: &Path, public_key: &str) -> Result<Self, AddError> {
+        let main_text = fs::read_to_string(main_path)?;
+        let validators = read_validators(directory, main_path)?;
         if validators.len() >= MAX_GENERATED_VALIDATORS {
             return Err(AddError::Full);
         }
@@ -115,9 +115,11 @@ impl Addition {
         let numbered = validators
             .iter()
             .filter_map(|node| Some((number_and_stem(node)?, node)));
-        let ((number, stem), model) = numbered.max_by_key(|(name, _)| *name).ok_or(AddError::NoValidator)?;
+        let ((number, stem), model) = numbered
+            .max_by_key(|(name_parts, _)| *name_parts)
+            .ok_or(AddError::NoValidator)?;
         let secret = &model["spec"]["validatorConfig"]["seedSecretRef"];
-        let Some(generator) = Generator::find(directory, path, secret)? else {
+        let Some(generator) = Generator::find(directory, main_path, secret)? else {
             return Err(AddError::NoGenerator(format!("{stem}-{number}")));
         };
 
@@ -129,9 +131,9 @@ impl Addition {
 
         let [manifest_file, _] = new_file_names(&name);
         // Only a directory from `init --gitops` has its generators outside the main kustomization.
-        let is_gitops = generator.path != path;
+        let is_gitops = generator.path != main_path;
         let entry = generator_entry(&generator.entry, &name, is_gitops);
-        let mut kustomization = add_list_item(&text, "resources", &manifest_file)?;
+        let mut kustomization = add_list_item(&main_text, "resources", &manifest_file)?;
         let mut secrets_kustomization = None;
         if is_gitops {
             secrets_kustomization = Some(add_list_item(&generators_text, "secretGenerator", &entry)?);
@@ -249,7 +251,7 @@ fn add_list_item(text: &str, key: &'static str, item: &str) -> Result<String, Ad
     list_edit::with_item(text, key, item).ok_or(AddError::Layout(key))
 }
 
-/// Returns the private validators in the files that the kustomization at `path` lists as resources.
+/// Returns the validators of private networks in the files that the kustomization at `path` lists as resources.
 fn read_validators(directory: &Path, path: &Path) -> Result<Vec<Value>, AddError> {
     let kustomization = read_objects(path)?.into_iter().next().unwrap_or_default();
 

@@ -2,7 +2,8 @@
 //!
 //! `--group` is the name of a peer list. `--name` is a *network name*: the text that was added to the default object
 //! names, such as `dev` in `dev-rpc`. Both are matched against `components`, the namespace's StellarNodes and
-//! friendbots. If the choice is ambiguous or unknown, the error lists the flags to use.
+//! friendbots. If the choice is ambiguous or unknown, the error lists the flags to use. A network name has no outer
+//! hyphens, so `--name dev-` also selects `dev`.
 //!
 //! | method | result | without flags |
 //! |---|---|---|

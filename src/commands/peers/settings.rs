@@ -50,9 +50,9 @@ impl FromArgMatches for OptionOverrides {
 impl Args for OptionOverrides {
     fn augment_args(command: Command) -> Command {
         // Few users override the operator's flags, so only the long help lists them.
-        let operator = Options::augment_args(Command::new("run"));
+        let run_command = Options::augment_args(Command::new("run"));
         Options::augment_args(command).mut_args(|flag| {
-            let is_operator_flag = operator.get_arguments().any(|other| other.get_id() == flag.get_id());
+            let is_operator_flag = run_command.get_arguments().any(|other| other.get_id() == flag.get_id());
             if is_operator_flag {
                 flag.hide_short_help(true)
             } else {
@@ -174,6 +174,7 @@ pub(crate) fn most_frequent<'a>(values: impl Iterator<Item = &'a str>) -> Option
         *counts.entry(value).or_default() += 1;
     }
 
+    // `max_by_key` returns the last of several maxima, hence the reversal.
     counts
         .into_iter()
         .rev()

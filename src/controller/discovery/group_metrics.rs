@@ -61,6 +61,7 @@ pub fn of_group(
             .iter()
             .filter(|member| member.validator.is_voting())
             .count(),
+        // How many more validators may fail.
         tolerated: guard.tolerated(&group.id),
         shared_seeds: 0,
         unreachable: None,

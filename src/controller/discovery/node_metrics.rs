@@ -20,6 +20,7 @@ pub(super) fn pvc_names(nodes: &[Arc<GuardedNode>]) -> Vec<(String, String)> {
     let pvcs = nodes.iter().filter_map(|node| {
         let node = node.0.as_ref().ok()?;
         let pvc = node.status.as_ref()?.storage.as_ref()?.claim.clone();
+        // Anyone who may write the status controls this name, so its length is limited.
         Some((node.metadata.namespace.clone()?, truncate(pvc, SUBDOMAIN_LIMIT)))
     });
     pvcs.collect::<BTreeSet<_>>().into_iter().collect()

@@ -85,15 +85,15 @@ fn keeps_ledger(observed: &Observed, validator: &Validator) -> bool {
 fn describe_wipe(observed: &Observed, validator: &Validator) -> String {
     let id = &validator.id;
     let volume = &observed.roster.get(id).volume;
+    let serves_archive = validator
+        .workload
+        .as_ref()
+        .is_some_and(|workload| workload.history.is_some());
 
     let mut advice = "The network has the ledger, so you can wipe this volume".to_owned();
     if volume.has_external_archive {
         advice += ", although unpublished checkpoints would leave a hole in this validator's archive";
-    } else if validator
-        .workload
-        .as_ref()
-        .is_some_and(|workload| workload.history.is_some())
-    {
+    } else if serves_archive {
         advice += ". That also deletes its archive, so check that another validator or the backup has the old history";
     }
 

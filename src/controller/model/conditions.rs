@@ -65,11 +65,11 @@ impl ConditionType {
     }
 
     /// Returns the component that writes this condition for the given type of node.
-    pub fn owner(self, node: NodeType) -> Owner {
+    pub fn owner(self, node_type: NodeType) -> Owner {
         match self {
             Self::Ready | Self::Progressing | Self::Degraded | Self::ConfigInvalid => Owner::Controller,
             // For a validator, only discovery knows whether a restart is still pending.
-            Self::Reconciling | Self::Stalled if node != NodeType::Validator => Owner::Controller,
+            Self::Reconciling | Self::Stalled if node_type != NodeType::Validator => Owner::Controller,
             Self::Joined
             | Self::PeerGroupJoined
             | Self::Voting
@@ -85,9 +85,9 @@ impl ConditionType {
     }
 
     /// Returns the component that writes the named condition, or `None` if the name is not a [`ConditionType`].
-    pub fn owner_of(name: &str, node: NodeType) -> Option<Owner> {
+    pub fn owner_of(name: &str, node_type: NodeType) -> Option<Owner> {
         let condition = Self::VARIANTS.iter().find(|condition| condition.as_str() == name)?;
-        Some(condition.owner(node))
+        Some(condition.owner(node_type))
     }
 }
 

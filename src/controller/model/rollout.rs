@@ -26,11 +26,13 @@ pub(crate) struct RolloutRecord {
     pub(crate) slots: Vec<Timestamp>,
     /// For each validator that holds a slot to load a generated quorum set, the
     /// [`SOFTWARE_HASH`](crate::labels::SOFTWARE_HASH) of its template before the restart. Keyed by the validator's UID.
+    /// If the hash is the same afterwards, the next validator may restart sooner.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) software: BTreeMap<String, String>,
 }
 
 impl RolloutRecord {
+    /// Returns `true` if no entry has to outlive the current slots. `slots` and `software` only describe those slots.
     pub(crate) fn is_empty(&self) -> bool {
         self.changed.is_empty() && self.deleted.is_empty() && self.held.is_empty()
     }
@@ -64,6 +66,8 @@ pub(crate) struct DeletedValidator {
 }
 
 /// A spec change that was pending while its validator still voted, in a group that has lost another validator.
+///
+/// If the validator then stops voting, this entry keeps the change from being applied at once as a repair.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HeldChange {
     pub(crate) group: ListId,

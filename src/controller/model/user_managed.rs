@@ -71,7 +71,7 @@ pub(crate) struct UserManagedNode {
     /// Whether the node has a pod or should get one.
     pub(crate) is_active: bool,
     pub(crate) is_sidecar_running: bool,
-    /// Whether the pod was created from a template without the sidecar.
+    /// Whether the pod was created from a template without the sidecar. Always `false` for an unprotected node.
     pub(crate) lacks_sidecar: bool,
     /// When the pod became Ready according to the user's own probes.
     pub(crate) ready_since: Option<Timestamp>,

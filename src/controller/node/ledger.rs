@@ -36,7 +36,8 @@ pub(super) fn record(
     if spec_sets_annotation(node) || !is_ours(pvc.labels()) {
         return None;
     }
-    // The template has the current quorum set if it matches the whole spec, or if its generated set was updated alone.
+    // The template has the current quorum set if it was built from the current spec, or if the operator has put the
+    // current generated set into an otherwise outdated template.
     let has_current_set =
         built_from(stateful_set) == Some(spec_hash) || generated_set::was_replaced_with_current(stateful_set, node);
     if !has_current_set || !is_voting_with_template(stateful_set) {

@@ -93,7 +93,7 @@ pub(super) fn relevant_message(termination: &ContainerStateTerminated) -> Option
 /// Returns the part of a termination message that may appear in a status, which can be empty.
 ///
 /// stellar-core's termination message is the tail of its log. Apart from a fatal error, those lines explain nothing
-/// and may quote a command, so they are omitted.
+/// and may quote a command with credentials, so they are omitted.
 fn quotable_message<'a>(container: &str, termination: &'a ContainerStateTerminated) -> &'a str {
     let message = relevant_message(termination).unwrap_or_default();
     let is_log_tail = container == labels::CORE_CONTAINER && message.trim().contains('\n');
@@ -136,14 +136,14 @@ fn missing_ipv4(status: &PodStatus) -> Option<Blocked> {
     })
 }
 
-/// Returns `true` if something prevents the container from running. Only then do the caches keep its failure details.
+/// Returns `true` if something prevents the container from running.
 pub(super) fn is_container_blocked(status: &ContainerStatus) -> bool {
     container_blocker(status).is_some()
 }
 
 fn container_blocker(status: &ContainerStatus) -> Option<Blocked> {
-    // Pods from an earlier release deliver their volume report by failing once. The `Ledger` condition covers that
-    // case.
+    // In pods from an earlier release, `await-ledger` exits with an error on purpose, to report the volume's ledger in
+    // its termination message. That exit is not a failure.
     if status.ready || legacy_volume_report(status).is_some() {
         return None;
     }
@@ -200,7 +200,10 @@ fn container_failure(
             PodBlocked::ImagePullBackOff,
             format!("the image of container {name} cannot be pulled: {detail}"),
         ),
-        _ => (PodBlocked::CrashLoopBackOff, describe_failure(name, termination?)),
+        _ => {
+            let failed_run = termination?;
+            (PodBlocked::CrashLoopBackOff, describe_failure(name, failed_run))
+        }
     };
     Some(Blocked {
         reason,

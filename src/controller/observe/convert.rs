@@ -47,6 +47,7 @@ pub(crate) fn to_validator(
     stateful_set: Option<&StatefulSet>,
     pod: Option<&KubePod>,
 ) -> Option<Validator> {
+    // `full_node` is the released `StellarNode` (`base`) together with the fields that were added later.
     let node = full_node.base;
     if node.spec.node_type != NodeType::Validator {
         return None;
@@ -223,6 +224,7 @@ pub(super) fn convert_workload(object: &StatefulSet, id: &NodeId) -> Workload {
         drift: Drift::of(&object.metadata),
         member: member_record(annotations, labels::MEMBER, id),
         last_restart: json_annotation(annotations, labels::LAST_RESTART),
+        // The start time of the last slot that the validator returned unused.
         given_back: annotations
             .get(labels::SLOT_GIVEN_BACK)
             .and_then(|time| time.parse().ok()),
@@ -281,9 +283,10 @@ pub fn published_list(object: &ConfigMap) -> PublishedList {
 }
 
 /// Converts a group's PodDisruptionBudget. `max_unavailable` is `None` if the spec differs from what the operator
-/// builds.
+/// builds, or uses `minAvailable`, which cannot be converted without the number of pods.
 pub fn published_budget(object: &PodDisruptionBudget) -> PublishedBudget {
-    published_budget_for_pods(object, 0)
+    let pod_count = 0;
+    published_budget_for_pods(object, pod_count)
 }
 
 /// Like [`published_budget`], for a group that should have `pods` pods.
@@ -348,6 +351,7 @@ pub fn slot_lease(object: &Lease) -> SlotLease {
         readable: slots.is_some() && !is_record_damaged && is_ours(object.labels()),
         created: object.creation_timestamp().map(|time| time.0),
         slots: slots.unwrap_or_default(),
+        // When each namespace last started or finished a slot.
         served: trusted_annotation(annotations, labels::SLOTS_SERVED),
         joined: trusted_annotation(annotations, labels::JOINED_LISTS),
     }

@@ -69,7 +69,7 @@ pub struct Observed {
     pub(crate) lost_machines: LostMachines,
     /// A summary of the pods of each Horizon and RPC node.
     pub(crate) consumer_pods: BTreeMap<NodeId, ConsumerPods>,
-    /// The Horizon and RPC nodes to check for a problem with their volume or release.
+    /// The Horizon and RPC nodes to check for a problem with their volume or stellar-core version.
     pub(crate) consumers_to_diagnose: Vec<DiagnosticsTarget>,
     /// The sidecars' latest reports of such problems, for validators as well as Horizon and RPC nodes.
     pub(crate) diagnostics: Shared<DiagnosticsByPod>,
@@ -127,7 +127,8 @@ impl Observed {
             } else {
                 LedgerProgress::Stalled
             };
-            details.polled.progress = pod.ready.then_some(progress);
+            let serves_peer_port = pod.ready;
+            details.polled.progress = serves_peer_port.then_some(progress);
         }
 
         Self::new(snapshot, roster)
@@ -169,7 +170,7 @@ impl Observed {
         }
     }
 
-    /// Returns the nodes of any type to check for a problem with their volume or release.
+    /// Returns the nodes of any type to check for a problem with their volume or stellar-core version.
     pub(crate) fn nodes_to_diagnose(&self) -> impl Iterator<Item = &DiagnosticsTarget> + Clone {
         self.roster.diagnostics_targets().chain(&self.consumers_to_diagnose)
     }
@@ -321,6 +322,7 @@ impl From<Snapshot> for Observed {
 impl Objects {
     /// Builds an observation from these objects. Fields that the `StellarNode` type lacks are treated as unset.
     pub fn observe(&self, now: Timestamp) -> Observed {
-        Observed::from_objects(self, &[], now)
+        let nodes_with_added_fields = &[];
+        Observed::from_objects(self, nodes_with_added_fields, now)
     }
 }

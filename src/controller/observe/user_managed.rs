@@ -161,7 +161,8 @@ fn claiming_node(set: &StatefulSet, cache: &ConversionCache) -> Option<String> {
         return Some(name.clone());
     }
 
-    // Several StatefulSets can name a StellarNode in their instance label. Only its actual workload is claimed.
+    // Several StatefulSets can name a StellarNode in their instance label. The node claims only the StatefulSet that
+    // its cached conversion (`derived`) was built from.
     let node_name = set.labels().get(labels::INSTANCE)?;
     let instance = cache.instances.get(&NodeId::new(namespace, node_name))?;
     let workload = instance.derived.as_ref()?.sources.workload.as_ref()?;

@@ -11,6 +11,9 @@
 //!   StellarNode in another namespace has its key, that node's pod is used instead.
 //! - *Retired*: a local member of a private network that was suspended or deleted. Nothing waits for it.
 //!
+//! A member's `node()` is the StellarNode whose pod is used, if any. `monitored_keys` are the members that the
+//! validator's running pod reports on.
+//!
 //! So that two operators never act at once, each member may begin a restart only in its own range of ledgers, its
 //! *window*. A spec change also waits for the *spacing* (`--rollout-spacing`) before it goes to the next member.
 //!
@@ -137,8 +140,10 @@ impl<'a> OrganisationGuard<'a> {
         }
 
         let spacing = self.spacing_for(cause);
-        let message = timing::wait_for_spacing(validator, &org.members, self.snapshot.now, spacing)
-            .or_else(|| timing::wait_for_window(validator, &org.members, org.poll.report()?, spacing))?;
+        let message = timing::wait_for_spacing(validator, &org.members, self.snapshot.now, spacing).or_else(|| {
+            let report = org.poll.report()?;
+            timing::wait_for_window(validator, &org.members, report, spacing)
+        })?;
 
         Some(Blocker {
             severity: Severity::Waiting,
@@ -287,9 +292,9 @@ impl Organisation<'_> {
             return None;
         }
 
-        let key = &self.validator.public_key;
-        let running: BTreeSet<&String> = self.membership.monitored_keys.as_ref()?.iter().chain(key).collect();
-        let desired: BTreeSet<&String> = self.membership.desired_members.keys().chain(key).collect();
+        let own_key = &self.validator.public_key;
+        let running: BTreeSet<&String> = self.membership.monitored_keys.as_ref()?.iter().chain(own_key).collect();
+        let desired: BTreeSet<&String> = self.membership.desired_members.keys().chain(own_key).collect();
         if running == desired {
             return None;
         }

@@ -145,6 +145,7 @@ fn extends_volume_history(group: &RecoveryGroup<'_>, ledger: Ledger) -> bool {
         })
 }
 
+/// Returns `true` if the last ledger on the validator's volume (`ledger_to_compare`) is known and is past genesis.
 fn volume_has_history(participant: &Participant<'_>) -> bool {
     participant
         .ledger_to_compare()

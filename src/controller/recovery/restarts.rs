@@ -85,6 +85,7 @@ fn delay_unsafe_restarts(
     recovery: &Recovery,
     pending: &mut [Need],
 ) {
+    // A suspension empties an ephemeral volume, so only votes since the last resume show that there is data to lose.
     let would_lose_needed_data = participant.is_ephemeral()
         && participant.has_voted_since_resume()
         && participant.is_running()

@@ -66,7 +66,7 @@ where
     Err(Obstacle::NotOurs(format!("{} {}", K::kind(&()), read.name_any())))
 }
 
-/// Checks that an object has no other controller than the owner named in `desired`.
+/// Checks that an object has no other controller than the owner named in `desired`. Passes if `desired` has no owner.
 ///
 /// The label is not enough, because two nodes can need the same name. For example, a validator `x` and a Horizon node
 /// `x-headless` both have a Service called `x-headless`.

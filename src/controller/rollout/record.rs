@@ -35,7 +35,7 @@ pub(super) use outcomes::{Outcome, outcome};
 pub(super) use software::keeps_software;
 use software::software_before_restart;
 
-/// The maximum number of entries per namespace in each list. All tenants of a network share its Lease.
+/// The maximum number of entries per namespace in each of the record's lists. A network's tenants share its Lease.
 const MAX_ENTRIES: usize = 32;
 
 /// The maximum length of a recorded key or hash. Tenants control these values.
@@ -177,12 +177,12 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
 
 /// Builds the record's list of changed validators.
 ///
-/// The stored entries are updated from the stored slots, and then from the planned `slots`. Resolved entries are
+/// The stored entries are updated from the stored slots, and then from `planned_slots`. Resolved entries are
 /// dropped last, unless their restart is still under way or their group may be incomplete.
 fn next_changed(
     gate: &Gate<'_>,
     lease: &str,
-    slots: &[Slot],
+    planned_slots: &[Slot],
     needs: &BTreeMap<NodeId, Vec<Need>>,
 ) -> Vec<ChangedValidator> {
     let mut changed: Vec<ChangedValidator> = changed_validators_in(gate, lease)
@@ -199,18 +199,18 @@ fn next_changed(
             update_entry(gate, slot, &mut changed);
         }
     }
-    for slot in slots {
+    for slot in planned_slots {
         update_entry(gate, slot, &mut changed);
     }
 
-    let slots: Vec<&Slot> = slots.iter().collect();
+    let planned_slots: Vec<&Slot> = planned_slots.iter().collect();
     for entry in &mut changed {
-        let is_restarting = was_changed_in(entry, &slots);
+        let is_restarting = was_changed_in(entry, &planned_slots);
         entry.has_left = !is_restarting && has_left(gate, entry);
     }
 
     changed.retain(|entry| {
-        let is_restarting = was_changed_in(entry, &slots);
+        let is_restarting = was_changed_in(entry, &planned_slots);
         is_restarting || may_be_incomplete(gate, &entry.group) || !is_resolved(gate, entry, needs)
     });
     enforce_entry_limit(gate, &mut changed);

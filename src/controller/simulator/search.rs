@@ -138,17 +138,17 @@ impl Search<'_> {
             self.check_remedies(&settled);
         }
 
-        let next = match self.bounds.pauses.get(self.path.len()) {
+        let after_pause = match self.bounds.pauses.get(self.path.len()) {
             Some(Pause::Short) => self.attempt(world, |world| world.run(SHORT_PAUSE_SECONDS)),
             Some(Pause::Long) => Some(settled),
             None => None,
         };
-        let Some(next) = next else { return };
+        let Some(after_pause) = after_pause else { return };
 
-        for &event in self.bounds.events.iter().filter(|event| event.applies_to(&next)) {
+        for &event in self.bounds.events.iter().filter(|event| event.applies_to(&after_pause)) {
             self.path.push(event);
-            if let Some(after) = self.attempt(&next, |world| world.apply_event(event)) {
-                self.explore(&after);
+            if let Some(after_event) = self.attempt(&after_pause, |world| world.apply_event(event)) {
+                self.explore(&after_event);
             }
             self.path.pop();
         }

@@ -1,6 +1,8 @@
 //! Defines the StellarNode controller's report on a node, and builds the reports for nodes that cannot be reconciled.
 //!
 //! The reports for all other nodes come from [`validator`](super::validator) and [`horizon_rpc`](super::horizon_rpc).
+//!
+//! A `Finding` is one condition: `Finding::new(Ready::Degraded, false, …)` means `Ready=False` with reason `Degraded`.
 
 use crate::controller::exclusivity::{Exclusive, InUse};
 use crate::controller::model::conditions::{ConfigInvalid, Degraded, Finding, Ready};

@@ -110,7 +110,8 @@ impl UserManagedWrite {
 
     /// Returns the write that carries out the user's restart request, if there is a request.
     pub(crate) fn restart(validator: &Validator, node: &UserManagedNode) -> Option<Self> {
-        let metadata = json!({ "annotations": { labels::RESTART: node.stateful_set.requested_restart.as_ref()? } });
+        let request = node.stateful_set.requested_restart.as_ref()?;
+        let metadata = json!({ "annotations": { labels::RESTART: request } });
         Self::for_stateful_set(
             validator,
             Change::Restart,
@@ -154,7 +155,8 @@ pub(crate) fn plan(
         }
 
         let label_write = label_unwatched_pod(validator, node);
-        // Plan again soon to retry the label, or to touch the pod again so that its kubelet mounts the peer list.
+        // Plan again soon to retry the label, or to annotate the pod again. A changed annotation prompts the kubelet
+        // to mount the new peer list early.
         let retry_at = if label_write.is_some() || is_prompting_kubelet(node) {
             Some(later(snapshot.now, REMINDER_INTERVAL))
         } else {

@@ -342,7 +342,8 @@ impl Walk {
 
 /// Logs that a checkpoint could not be copied. Fails if the whole store is down, so that the step is retried instead.
 async fn skip_checkpoint(remote: &Archive, checkpoint: u32, error: &BackupError) -> Result<(), BackupError> {
-    if matches!(error, BackupError::Store(_) | BackupError::UnknownAuthority) {
+    let is_store_or_tls_error = matches!(error, BackupError::Store(_) | BackupError::UnknownAuthority);
+    if is_store_or_tls_error {
         // This request only tests whether the store still responds.
         remote.newest_checkpoint().await?;
     }

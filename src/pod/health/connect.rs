@@ -88,7 +88,7 @@ impl Connector {
         mut self,
         started_at: Instant,
         latest: watch::Receiver<LatestPoll>,
-        state: watch::Sender<Connections>,
+        summary_sender: watch::Sender<Connections>,
     ) {
         let mut ticks = tokio::time::interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -104,7 +104,7 @@ impl Connector {
                 self.state.connected = 0;
                 self.idle = None;
             }
-            state.send_replace(self.state);
+            summary_sender.send_replace(self.state);
         }
     }
 
@@ -226,7 +226,7 @@ impl Connector {
 
     /// Reads the peer list, which the kubelet replaces atomically. Returns `None` if it is unusable or for another
     /// network.
-    async fn read_peer_list(&mut self, network: Option<&str>) -> Option<Arc<PeerList>> {
+    async fn read_peer_list(&mut self, passphrase: Option<&str>) -> Option<Arc<PeerList>> {
         let text = match tokio::fs::read_to_string(&self.peers_file).await {
             Ok(text) => text,
             Err(error) => {
@@ -250,7 +250,7 @@ impl Connector {
         }
 
         let peer_list = self.peer_list.clone()?;
-        if network.is_some_and(|network| peer_list.other_network(network).is_some()) {
+        if passphrase.is_some_and(|passphrase| peer_list.other_network(passphrase).is_some()) {
             return None;
         }
         Some(peer_list)

@@ -155,6 +155,7 @@ impl Start {
 ///
 /// Creating the database is never interrupted. It takes seconds, and a half-created database may need manual repair.
 fn cancellable_host(root: PathBuf, is_terminating: Arc<AtomicBool>) -> Host {
+    // The closure returns whether the next operation may proceed.
     Host::new(root, move |step, _operation| {
         let must_stop = step != Step::CreateDatabase && is_terminating.load(Ordering::Relaxed);
         !must_stop
@@ -229,7 +230,7 @@ fn read_marker(host: &Host) -> Result<Option<Marker>, StartError> {
 
 /// Returns `true` if the marker on the volume allows the validator to start without a permit from the operator.
 fn is_volume_verified(host: &Host) -> Result<bool, StartError> {
-    // The operator changes this name in the pod template whenever the volume has to be verified again.
+    // The operator changes the volume name in the pod template whenever the volume has to be verified again.
     let volume_name = host.pod_field(VOLUME_FILE).require_known()?.unwrap_or_default();
     let Some(marker) = read_marker(host)? else {
         return Ok(false);

@@ -34,7 +34,7 @@ pub struct TimeoutStream<S> {
     /// Runs while a write waits for the client.
     write_timer: Option<Pin<Box<Sleep>>>,
     /// Runs from the start of the connection.
-    lifetime: Option<Pin<Box<Sleep>>>,
+    lifetime_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> TimeoutStream<S> {
@@ -45,7 +45,7 @@ impl<S> TimeoutStream<S> {
             timeouts,
             closed: Some(closed),
             write_timer: None,
-            lifetime: timeouts.lifetime.map(|lifetime| Box::pin(tokio::time::sleep(lifetime))),
+            lifetime_timer: timeouts.lifetime.map(|lifetime| Box::pin(tokio::time::sleep(lifetime))),
         }
     }
 
@@ -60,8 +60,8 @@ impl<S> TimeoutStream<S> {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
 
-        if let Some(lifetime) = &mut self.lifetime
-            && lifetime.as_mut().poll(context).is_ready()
+        if let Some(timer) = &mut self.lifetime_timer
+            && timer.as_mut().poll(context).is_ready()
         {
             return Err(io::ErrorKind::TimedOut.into());
         }
@@ -86,10 +86,10 @@ impl<S> TimeoutStream<S> {
             return outcome;
         }
 
-        let write = self.timeouts.write;
+        let time_limit = self.timeouts.write;
         let write_timer = self
             .write_timer
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep(write)));
+            .get_or_insert_with(|| Box::pin(tokio::time::sleep(time_limit)));
         if write_timer.as_mut().poll(context).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }

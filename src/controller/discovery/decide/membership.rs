@@ -1,8 +1,8 @@
 //! Plans the annotations in which a StatefulSet remembers its validator's place in the group.
 //!
 //! The *member record* says when the validator joined and at which address, and must outlive pods and operator
-//! restarts. The *assumed load* stands in for the loaded peers of a pod that does not report them. Both are written
-//! only if they have changed, and only to a StatefulSet that the operator manages (`ours`).
+//! restarts. The *assumed load* is a guess at which peers a pod loaded, if the pod does not report them. Both are
+//! written only if they have changed, and only to a StatefulSet that the operator manages (`ours`).
 
 use std::borrow::Cow;
 

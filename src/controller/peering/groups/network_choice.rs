@@ -43,10 +43,10 @@ pub(super) fn elect_network(
     now: Timestamp,
     options: &Options,
 ) -> Option<Network> {
-    let recorded = published.and_then(|published| published.network.as_deref());
+    let published_hash = published.and_then(|published| published.network.as_deref());
     if let Some(validator) = validators
         .iter()
-        .find(|validator| Some(validator.network.short_hash()) == recorded)
+        .find(|validator| Some(validator.network.short_hash()) == published_hash)
     {
         return Some(validator.network.clone());
     }

@@ -37,6 +37,8 @@ impl RecoveryGroup<'_> {
     }
 
     /// Returns the peer list entry of an active validator whose pod is running or waiting for a permit.
+    ///
+    /// Returns `None` if the validator is listed by pod IP, and its pod has no IP yet.
     fn peer_record(&self, validator: &Validator) -> Option<PeerRecord> {
         let Input {
             snapshot,

@@ -159,8 +159,9 @@ impl World {
 
         for instance in &self.instances {
             let Some(node) = &instance.node else { continue };
-            if let Some((id, _)) = node.last_polled {
-                live.last_ledgers.insert(node.uid.clone(), self.oracle.ledger(id));
+            if let Some((polled_tip, _)) = node.last_polled {
+                live.last_ledgers
+                    .insert(node.uid.clone(), self.oracle.ledger(polled_tip));
             }
 
             let Some(pod) = instance.pod().filter(|pod| pod.is_serving(self.now)) else {

@@ -167,7 +167,8 @@ pub(crate) struct Hold {
     /// What the pod is waiting for. If the remedy is a command, the message ends with that command.
     pub(crate) wait: Wait,
     pub(crate) remedy: Remedy,
-    /// The objection of a quorum observer, if any. The leader stores it for programs that do not poll pods.
+    /// The objection of a quorum observer, if any. The leader stores the objection on the pod, so that programs which
+    /// do not poll the observers reach the same decision.
     pub(crate) veto: Option<Veto>,
 }
 
@@ -186,7 +187,7 @@ pub(crate) struct Gate<'a> {
     pub(crate) organisation_plan: OrganisationPlan,
     /// The quorum observers of each peer list. Empty with `--quorum-guard off`.
     observers: BTreeMap<&'a ListId, Observers<'a>>,
-    /// Computed on first use, because it matters only while a restart has stalled.
+    /// Which groups can affect each other's quorum. Computed on first use, because only a stalled restart needs it.
     dependence: OnceCell<Dependence<'a>>,
 }
 
@@ -241,8 +242,9 @@ impl<'a> Gate<'a> {
             }
         }
 
-        // The first pod to get the sidecar does not count as up until the user confirms its key. If the template
-        // changes meanwhile, that pod is due for replacement (`needs_repair`), yet may be the only source of reports.
+        // A pod whose predecessor had no sidecar may be waiting for the user to confirm that its key is the same. If
+        // the template changes meanwhile, the pod counts as broken (`needs_repair`). It still serves as an observer,
+        // because it may be the only pod with a sidecar.
         if let Some(user_managed) = self.user_managed.lists.get(list) {
             let unconfirmed = user_managed
                 .pods
@@ -307,11 +309,11 @@ impl<'a> Gate<'a> {
             .are_independent(first, second)
     }
 
-    /// Returns how many pods of `list` a drain may evict, up to `limit`.
+    /// Returns how many pods of the peer list a drain may evict, up to `limit`.
     ///
     /// A budget cannot single out pods, so this returns an error if any covered pod must keep running.
-    pub(crate) fn allowed_evictions(&self, list: &ListId, limit: u32, slots: &[&Slot]) -> Result<u32, Box<Hold>> {
-        let list = self.list(list);
+    pub(crate) fn allowed_evictions(&self, list_id: &ListId, limit: u32, slots: &[&Slot]) -> Result<u32, Box<Hold>> {
+        let list = self.list(list_id);
         for validator in list.covered_validators() {
             if let Some(hold) = list.stop(validator, Purpose::Eviction, slots).check(&CHECKS) {
                 return Err(Box::new(hold));

@@ -59,7 +59,8 @@ impl Planner<'_, '_> {
 
     /// Returns `true` if the pending restart of `other` may end the halt in which the holder of `slot` is stuck.
     fn may_end_halt(&self, other: &Validator, slot: &Slot) -> bool {
-        // A generated quorum set that goes ahead of a spec change is loaded by a restart for peers.
+        // If a new generated quorum set and a spec change are both pending, the validator first loads only the set.
+        // That restart has the cause `PeersChanged`.
         if self.gate.details(other).loads_quorum_set_first() && self.ready_need(other, Cause::PeersChanged).is_some() {
             return true;
         }
@@ -67,6 +68,7 @@ impl Planner<'_, '_> {
         let Some(need) = self.ready_need(other, Cause::SpecChanged) else {
             return false;
         };
+        // Yielding is pointless if the gate would hold the spec change back anyway.
         if self.gate.check_held_change(other, need, self.network).is_some() {
             return false;
         }

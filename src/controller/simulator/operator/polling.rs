@@ -122,7 +122,8 @@ fn hide_inputs_of_disabled_checks(observed: &mut Observed) {
         }
     }
 
-    // Without `from`, the current template's spec hash, a generated quorum set cannot shrink ahead of a spec change.
+    // A validator normally loads a smaller generated quorum set first, and gets a pending spec change later. Without
+    // `from`, the current template's spec hash, the operator cannot tell the two changes apart.
     if is_disabled("shrink first") {
         for validator in &observed.snapshot.validators {
             if let Some(update) = &mut observed.roster.get_mut(&validator.id).pending_update {

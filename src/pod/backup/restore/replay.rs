@@ -22,7 +22,7 @@ use crate::pod::history::layout::checkpoint_path;
 fn checkpoints_to_replay(target: &Headers, volume_ledger: Option<Ledger>) -> StepBy<Range<u32>> {
     let first = match volume_ledger {
         Some(ledger) => checkpoint_containing(ledger.number.saturating_add(1), target.length),
-        // This is `target` itself, so nothing is replayed, unless `target` is below ledger 64 and starts from genesis.
+        // Below ledger 64, a restore replays from genesis. Otherwise this is `target` itself, so the range is empty.
         None => target.first_needed_checkpoint(),
     };
     (first..target.last.number).step_by(target.length as usize)
@@ -136,7 +136,8 @@ impl Archive {
         target: &Headers,
     ) -> Result<(), BackupError> {
         let previous_ledger = target.previous_ledger();
-        if previous_ledger.number == 0 {
+        let is_first_checkpoint = previous_ledger.number == 0;
+        if is_first_checkpoint {
             return Ok(());
         }
 

@@ -114,8 +114,9 @@ impl World {
         if !plan.lossless {
             let source = &self.instances[index_of(&plan.source)];
             let resume_from = if plan.from_backup {
+                let external_archive_tip = source.archive;
                 self.oracle
-                    .ancestor(source.archive.unwrap_or(self.backup.newest), plan.ledger)
+                    .ancestor(external_archive_tip.unwrap_or(self.backup.newest), plan.ledger)
             } else {
                 source.tip()
             };
