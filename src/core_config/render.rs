@@ -104,6 +104,7 @@ pub(crate) fn preview_with(
 ) -> Result<String, ConfigError> {
     let mut config = compose(sources, peer_archives, public_key)?;
 
+    // The checks need to see a PostgreSQL database, but the placeholder must not appear in the preview.
     let is_withheld = matches!(sources.database, Database::Withheld);
     if is_withheld {
         set_postgres_placeholder(&mut config);
@@ -145,8 +146,8 @@ pub fn problems_as_listed(config: &ValidatorConfig, network: &str, version: &str
         },
     };
 
-    for key in representative_members(&document, name) {
-        if let Err(ConfigError::Refused(problems)) = preview(&sources, Some(key)) {
+    for public_key in representative_members(&document, name) {
+        if let Err(ConfigError::Refused(problems)) = preview(&sources, Some(public_key)) {
             return problems;
         }
     }
@@ -227,7 +228,7 @@ pub(super) fn peers_key(peers_as: PeersAs) -> &'static str {
     }
 }
 
-/// Returns an error message if stellar-core cannot use the connection string (`DatabaseImpl`).
+/// Returns an error message if stellar-core cannot use the connection string.
 ///
 /// The message never quotes the string, which may contain a password.
 fn database_problem(database: &str) -> Option<String> {

@@ -93,7 +93,7 @@ impl GroupMetrics {
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     /// The result of the last planning cycle. `None` on a non-leader, so that a cycle that finishes late is ignored.
-    last: Mutex<Option<CycleResult>>,
+    last_cycle: Mutex<Option<CycleResult>>,
     /// Unlike the gauges, these counters outlive their group.
     restarts: Family<ExtendedLabels, Counter>,
 }
@@ -126,12 +126,12 @@ impl Groups {
 
     /// Starts or stops the export of the gauges.
     pub(super) fn set_leading(&self, leads: bool) {
-        *self.last() = leads.then(CycleResult::default);
+        *self.last_cycle() = leads.then(CycleResult::default);
     }
 
     /// Replaces the exported groups and the number of slots in use, if this replica is the leader.
     pub(super) fn set_groups(&self, groups: Vec<GroupMetrics>, slots: usize) {
-        if let Some(last) = &mut *self.last() {
+        if let Some(last) = &mut *self.last_cycle() {
             // Prometheus sees the first restart as an increase only if the series was there before, at 0.
             for group in &groups {
                 for cause in &group.causes {
@@ -145,19 +145,19 @@ impl Groups {
     }
 
     pub(super) fn set_node_counts(&self, nodes: LazyCounts) {
-        if let Some(last) = &mut *self.last() {
+        if let Some(last) = &mut *self.last_cycle() {
             last.nodes = Some(nodes);
         }
     }
 
     pub(super) fn set_awaited_namespaces(&self, namespaces: Vec<String>) {
-        if let Some(last) = &mut *self.last() {
+        if let Some(last) = &mut *self.last_cycle() {
             last.awaited = namespaces;
         }
     }
 
     pub(super) fn set_pvcs(&self, pvcs: LazyPvcs) {
-        if let Some(last) = &mut *self.last() {
+        if let Some(last) = &mut *self.last_cycle() {
             last.pvcs = Some(pvcs);
         }
     }
@@ -168,14 +168,14 @@ impl Groups {
         self.restarts.get_or_create(&labels).inc();
     }
 
-    fn last(&self) -> MutexGuard<'_, Option<CycleResult>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    fn last_cycle(&self) -> MutexGuard<'_, Option<CycleResult>> {
+        self.last_cycle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Collector for Groups {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let last = self.last();
+        let last = self.last_cycle();
         let empty = CycleResult::default();
         let CycleResult {
             groups,

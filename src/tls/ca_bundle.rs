@@ -92,7 +92,7 @@ impl Configurations {
 
     /// Writes `bundle` into each configuration that lacks it, and returns the state before the write.
     ///
-    /// A conflict is left for the next round. If one write fails, the other is still attempted.
+    /// A conflict is not an error, and is left for the next call. If one write fails, the other is still attempted.
     pub async fn put(&self, bundle: &str) -> Result<BundleState, ApiError> {
         let mut found = BundleState::default();
         let mut failure = None;

@@ -37,7 +37,7 @@ impl Default for Sidecar {
 
 impl Sidecar {
     /// Builds the sidecar as an ordinary container without probes, so that its failure never blocks or stops
-    /// stellar-core.
+    /// stellar-core. `node` is the validator's `namespace/name`.
     fn container(&self, node: &str, record: &AdmissionRecord) -> Value {
         // Requests equal limits, so that a pod in the Guaranteed QoS class stays in that class.
         let mut resources = json!({ "cpu": "50m", "memory": "64Mi" });

@@ -66,6 +66,7 @@ pub(crate) fn check(node: &Json<'_>, old: Option<&Json<'_>>, verdict: &mut Verdi
 /// Returns the warning for the first field of a stored node that contains a seed.
 pub(crate) fn first_warning(node: &Json<'_>) -> Option<String> {
     let mut verdict = Verdict::default();
+    // Compared with itself, the node has no new seed, so every seed yields a warning.
     check(node, Some(node), &mut verdict);
     verdict.warnings.into_iter().next()
 }

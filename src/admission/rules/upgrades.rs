@@ -59,6 +59,8 @@ fn warn_of_unsupported_vote(version: &str, upgrades: &Upgrades, verdict: &mut Ve
 }
 
 /// Warns about a node whose release is too old for the protocol of its network, and about an RPC that is too new.
+///
+/// An RPC release can simulate contract calls only at its own protocol and the protocol before.
 pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     let version = raw::text(&node["spec"]["version"]);
     let network = raw::network(&node["spec"]);
@@ -90,17 +92,17 @@ pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mu
 }
 
 /// Refuses an update that tries to undo a protocol upgrade. A network can never lower its protocol.
-pub(super) fn check_change(spec: &Json<'_>, old: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
-    check_version_change(spec, old, context, verdict);
-    check_vote_change(spec, old, verdict);
+pub(super) fn check_change(spec: &Json<'_>, old_node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
+    check_version_change(spec, old_node, context, verdict);
+    check_vote_change(spec, old_node, verdict);
 }
 
 /// Refuses to replace a release that supports the ledger's protocol with a release that does not.
 ///
 /// The operator would replace a working pod with a pod that crashes. Less certain cases are left to the warning of
 /// [`check_release`].
-fn check_version_change(spec: &Json<'_>, old: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
-    let old_spec = &old["spec"];
+fn check_version_change(spec: &Json<'_>, old_node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
+    let old_spec = &old_node["spec"];
 
     // A suspended node has no pod to break, and its volume may be restored or wiped before it resumes.
     let is_suspended = spec["suspended"] == true || old_spec["suspended"] == true;
@@ -121,7 +123,7 @@ fn check_version_change(spec: &Json<'_>, old: &Json<'_>, context: &dyn Context, 
         return;
     }
 
-    let Some(ledger_protocol) = reported_protocol(old, context) else {
+    let Some(ledger_protocol) = reported_protocol(old_node, context) else {
         return;
     };
     if old_protocol >= ledger_protocol && new_protocol < ledger_protocol {
@@ -135,12 +137,12 @@ fn check_version_change(spec: &Json<'_>, old: &Json<'_>, context: &dyn Context, 
 }
 
 /// Refuses a new vote for a protocol below the ledger's. An unchanged vote may stay after the network has moved on.
-fn check_vote_change(spec: &Json<'_>, old: &Json<'_>, verdict: &mut Verdict) {
+fn check_vote_change(spec: &Json<'_>, old_node: &Json<'_>, verdict: &mut Verdict) {
     let vote = protocol_vote(spec);
     if let Some(Protocol::Number(desired)) = vote
-        && let Some(ledger_protocol) = status_protocol(old)
+        && let Some(ledger_protocol) = status_protocol(old_node)
         && desired < ledger_protocol
-        && vote != protocol_vote(&old["spec"])
+        && vote != protocol_vote(&old_node["spec"])
     {
         let field = format!("{FIELD}.protocolVersion");
         verdict.error(FieldError::forbidden(

@@ -158,9 +158,9 @@ pub(crate) fn parse_documents(file: &str, text: &str) -> Result<Vec<Value>, Chec
 
     let file = file.to_owned();
     let documents: Vec<Value> = documents.map_err(|error| match describe_exceeded_limit(&error) {
-        Some(limit) => CheckError::Read {
+        Some(message) => CheckError::Read {
             file,
-            source: io::Error::other(limit),
+            source: io::Error::other(message),
         },
         None => CheckError::Parse {
             file,

@@ -157,7 +157,7 @@ fn describe_type(field_name: &str, schema: &JSONSchemaProps, plural: &str, secti
         return format!("[{type_name}{plural}]({KUBERNETES_REFERENCE}#{type_name})");
     }
 
-    let name = match schema.type_.as_deref() {
+    let type_text = match schema.type_.as_deref() {
         _ if schema.x_kubernetes_int_or_string == Some(true) => format!("integer{plural} or string{plural}"),
         _ if schema.enum_.is_some() => {
             let choices = schema.enum_.iter().flatten().filter_map(|choice| choice.0.as_str());
@@ -199,7 +199,7 @@ fn describe_type(field_name: &str, schema: &JSONSchemaProps, plural: &str, secti
             .map(|pattern| format!("matches `{}`", table_cell(pattern))),
     ];
     let limits: Vec<String> = limits.into_iter().flatten().collect();
-    std::iter::once(name).chain(limits).collect::<Vec<_>>().join(", ")
+    std::iter::once(type_text).chain(limits).collect::<Vec<_>>().join(", ")
 }
 
 fn to_float(number: Option<i64>) -> Option<f64> {
@@ -219,7 +219,7 @@ fn describe_range(min: Option<f64>, max: Option<f64>, unit: &str) -> Option<Stri
     }
 }
 
-/// Returns the messages of the CEL rules on an object, and on those of its fields that have no table of their own.
+/// Returns the messages of the CEL rules on an object, and on those of its fields that have no fields or items.
 fn rule_messages(schema: &JSONSchemaProps) -> impl Iterator<Item = String> {
     let fields = schema.properties.iter().flatten().map(|(_, field)| field);
     let scalar_fields = fields.filter(|field| field.properties.is_none() && field.items.is_none());

@@ -164,7 +164,7 @@ impl Workload<'_> {
         }
     }
 
-    /// Records the PVCs for the data transfer, and copies stellar-core's other volumes except for its config.
+    /// Records the old pod's PVCs in `node.volumes`, and copies stellar-core's other volumes except for its config.
     fn convert_volumes(&self, node: &mut ImportedNode) {
         node.volumes = OldVolumes::new(
             self.object,

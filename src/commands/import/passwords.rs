@@ -150,6 +150,7 @@ fn request_review(node: &mut ImportedNode, variable_names: &[String]) {
         node.add_note(format!("the command of a sidecar {REVIEW_ADVICE}"));
     }
 
+    // An annotation may contain JSON. Without its quotes and escapes, `"token":` matches the pattern for a setting.
     let mut annotations = node.spec["podAnnotations"].as_object().into_iter().flatten();
     if annotations.any(|(key, value)| has_password(&format!("{key}={value}").replace(['"', '\\'], ""))) {
         node.add_note(format!("podAnnotations {REVIEW_ADVICE}"));

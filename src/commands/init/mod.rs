@@ -170,7 +170,7 @@ impl InitArgs {
         }
 
         if !files.is_empty() {
-            let names = files
+            let file_names = files
                 .iter()
                 .map(|file| &*file.input.name)
                 .collect::<Vec<_>>()
@@ -178,7 +178,7 @@ impl InitArgs {
             let trust = Trust::from_files(files, &Network::parse(network), home_domain)?;
             organisation
                 .set_trust(trust)
-                .map_err(|error| InitError::Trust(names, error))?;
+                .map_err(|error| InitError::Trust(file_names, error))?;
         }
 
         Ok(organisation)
@@ -221,6 +221,7 @@ impl InitArgs {
     }
 }
 
+/// Returns `length` random hex digits. The seed serves only as a source of secure randomness.
 fn random_hex(length: usize) -> Result<String, ConfigError> {
     Seed::random().map(|seed| digest::short_hex(seed.expose().as_bytes(), length))
 }

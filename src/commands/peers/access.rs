@@ -41,18 +41,18 @@ pub(crate) async fn check_permissions(
     scope: &Scope,
     slots_namespace: &str,
 ) -> Result<Vec<OptionalKind>, PeersCommandError> {
-    let mut forbidden = Vec::new();
-    let mut skipped = Vec::new();
+    let mut forbidden_required = Vec::new();
+    let mut forbidden_optional = Vec::new();
 
     // A part is either one namespace or the whole cluster.
     for part in scope.parts() {
         let (nodes, stateful_sets, pods, config_maps, budgets, events) = tokio::join!(
-            probe::<StellarNode>(client, &part),
-            probe::<StatefulSet>(client, &part),
-            probe::<Pod>(client, &part),
-            probe::<ConfigMap>(client, &part),
-            probe::<PodDisruptionBudget>(client, &part),
-            probe::<Event>(client, &part),
+            list_error_code::<StellarNode>(client, &part),
+            list_error_code::<StatefulSet>(client, &part),
+            list_error_code::<Pod>(client, &part),
+            list_error_code::<ConfigMap>(client, &part),
+            list_error_code::<PodDisruptionBudget>(client, &part),
+            list_error_code::<Event>(client, &part),
         );
         if nodes == Some(NOT_FOUND) {
             return Err(PeersCommandError::NotInstalled);
@@ -66,35 +66,35 @@ pub(crate) async fn check_permissions(
         ];
         for (kind, status) in required {
             if status == Some(FORBIDDEN) {
-                forbidden.push(kind);
+                forbidden_required.push(kind);
             }
         }
 
-        if budgets == Some(FORBIDDEN) && !skipped.contains(&OptionalKind::Budgets) {
-            skipped.push(OptionalKind::Budgets);
+        if budgets == Some(FORBIDDEN) && !forbidden_optional.contains(&OptionalKind::Budgets) {
+            forbidden_optional.push(OptionalKind::Budgets);
         }
         // `Refusals` are the Events that explain why a pod cannot be created or cannot mount a volume.
-        if events == Some(FORBIDDEN) && !skipped.contains(&OptionalKind::Refusals) {
-            skipped.push(OptionalKind::Refusals);
+        if events == Some(FORBIDDEN) && !forbidden_optional.contains(&OptionalKind::Refusals) {
+            forbidden_optional.push(OptionalKind::Refusals);
         }
     }
 
-    if !forbidden.is_empty() {
+    if !forbidden_required.is_empty() {
         return Err(PeersCommandError::Forbidden {
-            kinds: forbidden.join(", "),
+            kinds: forbidden_required.join(", "),
             place: describe_scope(scope),
         });
     }
 
     let leases: Api<Lease> = Api::namespaced(client.clone(), slots_namespace);
     if error_code(deadline(leases.list_metadata(&limit_to_one())).await) == Some(FORBIDDEN) {
-        skipped.push(OptionalKind::Slots);
+        forbidden_optional.push(OptionalKind::Slots);
     }
-    if probe_namespaces(client, scope).await == Some(FORBIDDEN) {
-        skipped.push(OptionalKind::Namespaces);
+    if namespace_error_code(client, scope).await == Some(FORBIDDEN) {
+        forbidden_optional.push(OptionalKind::Namespaces);
     }
 
-    Ok(skipped)
+    Ok(forbidden_optional)
 }
 
 fn describe_scope(scope: &Scope) -> String {
@@ -135,7 +135,7 @@ fn limit_to_one() -> ListParams {
 }
 
 /// Tries to list objects of kind `K`, and returns the HTTP status if the API server rejects the request.
-async fn probe<K>(client: &Client, part: &ScopePart) -> Option<u16>
+async fn list_error_code<K>(client: &Client, part: &ScopePart) -> Option<u16>
 where
     K: Resource<Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
     K::DynamicType: Default,
@@ -144,8 +144,8 @@ where
     error_code(Box::pin(deadline(api.list_metadata(&limit_to_one()))).await)
 }
 
-/// Like [`probe`], for the Namespace objects themselves. Named namespaces need only the `get` permission.
-async fn probe_namespaces(client: &Client, scope: &Scope) -> Option<u16> {
+/// Like [`list_error_code`], for the Namespace objects themselves. Named namespaces need only the `get` permission.
+async fn namespace_error_code(client: &Client, scope: &Scope) -> Option<u16> {
     let api: Api<Namespace> = Api::all(client.clone());
     let Scope::Namespaces(names) = scope else {
         return error_code(deadline(api.list_metadata(&limit_to_one())).await);

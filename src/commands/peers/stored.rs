@@ -1,4 +1,4 @@
-//! Completes a locally computed plan with information that only the operator has.
+//! Completes the plan that this command computes with information that only the operator has.
 //!
 //! `peers` runs the operator's planning code, but it does not poll the pods and may not be allowed to read PVCs. Where
 //! a result depends on those inputs, this module substitutes what the operator last wrote to the StellarNode's status.
@@ -37,7 +37,8 @@ pub(super) fn fill_in(
     nodes: &[Arc<GuardedNode>],
     unread_pvc_namespaces: &BTreeSet<String>,
 ) {
-    for node in nodes.iter().filter_map(|node| node.0.as_ref().ok()) {
+    let parsed_nodes = nodes.iter().filter_map(|node| node.0.as_ref().ok());
+    for node in parsed_nodes {
         copy_pod_conditions(plan, node);
     }
     copy_ledger_conditions(plan, observed, unread_pvc_namespaces);
@@ -60,7 +61,7 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
     let is_corruption_confirmed = stored_problems.iter().any(is_corrupt);
 
     // If both sources say that the validator is not voting, use the stored condition, which has stellar-core's reason.
-    // For corrupt data, keep the local condition, because the stored advice to wipe the volume may no longer be safe.
+    // For corrupt data, keep the planned condition, because the stored advice to wipe the volume may no longer be safe.
     if let Some(stored) = stored_findings(node, &[ConditionType::Voting]).pop()
         && !stored.status
         && !is_corruption_confirmed
@@ -73,12 +74,12 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
         *voting = stored;
     }
 
-    // The stored problems replace the local problems, with two exceptions in case the operator is down.
+    // The stored problems replace the planned problems, with two exceptions in case the operator is down.
     let problems = plan.problems.entry(id.clone()).or_default();
     problems.retain(|problem| {
         // An operator cannot report the loss of its own machine.
         let is_lost_machine = problem.reason == ProblemReason::MachineUnreachable;
-        // Corruption is shown only if the operator has also found it, but with the up-to-date local advice.
+        // Corruption is shown only if the operator has also found it, but with the plan's up-to-date advice.
         is_lost_machine || (is_corrupt(problem) && is_corruption_confirmed)
     });
     problems.extend(stored_problems.into_iter().filter(|problem| !is_corrupt(problem)));
@@ -93,9 +94,9 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
     }
 }
 
-/// Replaces the local plan's explanation of a pending restart with the explanation in the stored status.
+/// Replaces the plan's explanation of a pending restart with the explanation in the stored status.
 fn copy_restart_status(plan: &mut Plan, id: &NodeId, node: &StellarNode) {
-    // Because the restart looks blocked, the local plan may cancel it and release its slot. Drop that step.
+    // Because the restart looks blocked, the plan may cancel it and release its slot. Drop that step.
     for slots in plan.slots.values_mut() {
         slots
             .steps
@@ -125,7 +126,7 @@ fn is_pending_restart(finding: &Finding) -> bool {
     is_update_pending || finding.reason == PeersReady::RestartPending.into()
 }
 
-/// Copies each stored `Ledger` condition that cannot be computed locally. This condition reports on recovery.
+/// Copies each stored `Ledger` condition that this command cannot compute. This condition reports on recovery.
 fn copy_ledger_conditions(plan: &mut Plan, observed: &Observed, unread_pvc_namespaces: &BTreeSet<String>) {
     for validator in &observed.snapshot.validators {
         let id = &validator.id;
@@ -141,7 +142,7 @@ fn copy_ledger_conditions(plan: &mut Plan, observed: &Observed, unread_pvc_names
     }
 }
 
-/// Copies the stored status of a network upgrade wherever the local plan says `NotReported` because no pod was polled.
+/// Copies the stored status of a network upgrade wherever the plan says `NotReported` because no pod was polled.
 /// A status that was stored for an older spec is not copied.
 fn copy_upgrade_statuses(plan: &mut Plan, observed: &Observed) {
     for (id, status) in &mut plan.upgrades.statuses {

@@ -248,9 +248,9 @@ impl Group {
         let api: Api<DeserializeGuard<CompleteNode>> = Api::namespaced(client.clone(), &namespace);
         let listed = deadline(api.list(&ListParams::default())).await?;
         let peer_list = selector.select(&network::components(&listed.items), &namespace)?;
-        let nodes: Vec<CompleteNode> = listed.into_iter().filter_map(|node| node.0.ok()).collect();
+        let parsed_nodes: Vec<CompleteNode> = listed.into_iter().filter_map(|node| node.0.ok()).collect();
 
-        let voter = nodes
+        let voter = parsed_nodes
             .iter()
             .filter(|node| uses_peer_list(node, &peer_list) && node_network(node).is_private())
             .find(|node| is_condition_true(&node.base, ConditionType::Voting))
@@ -263,7 +263,7 @@ impl Group {
 
         let mut validators = Vec::new();
         let mut consumers = Vec::new();
-        for node in nodes.into_iter().filter(|node| node_network(node) == network) {
+        for node in parsed_nodes.into_iter().filter(|node| node_network(node) == network) {
             let is_consumer = node.base.spec.node_type != NodeType::Validator;
             if uses_peer_list(&node, &peer_list) {
                 validators.push(node);

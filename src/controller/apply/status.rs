@@ -101,6 +101,7 @@ impl StatusPatcher {
         self.patch(node, manager, None, None).await
     }
 
+    /// Applies `part` as all the status fields of `manager`. With `None`, the manager keeps no field.
     async fn patch<Response>(
         &self,
         node: &ObjectMeta,

@@ -19,7 +19,8 @@ const AWAITS_CHECKPOINT: &str = "waiting to reach a validator that has published
 pub(super) fn report(observed: &Observed, plan: &mut Plan) {
     for (id, pods) in &observed.consumer_pods {
         let conditions = pods.blocked.iter().map(|(pod, blocker)| {
-            let finding = Finding::new(blocker.reason, true, format!("{pod}: {}", blocker.message));
+            let is_blocked = true;
+            let finding = Finding::new(blocker.reason, is_blocked, format!("{pod}: {}", blocker.message));
             let is_transient = blocker.passes;
             if is_transient { finding } else { finding.warning() }
         });
@@ -59,17 +60,18 @@ fn describe_captive_core(observed: &Observed, target: &DiagnosticsTarget) -> Opt
         .starting
         .as_ref()
         .filter(|progress| progress.step == Step::CatchUp);
-    let ledger = consumer.current_ledger.map(|ledger| ledger.number);
 
     let Some(progress) = catch_up else {
+        let current_ledger = consumer.current_ledger?;
         let message = format!(
             "the captive core is at ledger {} and reports no catch-up, but the pod is not Ready. If this lasts, check \
              that the validators are voting, and read the pod's log",
-            ledger?
+            current_ledger.number
         );
         return Some(LedgerCondition::new(LedgerReason::NotServing, &message));
     };
 
+    let ledger = consumer.current_ledger.map(|ledger| ledger.number);
     let position = ledger.map_or_else(String::new, |number| format!("is at ledger {number} and "));
     let mut message = format!("the captive core {position}is {}", describe_step(progress));
     message += if progress.failed_downloads > 0 {

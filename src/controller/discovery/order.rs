@@ -70,17 +70,17 @@ pub async fn execute<'a, 'w>(plan: &'a Plan, records_timeout: BoxFuture<'w, ()>,
         Either::Right(((), records)) => records,
     };
 
-    let slots = plan
+    let restarts = plan
         .slots
         .iter()
-        .map(|(network, plan)| write_steps_then_lease(network, plan, write));
-    let slots = run_concurrently(slots.collect());
+        .map(|(network, slot_plan)| write_steps_then_lease(network, slot_plan, write));
+    let restarts = run_concurrently(restarts.collect());
     tokio::join!(
         unfinished_records,
         run_concurrently(to_futures(&plan.lists, Write::List, write)),
         run_concurrently(to_futures(&plan.removals, Write::Removal, write)),
         run_concurrently(to_futures(&plan.budgets, Write::Budget, write)),
-        slots,
+        restarts,
         run_concurrently(to_futures(&plan.rollout.vetoes, Write::Veto, write)),
         run_concurrently(to_futures(&plan.recovery.permits, Write::Order, write)),
         run_concurrently(to_futures(&plan.recovery.reminders, Write::Reminder, write)),

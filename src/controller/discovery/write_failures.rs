@@ -46,6 +46,7 @@ pub(crate) struct LogLines {
 pub(super) mod lines {
     use super::{Level, LogLines};
 
+    /// For the annotations that mark a StatefulSet's validator as a member.
     pub(crate) const RECORD: LogLines = LogLines {
         level: Level::ERROR,
         conflict: Some("conflict while recording the validator's membership; will retry"),
@@ -100,6 +101,7 @@ pub(super) mod lines {
                         allowed to patch pods",
         repeated_failure: "still failing to write the start permit to the waiting pod, which delays its validator",
     };
+    /// For the pod change that prompts the kubelet to refresh the pod's mounted annotations.
     pub(crate) const REMINDER: LogLines = LogLines {
         level: Level::ERROR,
         conflict: Some("conflict while annotating the pod; will retry"),
@@ -126,6 +128,7 @@ pub(super) mod lines {
         first_failure: "failed to patch the user-managed StatefulSet or its pod; will retry",
         repeated_failure: "still failing to patch the user-managed StatefulSet or its pod",
     };
+    /// For the pod annotation that says why quorum reports block a restart.
     pub(crate) const VETO: LogLines = LogLines {
         level: Level::WARN,
         conflict: Some("conflict while annotating the pod; will retry"),
@@ -133,6 +136,7 @@ pub(super) mod lines {
                         show the cause; will retry",
         repeated_failure: "still failing to record on the pod why its restart is blocked",
     };
+    /// For an action on the holder of a restart slot, such as applying its new pod template.
     pub(crate) const STEP: LogLines = LogLines {
         level: Level::WARN,
         conflict: Some("rolling update: the cluster's state changed before the write; will plan again"),

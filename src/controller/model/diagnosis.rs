@@ -26,7 +26,7 @@ const CHECKS: &[Check] = &[
     |condition| has_ledger_reason(condition, LedgerReason::Forked),
     // Why the node does not run.
     blocks_spec,
-    is_proven_failure,
+    is_definite_failure,
     |condition| condition.r#type == ledger_condition::CONDITION && !is_halt(condition),
     |condition| condition.has_type(ConditionType::PodBlocked),
     // Why a running node does not vote.
@@ -73,12 +73,12 @@ pub(crate) fn explains_unready_pod(condition: &Condition<'_>) -> bool {
 /// Returns `true` if the node is known to be broken, whatever the state of its network.
 pub(crate) fn is_node_failure(condition: &Condition<'_>) -> bool {
     let is_blocked = condition.has_type(ConditionType::PodBlocked) && condition.severity == Severity::NeedsUser;
-    is_blocked || is_proven_failure(condition)
+    is_blocked || is_definite_failure(condition)
 }
 
 /// Returns a hint for the message of `Ready=False`, such as "see the condition StorageHealthy (the volume is full)".
 ///
-/// Each change of the hint costs a reconcile, so the hint does not quote the cause's message.
+/// The node has to be reconciled whenever the hint changes, so the hint does not quote the cause's message.
 pub(crate) fn not_ready_hint(node: &StellarNode) -> Option<String> {
     let conditions = Condition::stored(node).map(|(condition, _)| condition);
     let cause = diagnose(conditions.filter(explains_unready_pod))?;
@@ -103,7 +103,7 @@ fn blocks_spec(condition: &Condition<'_>) -> bool {
 }
 
 /// Matches the problems that keep a pod from being Ready, except `PeersAreNewer`, which is only a guess.
-fn is_proven_failure(condition: &Condition<'_>) -> bool {
+fn is_definite_failure(condition: &Condition<'_>) -> bool {
     problem_reason(condition)
         .is_some_and(|reason| reason.not_ready_cause().is_some() && reason != ProblemReason::PeersAreNewer)
 }

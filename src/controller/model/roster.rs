@@ -48,9 +48,9 @@ impl Record {
 pub(crate) struct Details {
     /// `None` for a StellarNode.
     pub(crate) user_managed: Option<Box<UserManagedNode>>,
-    /// Whether the node is a StellarNode whose pod has a `health` sidecar.
+    /// Whether the node is a StellarNode whose pod has a `health` sidecar. `runs_sidecar` covers all nodes.
     pub(crate) has_sidecar: bool,
-    /// The pod to poll for problems with its volume or release, if there is one.
+    /// The pod to poll for problems with its volume or stellar-core version, if any.
     pub(crate) diagnostics_target: Option<Arc<DiagnosticsTarget>>,
     pub(crate) volume: Shared<VolumeState>,
     pub(crate) upgrades: Shared<UpgradeInputs>,
@@ -63,7 +63,7 @@ pub(crate) struct Details {
     pub(crate) veto: Option<Arc<Veto>>,
     /// Set if the pod template of a StellarNode was built from an older spec.
     pub(crate) pending_update: Option<Arc<PendingUpdate>>,
-    /// The [`SOFTWARE_HASH`](crate::labels::SOFTWARE_HASH) of the stored pod template. Older releases wrote none.
+    /// The [`SOFTWARE_HASH`](crate::labels::SOFTWARE_HASH) of the stored pod template. Older operators wrote none.
     pub(crate) software_hash: Option<Arc<str>>,
     /// The `homeDomain` in a StellarNode's spec.
     pub(crate) home_domain: Option<Arc<str>>,

@@ -51,16 +51,16 @@ impl Reader {
         }
     }
 
-    /// Reads the objects of a node.
+    /// Reads the stored objects of a node. `built` has the desired objects, which were built from its spec.
     ///
-    /// If a validator is about to start using a seed or a database, this locks them in `claims` and also returns the
+    /// If a validator is about to start using a seed or a database, this locks them in `locks` and also returns the
     /// [`Start`] guard. Until the guard is dropped, no other reconcile starts a validator with the same seed or
-    /// database. These locks are unrelated to `Stored::claim`, which is the node's PVC.
+    /// database.
     pub(crate) async fn read<'a>(
         &self,
         node: &StellarNode,
         built: &Built,
-        claims: &'a Claims,
+        locks: &'a Claims,
     ) -> Result<(Stored, Option<Start<'a>>), ApiError> {
         let name = node.name_any();
         let namespace = node.namespace().unwrap_or_default();
@@ -104,9 +104,9 @@ impl Reader {
             return Ok((stored, None));
         }
 
-        let start = claims.start(node, &exclusive_resources);
-        stored.contest = match &start {
-            Some(start) => self.contest(node, &namespace, start).await?,
+        let guard = locks.start(node, &exclusive_resources);
+        stored.contest = match &guard {
+            Some(guard) => self.contest(node, &namespace, guard).await?,
             // Another reconcile holds the guard.
             None => Contest {
                 is_under_way: true,
@@ -115,7 +115,7 @@ impl Reader {
         };
         stored.contest.kinds = exclusive_resources;
 
-        Ok((stored, start))
+        Ok((stored, guard))
     }
 
     /// Returns the validators that a Horizon or RPC node follows, or `None` if the operator does not choose them.
@@ -164,23 +164,23 @@ impl Reader {
     /// Looks for a pod that is still running although its StatefulSet was deleted.
     async fn orphan(&self, namespace: &str, name: &str) -> Result<Option<Orphan>, ApiError> {
         let pod: Option<Pod> = self.get(namespace, &labels::pod_name(name)).await?;
-        let Some(revision) = pod.as_ref().and_then(|pod| orphan::revision_name(pod, name)) else {
+        let Some(revision_name) = pod.as_ref().and_then(|pod| orphan::revision_name(pod, name)) else {
             return Ok(None);
         };
 
-        let revision: Option<ControllerRevision> = self.get(namespace, revision).await?;
+        let revision: Option<ControllerRevision> = self.get(namespace, revision_name).await?;
         Ok(Some(orphan::from_revision(revision)))
     }
 
     /// Reads everything that may compete with `node` for its seed or database.
-    async fn contest(&self, node: &StellarNode, namespace: &str, start: &Start<'_>) -> Result<Contest, ApiError> {
+    async fn contest(&self, node: &StellarNode, namespace: &str, guard: &Start<'_>) -> Result<Contest, ApiError> {
         // Listing can be slow, so it goes first. Anything read before it could be stale by the time it ends.
         let present = self.list_workloads(namespace).await?;
         self.check_spec_unchanged(node, namespace)?;
 
         let mut contest = Contest {
             nodes: base_nodes(&self.nodes.state()),
-            claimed: start.claimed(),
+            claimed: guard.claimed(),
             present,
             ..Contest::default()
         };

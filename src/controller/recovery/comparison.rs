@@ -69,7 +69,8 @@ fn must_stop(participant: &Participant<'_>, plan: Option<&Plan<'_, '_>>) -> bool
     }
 
     // Replacing the pod would delete a ledger that is not stored on a PVC.
-    if participant.volume.is_none() || participant.is_ephemeral() {
+    let has_pvc = participant.volume.is_some();
+    if !has_pvc || participant.is_ephemeral() {
         return false;
     }
 

@@ -46,6 +46,7 @@ pub(crate) fn plan(
     let mut hangs = BTreeMap::new();
 
     for group in groups {
+        // `other_network` has the validators that name this peer list, but are configured for another network.
         for validator in group.validators.iter().chain(&group.other_network) {
             let Some((pod, stage)) = find_hung_pod(observed, validator) else {
                 continue;
@@ -82,10 +83,12 @@ fn find_hung_pod<'a>(observed: &Observed, validator: &'a Validator) -> Option<(&
 
     let (_, pod) = restartable(validator)?;
     let diagnostics = observed.diagnostics.get(&pod.uid)?.as_ref()?;
-    Some((pod, HangStage::from_seconds(diagnostics.hung_seconds?)?))
+    let hung_seconds = diagnostics.hung_seconds?;
+    let stage = HangStage::from_seconds(hung_seconds)?;
+    Some((pod, stage))
 }
 
-/// Returns `true` if a validator in the group is waiting for a changed template, or still holds its slot for one.
+/// Returns `true` if a validator in the group has a spec change that is pending or still holds a slot.
 fn is_rollout_pending(observed: &Observed, group: &Group<'_>, needs: &BTreeMap<NodeId, Vec<Need>>) -> bool {
     let validators = group.validators.iter().chain(&group.remote_members);
     let mut group_needs = validators.filter_map(|validator| needs.get(&validator.id)).flatten();

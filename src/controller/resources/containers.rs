@@ -251,7 +251,8 @@ fn health(validator: &ValidatorInput<'_>) -> Value {
             read_only(labels::UPGRADES_VOLUME, pod_paths::UPGRADES_DIR),
             // The data volume is mounted to measure its free space.
             read_only(DATA_VOLUME, DATA_DIR),
-            // This directory also holds the handover file, from which the sidecar reads the progress of a start.
+            // This directory also holds the file in which each container passes its findings to the next. The sidecar
+            // reads the progress of a start from that file.
             validator.network().is_private().then(|| program_mount(Access::Read)),
         ],
         "ports": [{ "name": "health", "containerPort": labels::HEALTH_PORT, "protocol": "TCP" }],
@@ -314,7 +315,7 @@ fn history(validator: &ValidatorInput<'_>) -> Value {
 /// On a private network, the operator's binary first carries out the start permit and then executes stellar-core.
 /// Other networks have no permits, so the container runs stellar-core directly.
 pub(super) fn core(validator: &ValidatorInput<'_>) -> Value {
-    let (command, env_prefix) = if validator.network().is_private() {
+    let (command, loader_prefix) = if validator.network().is_private() {
         (operator_command(&["start", "exec", "--"]), pod_paths::CHILD_ENV_PREFIX)
     } else {
         (json!(["stellar-core"]), "")
@@ -334,7 +335,7 @@ pub(super) fn core(validator: &ValidatorInput<'_>) -> Value {
         "command": command,
         "args": ["run", "--conf", CONFIG_FILE, "--console"],
         "workingDir": DATA_DIR,
-        "env": core_environment(validator, env_prefix),
+        "env": core_environment(validator, loader_prefix),
         "envFrom": [archive_credentials(validator)],
         "ports": [{ "name": labels::PEER_PORT_NAME, "containerPort": validator.config.peer_port(), "protocol": "TCP" }],
         "livenessProbe": user_probes.liveness,

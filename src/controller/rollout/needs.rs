@@ -102,7 +102,8 @@ struct Context<'a> {
     newcomer_wait: Option<Wait>,
     /// Whether every member's pod serves its peer port. The members need not be voting.
     all_peer_ports_open: bool,
-    /// Whether any member's pod loaded a peer list that had already been replaced. Delays are then doubled.
+    /// Whether any member's pod loaded a peer list that had already been replaced. Restarts then allow twice the
+    /// usual time for the list to reach every machine.
     has_stale_read: bool,
     /// How long the sidecars may try to connect the running members before a restart does so.
     reconnect_grace: Duration,
@@ -284,7 +285,7 @@ fn wait_for_new_validators(snapshot: &Snapshot, options: &Options, group: &Group
         .iter()
         .chain(&group.remote_members)
         .filter(|validator| validator.is_wanted() && group.member(validator).is_none())
-        // A validator whose seed is still in use cannot join until one of these restarts has released the seed.
+        // A validator whose seed is still in use cannot join until the seed's holder restarts, so waiting is futile.
         .filter(|validator| validator.seed_held_by.is_none())
         .filter_map(|validator| {
             let end = pending_until(validator.created, options.join_wait, snapshot.now)?;

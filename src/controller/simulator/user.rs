@@ -263,7 +263,8 @@ impl World {
         node["metadata"]["name"] = json!(id.name);
         node["metadata"]["namespace"] = json!(id.namespace);
 
-        let patch = mutate(&node, None, &NoContext).patch;
+        let old_node = None;
+        let patch = mutate(&node, old_node, &NoContext).patch;
         json_patch::patch(&mut node, &patch).unwrap();
 
         match self.api.nodes.get(id) {

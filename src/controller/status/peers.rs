@@ -44,7 +44,7 @@ const TYPICAL_CONDITION_COUNT: usize = 4;
 pub(crate) const ONLY_PORT_IS_OPEN: &str =
     "the peer port is open, but the validator is not voting: if this lasts, check stellar-core's log for the cause";
 
-/// The next step after a failed change. The operator does not know the previous release, so it states the limit.
+/// The next step after a failed change. The operator cannot tell whether a revert is safe, hence the caveat.
 pub(crate) const REVERT_ADVICE: &str = "correct or revert the change, but do not return to an older release if the newer \
                                         release has upgraded the database or the network's protocol";
 
@@ -164,6 +164,8 @@ fn slot_state<'a>(
 }
 
 /// Builds the report for one validator. Most methods are named after the condition that they return.
+///
+/// The boolean argument of `Finding::new` is the condition's status.
 struct Reporter<'a> {
     validator: &'a Validator,
     group: &'a Group<'a>,

@@ -54,10 +54,11 @@ pub(crate) fn plan(snapshot: &Snapshot, roster: &Roster, versions: &[NodeVersion
             None
         };
 
-        let has_spec = state.desired.is_some();
+        let current_annotation = &state.parameters;
+        let requests_upgrades = state.desired.is_some();
         let has_status = state.stored_status != UpgradeStatus::default();
-        let has_annotation = can_arm && state.parameters.is_some();
-        if !has_spec && report.is_none() && !has_status && !has_annotation {
+        let has_annotation = can_arm && current_annotation.is_some();
+        if !requests_upgrades && report.is_none() && !has_status && !has_annotation {
             continue;
         }
 
@@ -77,9 +78,9 @@ pub(crate) fn plan(snapshot: &Snapshot, roster: &Roster, versions: &[NodeVersion
         let is_spec_readable = !matches!(state.desired, Some(Err(_)));
         if can_arm && is_spec_readable {
             let parameters = voter.desired_parameters();
-            let annotation = parameters.as_ref().map(to_text);
-            if state.parameters != annotation {
-                plan.parameters.push((id.clone(), annotation));
+            let desired_annotation = parameters.as_ref().map(to_text);
+            if *current_annotation != desired_annotation {
+                plan.parameters.push((id.clone(), desired_annotation));
             } else if voter.reports_other_parameters(parameters.as_ref()) {
                 plan.reminders.push(id.clone());
             }

@@ -53,7 +53,7 @@ pub(super) fn plan_pod_write(
     let pod = validator.pod.as_ref().filter(|pod| !pod.deleting)?;
     let MetadataEdits {
         label_edits,
-        mut annotations,
+        mut annotation_edits,
     } = plan_pod_labels(validator, node, drains);
 
     // Any change to a pod prompts its kubelet to mount the latest peer list.
@@ -62,11 +62,11 @@ pub(super) fn plan_pod_write(
     {
         let version = list_version_annotation(report, peer_list, snapshot.now);
         if node.peer_list_version.as_ref() != Some(&version) {
-            annotations.insert(labels::LIST_VERSION.to_owned(), Some(version));
+            annotation_edits.insert(labels::LIST_VERSION.to_owned(), Some(version));
         }
     }
 
-    if label_edits.is_empty() && annotations.is_empty() {
+    if label_edits.is_empty() && annotation_edits.is_empty() {
         return None;
     }
     Some(UserManagedWrite {
@@ -76,14 +76,14 @@ pub(super) fn plan_pod_write(
         patch: json!({ "metadata": {
             "resourceVersion": pod.resource_version,
             "labels": label_edits,
-            "annotations": annotations,
+            "annotations": annotation_edits,
         } }),
     })
 }
 
 struct MetadataEdits {
     label_edits: Edits,
-    annotations: Edits,
+    annotation_edits: Edits,
 }
 
 /// Plans the labels that the operator adds to a pod.
@@ -93,7 +93,7 @@ struct MetadataEdits {
 /// change.
 fn plan_pod_labels(validator: &Validator, node: &UserManagedNode, drains: &DrainPlan) -> MetadataEdits {
     let is_in_budget = drains.selected.contains(&validator.uid);
-    let mut edits = Edits::new();
+    let mut label_edits = Edits::new();
     let mut operator_labels = Vec::new();
 
     for &label in &node.operator_labels {
@@ -106,31 +106,31 @@ fn plan_pod_labels(validator: &Validator, node: &UserManagedNode, drains: &Drain
         if is_needed {
             operator_labels.push(label);
         } else {
-            edits.insert(label.to_owned(), None);
+            label_edits.insert(label.to_owned(), None);
         }
     }
 
     if is_in_budget {
         let value = labels::peers_value(&validator.list.name);
         if node.budget_label.as_ref() != Some(&value) {
-            edits.insert(labels::PEERS.to_owned(), Some(value));
+            label_edits.insert(labels::PEERS.to_owned(), Some(value));
             operator_labels.push(labels::PEERS);
             operator_labels.dedup();
         }
     }
 
-    let mut annotations = Edits::new();
-    if !edits.is_empty() {
+    let mut annotation_edits = Edits::new();
+    if !label_edits.is_empty() {
         let value = if operator_labels.is_empty() {
             None
         } else {
             Some(operator_labels.join(" "))
         };
-        annotations.insert(labels::LABELLED.to_owned(), value);
+        annotation_edits.insert(labels::LABELLED.to_owned(), value);
     }
     MetadataEdits {
-        label_edits: edits,
-        annotations,
+        label_edits,
+        annotation_edits,
     }
 }
 

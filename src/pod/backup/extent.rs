@@ -32,29 +32,30 @@ impl Archive {
     /// Returns the newest checkpoint that was ever complete, even if some of its files have since been lost.
     pub(super) async fn newest_checkpoint(&self) -> Result<Option<u32>, BackupError> {
         // The root state alone is not enough, because a slow writer can overwrite it with an older state.
-        let newest_state = self.newest_state(u32::MAX).await?;
+        let newest_with_state = self.newest_state(u32::MAX).await?;
         let had_complete_checkpoint = match self.root_state().await? {
             FileStatus::Valid(root) => {
-                let newest = newest_state.max(Some(root.content.ledger));
+                let newest = newest_with_state.max(Some(root.content.ledger));
                 // The state of ledger 0 only marks the archive as initialised.
                 return Ok(newest.filter(|number| *number > 0));
             }
             // The root state is written last, so even a damaged file is evidence of a finished upload.
             FileStatus::Damaged => true,
-            FileStatus::Missing => newest_state.is_some(),
+            FileStatus::Missing => newest_with_state.is_some(),
         };
 
         // The root state is unusable, so headers without a state file are ambiguous: their upload was interrupted, or
         // the state file was lost.
-        let Some(newest_headers) = self.search(HEADERS_DIR, u32::MAX, End::Newest).await? else {
-            return Ok(newest_state);
+        let Some(newest_with_headers) = self.search(HEADERS_DIR, u32::MAX, End::Newest).await? else {
+            return Ok(newest_with_state);
         };
-        // If the archive got past its first upload, assume a loss, which is the safe choice.
-        if had_complete_checkpoint || Box::pin(self.links_to_previous_headers(newest_headers)).await? {
-            return Ok(newest_state.max(Some(newest_headers)));
+        // If the archive got past its first upload, assume a loss, which is the safe choice. Headers of two consecutive
+        // checkpoints are evidence of that, even if no state file is left.
+        if had_complete_checkpoint || Box::pin(self.links_to_previous_headers(newest_with_headers)).await? {
+            return Ok(newest_with_state.max(Some(newest_with_headers)));
         }
 
-        Ok(newest_state)
+        Ok(newest_with_state)
     }
 
     /// Returns `true` if the headers of checkpoint `number` and of the previous checkpoint form a hash chain.

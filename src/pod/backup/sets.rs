@@ -117,6 +117,7 @@ impl SetCheck {
         }
         self.last_ledger = record.ledger;
 
+        // A ledger without an entry belongs to another checkpoint.
         let expected = self.expected.get_mut(&record.ledger)?;
         // There is nothing to compare with if the ledger's header has an unknown layout.
         if let Some(expected) = expected {

@@ -85,7 +85,10 @@ impl DialPlanner {
         // Members with fewer failed attempts come first. Each validator breaks ties differently, so that a large group
         // does not dial the same few members.
         unconnected.retain(|member| self.is_due(now, member, open));
-        unconnected.sort_by_cached_key(|member| (self.attempts(&member.node), self.pseudo_random(&member.node, 0)));
+        unconnected.sort_by_cached_key(|member| {
+            let tie_breaker = self.pseudo_random(&member.node, 0);
+            (self.attempts(&member.node), tie_breaker)
+        });
         unconnected.truncate(needed.min(MAX_DIALS_PER_ROUND));
 
         DialPlan {

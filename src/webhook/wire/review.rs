@@ -194,8 +194,9 @@ pub fn parse(body: &[u8]) -> Result<Review<'_>, BadReview> {
 /// Parses a review and its objects in one pass. This is the fast path, and returns `None` on any error.
 pub(crate) fn parse_in_one_pass(text: &str) -> Option<Review<'_>> {
     let envelope: Envelope<'_, ParsedRequest<'_>> = serde_json::from_str(text).ok()?;
-    let is_valid_envelope =
-        text.trim_start().starts_with('{') && envelope.kind == KIND && envelope.api_version == API_VERSION;
+    // serde also deserialises a struct from a JSON array.
+    let is_object = text.trim_start().starts_with('{');
+    let is_valid_envelope = is_object && envelope.kind == KIND && envelope.api_version == API_VERSION;
     let ParsedRequest(request) = envelope.request?;
     if !is_valid_envelope || request.uid.is_empty() {
         return None;

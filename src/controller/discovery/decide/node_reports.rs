@@ -28,10 +28,11 @@ impl Plan {
     ) -> Report {
         let upgrades = self.upgrades.statuses.get(node).cloned().unwrap_or_default();
 
-        // A pod that this operator did not build may be Ready without voting, and the status should say so. But if
-        // another operator manages all StellarNodes (`--no-node-controller`), that operator's probes are trusted.
-        // `tells_progress` is set on a validator's report exactly when that flag is absent.
+        // Discovery reports a validator's progress unless another operator manages the StellarNodes
+        // (`--no-node-controller`).
         let manages_stellar_nodes = base.tells_progress;
+        // A pod that this operator did not build may be Ready without voting, and the status should say so. If another
+        // operator builds all pods, its probes are trusted.
         let has_foreign_probe = manages_stellar_nodes && validator.is_some_and(Validator::has_foreign_pod);
 
         Report {

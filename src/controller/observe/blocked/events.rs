@@ -57,7 +57,8 @@ fn last_occurrence(event: &Event) -> Option<Timestamp> {
     last_timestamp.max(last_observed).max(event_time)
 }
 
-/// Interprets a `FailedCreate` Event about a StatefulSet, or a `FailedMount` Event about a pod.
+/// Interprets a `FailedCreate` Event about a StatefulSet, or a `FailedMount` Event about a pod. Neither failure counts
+/// as transient (`passes`).
 ///
 /// In Kubernetes, see `recordPodEvent` in `pkg/controller/statefulset/stateful_pod_control.go` and `FailedMountVolume`
 /// in `pkg/kubelet/events/event.go`.

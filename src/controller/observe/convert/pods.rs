@@ -136,9 +136,9 @@ pub(super) fn loaded_peers(statuses: &[ContainerStatus], core_started: Option<Ti
     }
 
     // A start permit can carry newer peers, which `await-ledger` loads in place of those from `render-config`.
-    if let Some((started, reported_at)) = statuses.iter().find_map(start_result)
+    if let Some((confirmation, reported_at)) = statuses.iter().find_map(start_result)
         && reported_at >= rendered_at
-        && let Some(message) = started.loaded
+        && let Some(message) = confirmation.loaded
     {
         let report = Report::parse(&message);
         return Some(LoadedPeers { report, reported_at });

@@ -1,8 +1,12 @@
 //! Fits a user-managed node into the snapshot types, which were designed for StellarNodes.
 //!
 //! The node has no spec, so its network and key come from the sidecar's stored report, and its port from the webhook's
-//! admission record (`template_additions`). The two `spec_hash` fields identify restarts instead: the workload's is the
-//! ID of the current template, and the validator's is the [`restart_target`].
+//! admission record (`template_additions`).
+//!
+//! With no spec to hash, the two `spec_hash` fields track restart requests:
+//!
+//! - `Workload::spec_hash` is the current state: an ID for the request that the pod template already contains.
+//! - `Validator::spec_hash` is the desired state: the [`restart_target`].
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt as _;
@@ -72,9 +76,9 @@ fn to_workload(id: &NodeId, set: &StatefulSet, pod: Option<&Pod>, node: &UserMan
         member: member_record(set.annotations(), &record_name(labels::MEMBER, node.ordinal), id),
         given_back: set_workload.given_back.max(slot_returned_at),
         spec_hash: Some(template::identity(PLACEHOLDER_SPEC_HASH, applied_restart)),
-        // Reported or assumed peers, the archive port and template drift apply only to StatefulSets that the operator
-        // builds. `convert_workload` may have set them by mistake, if a user's container is called `render-config` or
-        // `history`, or if a former StellarNode has left annotations behind.
+        // The next four fields apply only to StatefulSets that the operator builds. `convert_workload` may have set
+        // them by mistake, if a user's container is called `render-config` or `history`, or if a former StellarNode has
+        // left annotations behind.
         reports: false,
         history: None,
         drift: None,

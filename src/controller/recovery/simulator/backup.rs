@@ -34,16 +34,16 @@ impl World {
         self
     }
 
-    /// Uploads the ledger `tip` if it extends the backup.
-    pub(super) fn back_up(&mut self, tip: LedgerId) {
+    /// Uploads `ledger` if it extends the backup.
+    pub(super) fn back_up(&mut self, ledger: LedgerId) {
         let newest = self.backup.newest;
-        if !self.oracle.leads_to(newest, tip) {
+        if !self.oracle.leads_to(newest, ledger) {
             // An older ledger of the same history is harmless. A ledger of another history means that the network has
             // abandoned the backup's ledgers. That breaks rule R16, just as overwriting them would.
-            let has_diverged = !self.oracle.leads_to(tip, newest);
+            let has_diverged = !self.oracle.leads_to(ledger, newest);
             self.oracle.is_overwritten |= has_diverged;
-        } else if !self.faults.is_store_down && tip != newest {
-            self.backup.newest = tip;
+        } else if !self.faults.is_store_down && ledger != newest {
+            self.backup.newest = ledger;
             self.backup.uploaded_at = self.now;
         }
     }
@@ -65,13 +65,13 @@ impl World {
     /// `rests_in`, the number of seconds until the archive counts as idle, is always 0 here. [`Self::read_backup`]
     /// already exercises the operator's wait for an idle backup.
     pub(super) fn read_archive(&self, index: usize) -> Option<BackupContents> {
-        let tip = self.instances[index].tip();
+        let volume_ledger = self.instances[index].tip();
         let newest = self.instances[index].archive?;
-        let is_ahead = self.oracle.number(newest) > self.oracle.number(tip);
+        let is_ahead = self.oracle.number(newest) > self.oracle.number(volume_ledger);
         if !is_ahead || self.faults.is_store_down || self.faults.lacks_headers {
             return None;
         }
-        if !self.oracle.leads_to(tip, newest) {
+        if !self.oracle.leads_to(volume_ledger, newest) {
             return Some(BackupContents::Foreign);
         }
 
@@ -81,18 +81,18 @@ impl World {
         })
     }
 
-    /// Returns what a pod reports about the backup if the last ledger on its volume is `tip`.
-    pub(super) fn read_backup(&self, tip: LedgerId) -> BackupContents {
+    /// Returns what a pod reports about the backup if the last ledger on its volume is `volume_ledger`.
+    pub(super) fn read_backup(&self, volume_ledger: LedgerId) -> BackupContents {
         let newest = self.backup.newest;
 
         if self.faults.is_store_down {
             BackupContents::Unreadable
         } else if newest == GENESIS {
             BackupContents::Empty
-        } else if tip != GENESIS && self.oracle.number(tip) + 1 < self.backup.first {
+        } else if volume_ledger != GENESIS && self.oracle.number(volume_ledger) + 1 < self.backup.first {
             // There is a gap between the volume's last ledger and the backup's first.
             BackupContents::OutOfReach
-        } else if !self.oracle.leads_to(tip, newest) && !self.oracle.leads_to(newest, tip) {
+        } else if !self.oracle.leads_to(volume_ledger, newest) && !self.oracle.leads_to(newest, volume_ledger) {
             BackupContents::Foreign
         } else {
             BackupContents::Holds {

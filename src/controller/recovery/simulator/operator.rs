@@ -37,9 +37,10 @@ impl World {
     /// Runs the planner. As in production, it sees PVCs only in the namespaces for which it requests them.
     pub(super) fn plan(&self) -> Plan {
         let mut observed = Observed::new(self.snapshot(), self.roster());
+        let polled_ledgers = self.live();
         let maintenance_reports = BTreeMap::new();
         let identity_reports = BTreeMap::new();
-        observed.record_responses(&self.live(), &maintenance_reports, &identity_reports);
+        observed.record_responses(&polled_ledgers, &maintenance_reports, &identity_reports);
         observed.consumers.extend(self.consumer());
 
         let namespaces = pvc_namespaces(&observed, &self.options).into_iter();
@@ -64,7 +65,7 @@ impl World {
 
         self.write_lists(&plan);
         self.write_slots(&plan);
-        self.write_starts(&plan);
+        self.write_permits_and_stops(&plan);
         self.write_statuses(plan);
     }
 
@@ -133,6 +134,7 @@ impl World {
                 };
                 let template = node.template.as_mut().unwrap();
                 template.restarts += 1;
+                // A validator that restarts to fetch a checkpoint also gets a new volume name.
                 if let Some(volume) = plan.recovery.lagging.get(&slot.node) {
                     template.volume.clone_from(volume);
                 }
@@ -163,7 +165,7 @@ impl World {
         }
     }
 
-    fn write_starts(&mut self, plan: &Plan) {
+    fn write_permits_and_stops(&mut self, plan: &Plan) {
         for issued in &plan.recovery.permits {
             let pod = self.begin_write(&issued.node).and_then(|node| node.pod.as_mut());
             if let Some(pod) = pod {

@@ -172,6 +172,7 @@ pub(super) struct Instance {
     pub(super) written_set: Option<Keys>,
     pub(super) node: Option<Node>,
     pub(super) pvc: Option<Pvc>,
+    /// The volume snapshot from which the user can restore the PVC.
     pub(super) snapshot: Option<Pvc>,
     /// The newest ledger in the validator's external archive, if it has one. Every ledger is a checkpoint.
     pub(super) archive: Option<LedgerId>,

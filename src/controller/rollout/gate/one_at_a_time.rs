@@ -1,7 +1,10 @@
 //! Gate checks that limit a network to `--max-unavailable` concurrent restarts (rule R3).
 //!
-//! Each check returns `None` if the pod may stop. A slot is *active* until its deadline and *stalled* afterwards. A
-//! stalled slot blocks its own group. `unavailable` decides whether the slot also counts against other groups.
+//! Each check examines a `Stop`, a request to restart or evict one pod, and returns `None` if the pod may stop.
+//! For a restart, `stop.slots` has only the slots of other validators.
+//!
+//! A slot is *active* until its deadline and then *stalled*, or overdue. A stalled slot blocks its own group. If its
+//! holder was voting and is still down, the slot can also count towards `--max-unavailable` in other groups.
 //!
 //! Slots are stored in one Lease per network. A *budget* is a group's PodDisruptionBudget, and is *closed* while it
 //! allows no eviction. A *repair* replaces a broken user-managed pod whose template the user has reverted or corrected.
@@ -123,9 +126,9 @@ pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    let unavailable = unavailable(stop);
-    let (node, reason) = unavailable.first()?;
-    if unavailable.len() + stop.active_slots().len() < stop.max_unavailable() {
+    let down = unavailable(stop);
+    let (node, reason) = down.first()?;
+    if down.len() + stop.active_slots().len() < stop.max_unavailable() {
         return None;
     }
 
@@ -134,6 +137,7 @@ pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Refuses a restart for changed peers while the group is halted. Reconnecting or recovering the group comes first.
 pub(super) fn another_voter(stop: &Stop<'_, '_>) -> Option<Refusal> {
+    // If the validator is not voting, every restart may restore its vote, except a mere reload of changed peers.
     if stop.validator.is_voting() || stop.may_restore_voting() {
         return None;
     }
@@ -179,7 +183,7 @@ pub(super) fn unavailable(stop: &Stop<'_, '_>) -> Vec<(NodeId, &'static str)> {
 
     let gate = stop.gate;
     let lease_created = gate.snapshot.slots.get(lease).and_then(|lease| lease.created);
-    let mut unavailable = unavailable_others(gate.snapshot, gate.options, lease_created, stop.validator, stop.slots);
+    let mut down = unavailable_others(gate.snapshot, gate.options, lease_created, stop.validator, stop.slots);
 
     // Ignore a stalled restart in another group if the quorum sets show that neither group needs the other. That
     // conclusion applies only while the holder is still in the group for which it got the slot.
@@ -188,10 +192,10 @@ pub(super) fn unavailable(stop: &Stop<'_, '_>) -> Vec<(NodeId, &'static str)> {
             && gate.holder(slot).is_some_and(|holder| holder.list == slot.group)
             && gate.are_independent(&slot.group, stop.list.id)
         {
-            unavailable.retain(|(node, _)| *node != slot.node);
+            down.retain(|(node, _)| *node != slot.node);
         }
     }
-    unavailable
+    down
 }
 
 fn wait_for_slot(stop: &Stop<'_, '_>, slot: &Slot) -> Refusal {

@@ -53,6 +53,7 @@ pub(super) fn next_deleted(gate: &Gate<'_>, lease: &str) -> Vec<DeletedValidator
         keys.sort_unstable();
         keys.dedup();
 
+        // The limit applies to each namespace, because all tenants of a network share its Lease.
         let used_entries = deleted
             .iter()
             .filter(|entry| entry.group.namespace == group.id.namespace)
@@ -77,7 +78,7 @@ fn is_named_but_absent(gate: &Gate<'_>, group: &Group<'_>, key: &str) -> bool {
         .clone()
         .filter_map(|validator| validator.quorum_set.as_ref())
         .any(|set| set.keys().contains(&key));
-    let is_reused = remaining.any(|validator| validator.public_key.as_deref() == Some(key));
+    let is_reused_in_group = remaining.any(|validator| validator.public_key.as_deref() == Some(key));
 
-    is_in_quorum_set && !is_reused && voting_elsewhere_since(gate, &group.id, Some(key)).is_none()
+    is_in_quorum_set && !is_reused_in_group && voting_elsewhere_since(gate, &group.id, Some(key)).is_none()
 }

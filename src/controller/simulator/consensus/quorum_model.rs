@@ -15,7 +15,7 @@ use crate::ledger::quorum_report::{Entry, Set};
 pub(crate) struct QuorumModel {
     threshold: usize,
     entries: Vec<Keys>,
-    /// The keys that share the owner's home domain.
+    /// The keys that share a home domain with the node that uses this set.
     pub(crate) organisation: Keys,
 }
 

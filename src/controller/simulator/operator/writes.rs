@@ -49,12 +49,12 @@ impl World {
             Write::Budget(BudgetStep::Write {
                 id,
                 max_unavailable,
-                seen,
+                seen: seen_version,
             }) => {
                 let mut budget = plan.build_budget(snapshot, id, *max_unavailable);
                 let id = object_id(id);
-                let precondition = json!({ "metadata": { "resourceVersion": seen } });
-                if seen.is_none() {
+                let precondition = json!({ "metadata": { "resourceVersion": seen_version } });
+                if seen_version.is_none() {
                     self.api.budgets.create(&id, budget, now);
                 } else if self.api.budgets.patch(&id, &precondition) {
                     self.api.budgets.set(&id, "spec", budget["spec"].take());
@@ -85,13 +85,14 @@ impl World {
         }
     }
 
-    /// Writes a peer list. `seen` is the `resourceVersion` that the operator read, if the list existed.
-    fn write_list(&mut self, write: &ListWrite, seen: Option<&str>) {
+    /// Writes a peer list. `seen_version` is the `resourceVersion` that the operator read, if the list existed.
+    fn write_list(&mut self, write: &ListWrite, seen_version: Option<&str>) {
         let id = object_id(&write.id);
         let list_labels = json!({ labels::MANAGED_BY: labels::OPERATOR, labels::NETWORK: write.network.short_hash() });
-        let list = json!({ "metadata": { "resourceVersion": seen, "labels": list_labels }, "data": write.data });
+        let list =
+            json!({ "metadata": { "resourceVersion": seen_version, "labels": list_labels }, "data": write.data });
 
-        let is_written = match seen {
+        let is_written = match seen_version {
             Some(_) => self.api.lists.patch(&id, &list),
             None => self.api.lists.create(&id, list, whole_second(self.now)),
         };
@@ -130,7 +131,7 @@ impl World {
             // `Joined` is the only stored condition. An existing condition is kept, to preserve its transition time.
             let conditions = match &stored["status"]["conditions"] {
                 _ if !is_joined => json!([]),
-                stored if stored[0].is_object() => stored.clone(),
+                existing if existing[0].is_object() => existing.clone(),
                 _ => json!([{
                     "type": "Joined",
                     "status": "True",
@@ -210,6 +211,7 @@ impl World {
             return;
         }
 
+        // A test can have a drain try to evict another pod between the operator's last read and this restart.
         if let Some(other) = self.operator.racing_eviction.take_if(|other| *other != pod) {
             self.evict(&other);
         }
