@@ -37,13 +37,13 @@ pub fn decide(snapshot: &Snapshot, options: &Options) -> Plan {
 
 /// Plans the changes to all PodDisruptionBudgets, as if no validator belonged to an organisation.
 pub fn plan(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>]) -> Vec<BudgetStep> {
-    let organisations = BTreeSet::new();
+    let lists_with_organisations = BTreeSet::new();
     let stored_strict_limits = BTreeMap::new();
     let (steps, ..) = budgets::plan_with(
         snapshot,
         options,
         groups,
-        &organisations,
+        &lists_with_organisations,
         &stored_strict_limits,
         // No peer list has user-managed nodes.
         |_peer_list| false,
@@ -116,7 +116,8 @@ impl Built {
 impl Objects {
     /// Converts the objects into the snapshot that discovery plans from.
     pub fn snapshot(&self, now: Timestamp) -> Snapshot {
-        let (snapshot, _roster) = self.build_snapshot(&[], now);
+        let nodes_with_added_fields = [];
+        let (snapshot, _roster) = self.build_snapshot(&nodes_with_added_fields, now);
         snapshot
     }
 }

@@ -53,7 +53,7 @@ pub fn apply(object: &mut Value, context: &dyn Context) -> Result<Vec<String>, j
     Ok(warnings)
 }
 
-/// Warns about misspelt or misplaced annotations in an update that changes only a StellarNode's metadata.
+/// Warns about misspelt or misplaced annotations in an update that leaves a StellarNode's spec unchanged.
 ///
 /// These warnings normally come from the validating webhook, but the API server skips that webhook for such updates.
 fn warn_of_ignored_metadata(node: &Json<'_>, old: &Json<'_>) -> Mutation {
@@ -232,6 +232,8 @@ impl Mutation {
     }
 
     /// Adds the port annotation if it is absent, or corrects it if it is stale. Returns the resulting peer port.
+    ///
+    /// The annotation is added only if the port is usable and a stellar-core container (`core`) was found.
     fn sync_port_annotation(
         &mut self,
         object: &Json<'_>,

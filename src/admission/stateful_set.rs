@@ -110,7 +110,7 @@ impl<'a> ValidatorSet<'a> {
             .filter(move |other| other.ports().any(|declared| declared.number == i64::from(port)))
     }
 
-    /// Finds the container that runs stellar-core.
+    /// Finds the container that runs stellar-core. The peer port's number is the last resort, if no name identifies it.
     pub fn core(&self) -> Option<Container<'a>> {
         core_container::find(&self.containers(), || {
             self.annotated_port().unwrap_or(self.expected_port)
@@ -135,6 +135,8 @@ pub(super) fn is_operator_managed(object: &Json<'_>) -> bool {
 }
 
 /// Returns the field path and the value of the [`JOIN`](labels::JOIN) label of a user-managed StatefulSet.
+///
+/// Returns `None` for a StatefulSet that the operator manages, even if it has the label.
 pub(crate) fn join_label<'a>(object: &'a Json<'a>) -> Option<(String, &'a str)> {
     let label = core_container::find_metadata_value(object, "labels", labels::JOIN)?;
     if is_operator_managed(object) {

@@ -224,7 +224,7 @@ async fn read_namespace(client: &Client, namespace: &str) -> Result<Observed, Ap
         .map(into_arcs)
         .concat(),
         lists: into_arcs(deadline(config_maps.list(&lists_and_slots)).await?),
-        // These show whether somebody else's ConfigMap already has the name of a peer list.
+        // The metadata of all ConfigMaps shows whether somebody else's ConfigMap already has the name of a peer list.
         foreign: into_arcs(deadline(config_maps.list_metadata(&all)).await?),
         budgets: into_arcs(deadline(budgets.list(&group_budgets)).await?),
         leases: into_arcs(deadline(leases.list(&lists_and_slots)).await?),

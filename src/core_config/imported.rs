@@ -130,7 +130,7 @@ pub(crate) fn watcher_quorum_set(config: &Table) -> Option<QuorumSet> {
 
 /// Returns the first problem that involves several keys, located at a key whose removal would solve it.
 ///
-/// Keys that are reserved for the operator are never blamed.
+/// Keys that are reserved for the operator are never blamed. Returns `None` if no other key can be blamed.
 pub(crate) fn first_conflict(config: &Table, version: Keys) -> Option<LocatedProblem<'_>> {
     let message = keys::problems_together(config, version).into_iter().next()?;
     let key = config

@@ -62,7 +62,9 @@ pub(crate) fn captive_archive_warnings(text: &str) -> Vec<String> {
     if !text.contains("HISTORY") {
         return Vec::new();
     }
-    archive_warnings(&document::parse_untrusted("the text", text).unwrap_or_default(), &[])
+    let config = document::parse_untrusted("the text", text).unwrap_or_default();
+    let mounts = [];
+    archive_warnings(&config, &mounts)
 }
 
 fn archive_warnings(config: &Table, mounts: &[&str]) -> Vec<String> {
@@ -84,9 +86,13 @@ fn archive_warnings(config: &Table, mounts: &[&str]) -> Vec<String> {
 }
 
 /// Returns the warnings about the `HISTORY` commands of the `[[VALIDATORS]]` entries.
+///
+/// An entry without a `NAME` is skipped.
 pub(super) fn validator_archive_warnings(config: &Table) -> impl Iterator<Item = String> {
     tables(config, "VALIDATORS").into_iter().filter_map(|entry| {
-        let warning = command_warning("get", entry.get("HISTORY")?.as_str()?, &[])?;
+        let command = entry.get("HISTORY")?.as_str()?;
+        let mounts = [];
+        let warning = command_warning("get", command, &mounts)?;
         Some(format!("HISTORY of VALIDATORS {}: {warning}", entry.get("NAME")?))
     })
 }

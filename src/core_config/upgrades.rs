@@ -117,16 +117,20 @@ impl Series {
 
 /// Returns a warning if a validator's change between two image tags needs intermediate steps, involves another
 /// database schema, or cannot be checked.
+///
+/// Here and below, `old` is the tag before the change and `new` is the tag after it, even in a downgrade.
 pub(crate) fn warning(old: &str, new: &str) -> Option<String> {
     match (Series::for_version(old), Series::for_version(new)) {
-        (Some(from), Some(to)) if to.first < from.first => downgrade_warning(old, new, from, to),
-        (Some(from), Some(to)) => upgrade_warning(old, new, from, to),
+        (Some(old_series), Some(new_series)) if new_series.first < old_series.first => {
+            downgrade_warning(old, new, old_series, new_series)
+        }
+        (Some(old_series), Some(new_series)) => upgrade_warning(old, new, old_series, new_series),
         _ => unknown_release_warning(old, new),
     }
 }
 
-fn upgrade_warning(old: &str, new: &str, from: &Series, to: &Series) -> Option<String> {
-    let steps = from.steps_to(to);
+fn upgrade_warning(old: &str, new: &str, old_series: &Series, new_series: &Series) -> Option<String> {
+    let steps = old_series.steps_to(new_series);
     if !steps.is_empty() {
         return Some(format!(
             "a validator cannot go from {old} to {new} in one step: go through {}, and upgrade all validators, Horizon \
@@ -135,7 +139,7 @@ fn upgrade_warning(old: &str, new: &str, from: &Series, to: &Series) -> Option<S
         ));
     }
 
-    if from.schema.end() < to.schema.end() {
+    if old_series.schema.end() < new_series.schema.end() {
         return Some(format!(
             "{new} upgrades the database, and {old} cannot open it again: take a snapshot of the volume first"
         ));
@@ -145,8 +149,8 @@ fn upgrade_warning(old: &str, new: &str, from: &Series, to: &Series) -> Option<S
 }
 
 /// A downgrade often reverts an upgrade that never completed, so each warning says when the change is safe anyway.
-fn downgrade_warning(old: &str, new: &str, from: &Series, to: &Series) -> Option<String> {
-    if to.schema.end() < from.schema.end() {
+fn downgrade_warning(old: &str, new: &str, old_series: &Series, new_series: &Series) -> Option<String> {
+    if new_series.schema.end() < old_series.schema.end() {
         return Some(format!(
             "{new} is older than {old}, and cannot open a database that {old} has upgraded: if {old} has run on this \
              validator, keep that release, or restore a snapshot from before the upgrade"
@@ -154,7 +158,7 @@ fn downgrade_warning(old: &str, new: &str, from: &Series, to: &Series) -> Option
     }
 
     // A downgrade passes through the same releases as the opposite upgrade, in reverse order.
-    let mut steps = to.steps_to(from);
+    let mut steps = new_series.steps_to(old_series);
     if steps.is_empty() {
         return None;
     }

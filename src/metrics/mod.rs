@@ -57,6 +57,7 @@ pub struct Metrics {
     discovery_failures: Counter,
     certificate_expiries: Family<[Label; 1], Gauge>,
     certificate_failures: Counter,
+    /// Requests to the API server.
     calls: Family<Call, Counter>,
     leader: Gauge,
     ready: Gauge,
@@ -198,10 +199,10 @@ impl Metrics {
         self.groups.set_pvcs(LazyPvcs::new(Box::new(list)));
     }
 
-    /// Records a peer discovery cycle. `done` is `false` if a write failed or a conflict persisted.
-    pub fn discovered(&self, took: Duration, done: bool) {
+    /// Records a peer discovery cycle. `succeeded` is `false` if a write failed or a conflict persisted.
+    pub fn discovered(&self, took: Duration, succeeded: bool) {
         self.discovery_duration.observe(took.as_secs_f64());
-        if !done {
+        if !succeeded {
             self.discovery_failures.inc();
         }
     }

@@ -78,7 +78,7 @@ impl Certificate {
 
     /// Returns `true` if `authority` signed this certificate.
     pub fn is_signed_by(&self, authority: &Self) -> bool {
-        let (Ok(subject), Ok(issuer)) = (self.block(), authority.block()) else {
+        let (Ok(subject), Ok(issuer)) = (self.pem_block(), authority.pem_block()) else {
             return false;
         };
         let (Ok(subject), Ok(issuer)) = (subject.parse_x509(), issuer.parse_x509()) else {
@@ -115,7 +115,7 @@ impl Certificate {
         [until_valid, until_old, until_expiry]
     }
 
-    fn block(&self) -> Result<Pem, CertificateError> {
+    fn pem_block(&self) -> Result<Pem, CertificateError> {
         let mut blocks = Pem::iter_from_buffer(self.pem.as_bytes());
         let block = blocks.next().ok_or(CertificateError::Empty)?;
         block.map_err(unreadable)
@@ -134,11 +134,11 @@ impl Pair {
     /// Parses a certificate and its key, and checks that they match.
     pub fn parse(certificate: &str, key: &str) -> Result<Self, CertificateError> {
         let certificate = Certificate::parse(certificate)?;
-        let pair = rcgen::KeyPair::from_pem(key).map_err(|error| CertificateError::Key(error.to_string()))?;
+        let parsed_key = rcgen::KeyPair::from_pem(key).map_err(|error| CertificateError::Key(error.to_string()))?;
 
-        let block = certificate.block()?;
+        let block = certificate.pem_block()?;
         let x509 = block.parse_x509().map_err(unreadable)?;
-        if x509.public_key().raw != pair.subject_public_key_info() {
+        if x509.public_key().raw != parsed_key.subject_public_key_info() {
             return Err(CertificateError::Mismatch);
         }
 

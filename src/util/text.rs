@@ -57,7 +57,7 @@ pub(crate) struct PlainLines<W> {
 impl<W: Write> Write for PlainLines<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(line);
-        let (text, end) = match text.strip_suffix('\n') {
+        let (text, line_ending) = match text.strip_suffix('\n') {
             Some(text) => (text, "\n"),
             None => (&*text, ""),
         };
@@ -68,7 +68,7 @@ impl<W: Write> Write for PlainLines<W> {
         } else {
             plain(text)
         };
-        output.push_str(end);
+        output.push_str(line_ending);
 
         // Write the line in one call, so that lines from different threads do not interleave.
         self.inner.write_all(output.as_bytes())?;
@@ -87,12 +87,12 @@ pub(crate) fn without_seeds(text: String) -> String {
     }
 
     let mut output = String::new();
-    let mut end = 0;
+    let mut previous_seed_end = 0;
     for seed in seeds(&text) {
-        output.extend([&text[end..seed.start], "(a secret seed, not shown)"]);
-        end = seed.end;
+        output.extend([&text[previous_seed_end..seed.start], "(a secret seed, not shown)"]);
+        previous_seed_end = seed.end;
     }
-    output + &text[end..]
+    output + &text[previous_seed_end..]
 }
 
 /// Truncates text to `max_chars` characters, and appends `…` if anything was removed.

@@ -202,12 +202,12 @@ impl CheckArgs {
 pub fn check(files: &[(String, String)]) -> (Vec<Report>, Vec<CheckError>) {
     let mut unreadable = Vec::new();
     let objects = parse_objects(files, &mut unreadable);
-    let context = Manifests(objects.iter().filter_map(SourceObject::node).collect());
+    let stellar_nodes = Manifests(objects.iter().filter_map(SourceObject::node).collect());
     let schema = crd::schema();
 
     let mut reports = Vec::new();
     for (source, cross_checks) in objects.iter().zip(check_across_objects(&objects)) {
-        let report = source.apply_rules(&objects, &context, schema.as_ref());
+        let report = source.apply_rules(&objects, &stellar_nodes, schema.as_ref());
         reports.push(report.finish(cross_checks, placeholders::errors(&source.object)));
     }
 
@@ -323,7 +323,7 @@ impl SourceObject<'_> {
 }
 
 impl Report {
-    /// Adds the findings of the checks across objects and the errors about placeholders, and limits the total number.
+    /// Adds the findings of the checks across objects and the errors about placeholders, and shortens long lists.
     ///
     /// A field that still has a placeholder gets no other error, because its value is not meant to be valid yet.
     fn finish(mut self, cross_checks: Verdict, placeholder_errors: Vec<FieldError>) -> Self {

@@ -137,7 +137,8 @@ fn distribute_remaining_keys(config: Table, node: &mut ImportedNode) {
 
 fn convert_network(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError> {
     let Some(passphrase) = file.text("NETWORK_PASSPHRASE") else {
-        node.spec["network"] = node.take_field("network").unwrap_or_else(|| FILL_IN.into());
+        let network_in_manifest = node.take_field("network");
+        node.spec["network"] = network_in_manifest.unwrap_or_else(|| FILL_IN.into());
         return Ok(());
     };
 
@@ -206,9 +207,10 @@ fn convert_seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) 
 /// With `NODE_SEED="S... alice"`, each `$alice` becomes `$self`, or the public key if another validator is named
 /// `self`.
 fn replace_own_name(config: &mut Table, name: &str, public_key: &str) {
-    // A name always ends a quoted string, as in `NAME="self"` or `"G... self"`.
-    let is_self_taken = core_config::write(config).contains("self\"");
-    let replacement = if is_self_taken { public_key } else { "$self" };
+    // A name always ends a quoted string, as in `NAME="self"` or `"G... self"`. A false match, such as `"myself"`,
+    // is harmless, because the public key identifies this node just as well.
+    let may_be_ambiguous = core_config::write(config).contains("self\"");
+    let replacement = if may_be_ambiguous { public_key } else { "$self" };
     core_config::substitute(config, &format!("${name}"), replacement);
 }
 

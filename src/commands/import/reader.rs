@@ -37,11 +37,12 @@ impl ConfigFile {
     /// Parses `input`, and checks each key against the stellar-core release that `version` identifies.
     pub(crate) fn read(input: Input, version: Keys) -> Result<Self, InputError> {
         // A config that does not start at the top of its file is embedded in a manifest, such as a ConfigMap.
-        let (subject, line) = match input.lines_before {
+        let (subject, line_in_config) = match input.lines_before {
             0 => ("the file", None),
             _ => ("the config that begins here", Some(1)),
         };
-        let table = parse_untrusted(subject, &input.text).map_err(|error| input.error(line, error.to_string()))?;
+        let table =
+            parse_untrusted(subject, &input.text).map_err(|error| input.error(line_in_config, error.to_string()))?;
 
         let is_stellar_toml = STELLAR_TOML_KEYS.iter().any(|key| table.contains_key(*key))
             || entries(&table, "VALIDATORS").iter().any(is_stellar_toml_entry);
@@ -75,7 +76,8 @@ impl ConfigFile {
     }
 
     pub(super) fn seed(&self) -> Option<Seed> {
-        Seed::parse(seed_and_name(self.text("NODE_SEED")?).0).ok()
+        let (seed, _name) = seed_and_name(self.text("NODE_SEED")?);
+        Seed::parse(seed).ok()
     }
 
     /// Turns a stellar.toml into the config of a node that trusts its validators.
@@ -155,8 +157,8 @@ impl ConfigFile {
     ///
     /// A stray seed would be committed to git, and YAML treats some invisible characters as line breaks.
     fn reject_unsafe_text(&self) -> Result<(), InputError> {
-        let mut public = self.table.iter().filter(|(key, _)| *key != "NODE_SEED");
-        let Some((key, value)) = public.find(|(_, value)| has_unsafe_text(value)) else {
+        let mut non_secret_settings = self.table.iter().filter(|(key, _)| *key != "NODE_SEED");
+        let Some((key, value)) = non_secret_settings.find(|(_, value)| has_unsafe_text(value)) else {
             return Ok(());
         };
 
@@ -174,7 +176,7 @@ impl ConfigFile {
     fn convert_archive_urls(&mut self) -> Result<(), InputError> {
         let mut table = self.table.clone();
         let mut count = 0;
-        for GetCommand { key, entry, command } in get_commands(&mut table) {
+        for DownloadCommand { key, entry, command } in download_commands(&mut table) {
             let url = command.trim().trim_end_matches('/');
             if url.contains(' ') || !url.contains("://") {
                 continue;
@@ -208,20 +210,20 @@ pub(super) fn seed_and_name(text: &str) -> (&str, Option<&str>) {
 }
 
 /// A command that downloads from an archive, with its position for [`ConfigFile::error`].
-struct GetCommand<'a> {
+struct DownloadCommand<'a> {
     key: &'static str,
     entry: Option<usize>,
     command: &'a mut String,
 }
 
-fn get_commands(config: &mut Table) -> Vec<GetCommand<'_>> {
+fn download_commands(config: &mut Table) -> Vec<DownloadCommand<'_>> {
     let mut commands = Vec::new();
     for (key, value) in config.iter_mut() {
         match (key.as_str(), value) {
             ("VALIDATORS", Value::Array(validators)) => {
                 for (index, validator) in validators.iter_mut().enumerate() {
                     if let Some(Value::String(command)) = validator.get_mut("HISTORY") {
-                        commands.push(GetCommand {
+                        commands.push(DownloadCommand {
                             key: "VALIDATORS",
                             entry: Some(index),
                             command,
@@ -232,7 +234,7 @@ fn get_commands(config: &mut Table) -> Vec<GetCommand<'_>> {
             ("HISTORY", Value::Table(archives)) => {
                 for (_, archive) in archives.iter_mut() {
                     if let Some(Value::String(command)) = archive.get_mut("get") {
-                        commands.push(GetCommand {
+                        commands.push(DownloadCommand {
                             key: "HISTORY",
                             entry: None,
                             command,

@@ -70,10 +70,10 @@ impl NewOrganisation {
     /// stellar-core sends no votes until it has caught up, so three new validators would otherwise wait for each other.
     fn first_start_quorum_set(&self) -> Option<String> {
         let trust = self.trust.as_ref()?;
-        let [first, others @ ..] = &self.seeds;
+        let [first, other_seeds @ ..] = &self.seeds;
         let set = QuorumSet::of_validator(&self.spec()?, first.public_key())?;
 
-        let needs_others = set.is_blocked_by(&others.iter().map(Seed::public_key).collect());
+        let needs_others = set.is_blocked_by(&other_seeds.iter().map(Seed::public_key).collect());
         if !needs_others {
             return None;
         }
@@ -171,14 +171,17 @@ impl NewOrganisation {
 
     /// Returns the `quorumSet` for all three validators. They can share it because each pod leaves out its own entry.
     fn quorum_set(&self) -> String {
-        let others = self
+        let other_organisations = self
             .trust
             .as_ref()
             .map(|trust| trust.config.to_string())
             .unwrap_or_default();
         let members = self.for_each_validator(include_str!("templates/organisation/quorum-validator.toml"));
         let template = include_str!("templates/organisation/quorum.toml");
-        self.fill(template, &[("{others}", others.trim()), ("{validators}", &members)])
+        self.fill(
+            template,
+            &[("{others}", other_organisations.trim()), ("{validators}", &members)],
+        )
     }
 
     fn numbered_seeds(&self) -> impl Iterator<Item = (String, &Seed)> {

@@ -23,12 +23,12 @@ use crate::controller::peering::links::Acquaintance;
 pub(crate) fn graph(plans: &[(OperatorState, Plan)]) -> String {
     let mut text = "digraph peers {\n  node [shape=box, style=filled];\n".to_owned();
 
-    let mut number = 0;
+    let mut subgraph_number = 0;
     for (operator, plan) in plans {
         let snapshot = &operator.observed.snapshot;
         for group in groups::form(snapshot, &operator.options) {
-            text.push_str(&render_group(number, snapshot, &group, plan));
-            number += 1;
+            text.push_str(&render_group(subgraph_number, snapshot, &group, plan));
+            subgraph_number += 1;
         }
     }
 

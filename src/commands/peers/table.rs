@@ -95,7 +95,7 @@ fn or_dash(text: Option<&str>) -> String {
 
 /// Formats the `LOADED` column, for example as `3/3` if the pod loaded all three other members.
 ///
-/// Both numbers are the current member count, because the pod's own count includes members that have since left.
+/// A pod with an outdated view shows `older` instead of a count, which could include members that have since left.
 fn loaded_cell(row: &Row) -> String {
     match row.up_to_date {
         Some(true) if row.address.is_some() => format!("{0}/{0}", row.known),

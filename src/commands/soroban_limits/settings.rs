@@ -17,7 +17,7 @@ use super::entries::{ENTRIES, Field, Pointer};
 use super::target::Target;
 use crate::util::digest;
 
-/// The base64 hash of the fixed upgrade that earlier releases proposed.
+/// The base64 hash of the fixed upgrade that earlier releases of this command proposed.
 const LEGACY_UPGRADE_HASH: &str = "XHiSkF1fPmrWLopruUVyrieQLIjH6sJYSn4+4T+fHM8=";
 
 /// A limit that is below its target.
@@ -50,7 +50,7 @@ impl Entry {
 
         for &(width, source) in fields {
             let value = match source {
-                Limit(pointer, name, _) => {
+                Limit(pointer, name, _testnet_value) => {
                     let current = soroban_info.pointer(pointer)?.as_i64()?;
                     let desired = *target.values.get(name).unwrap_or(&current);
                     if current < desired {

@@ -50,7 +50,7 @@ fn json_annotation<T: Serialize>(value: Option<&T>) -> Result<Value, serde_json:
     }
 }
 
-/// Records on a validator's StatefulSet its membership and, if its pod does not report them, its assumed peers.
+/// Records on a validator's StatefulSet its membership, and the peers that a pod without a report presumably loaded.
 pub async fn record(client: &Client, write: &RecordWrite) -> Result<(), ApplyError> {
     let patch = json!({ "metadata": {
         "resourceVersion": write.resource_version,
@@ -173,11 +173,11 @@ pub(super) async fn write_budget_with(
         BudgetStep::Write {
             id,
             max_unavailable,
-            seen,
+            seen: seen_version,
         } => {
             let api: Api<PodDisruptionBudget> = Api::namespaced(client.clone(), &id.namespace);
             let mut body = build(&id.name, *max_unavailable);
-            if let Some(version) = seen {
+            if let Some(version) = seen_version {
                 body["metadata"]["resourceVersion"] = json!(version);
                 nullify_unset_budget_fields(&mut body);
                 deadline(api.patch(&id.name, &patch_params(labels::MANAGER), &Patch::Merge(&body))).await?;
@@ -196,8 +196,8 @@ pub(super) async fn write_budget_with(
 
 /// Sets the optional fields that `budget` omits to `null`, so that a merge patch removes their old values.
 fn nullify_unset_budget_fields(budget: &mut Value) {
-    // A budget may have only one of these limits. Each assignment keeps a value that is present, and turns a missing
-    // key into `null`.
+    // A budget may have only one of these limits. Assigning a key to itself keeps an existing value, and inserts
+    // `null` if the key is missing.
     for limit in ["minAvailable", "maxUnavailable"] {
         budget["spec"][limit] = budget["spec"][limit].take();
     }
@@ -218,7 +218,8 @@ pub async fn slots(
     seen: Option<&SlotLease>,
     planned: &PlannedSlots,
 ) -> Result<(), ApplyError> {
-    write_slots_with_record(client, operator_namespace, network, seen, planned, None).await
+    let new_history = None;
+    write_slots_with_record(client, operator_namespace, network, seen, planned, new_history).await
 }
 
 /// Like [`slots`], but also writes the `history` of the current rollout. `None` keeps the stored history.
@@ -355,12 +356,13 @@ pub(crate) async fn roll_out(
     let api: Api<StatefulSet> = Api::namespaced(client.clone(), &slot.node.namespace);
     let stored = deadline(api.get(&workload.name)).await?;
 
-    let desired_template = template::wanted(node.base, &node.spec_hash(), Some(&stored));
-    if slot.spec_hash != Some(desired_template) {
+    let desired_template_id = template::wanted(node.base, &node.spec_hash(), Some(&stored));
+    if slot.spec_hash != Some(desired_template_id) {
         return Err(ApplyError::Outdated);
     }
 
-    apply_template(client, workload, &stored, node, None, settings).await
+    let new_volume_name = None;
+    apply_template(client, workload, &stored, node, new_volume_name, settings).await
 }
 
 /// Applies the node's new pod template, for callers of the public API.
@@ -379,13 +381,13 @@ pub async fn template(
 
 /// Applies the ConfigMap with stellar-core's config and the StatefulSet, both built from the node's spec.
 ///
-/// `volume` is a new volume name for the pod template, which makes the next pod report its ledger before it starts.
+/// A new `volume_name` in the pod template makes the next pod report its ledger before it starts.
 async fn apply_template(
     client: &Client,
     workload: &Workload,
     stored: &StatefulSet,
     node: Node<'_>,
-    volume: Option<&str>,
+    volume_name: Option<&str>,
     settings: &BuildSettings,
 ) -> Result<(), ApplyError> {
     let namespace = node.base.metadata.namespace.as_deref().unwrap_or_default();
@@ -393,8 +395,8 @@ async fn apply_template(
 
     let mut objects = resources::build_validator(node, settings)?;
     resources::keep_what_never_changes(&mut objects.stateful_set, stored);
-    if let Some(volume) = volume {
-        resources::set_volume_name(&mut objects.stateful_set, volume);
+    if let Some(volume_name) = volume_name {
+        resources::set_volume_name(&mut objects.stateful_set, volume_name);
     }
     // Keep a running pod even if the spec asks for none. A suspended validator is restarted only while a generated
     // quorum set still needs its vote.
@@ -428,7 +430,7 @@ pub(super) async fn stop_for_inspection(
     client: &Client,
     validator: &Validator,
     node: Node<'_>,
-    volume: &str,
+    volume_name: &str,
     settings: &BuildSettings,
 ) -> Result<bool, ApplyError> {
     let namespace = &validator.id.namespace;
@@ -446,15 +448,15 @@ pub(super) async fn stop_for_inspection(
     }
 
     // Despite its name, `validator.spec_hash` identifies a whole template: the spec, plus any restart request.
-    let desired_template = template::wanted(node.base, &node.spec_hash(), Some(&stored));
-    if validator.spec_hash != Some(desired_template) {
+    let desired_template_id = template::wanted(node.base, &node.spec_hash(), Some(&stored));
+    if validator.spec_hash != Some(desired_template_id) {
         return Err(ApplyError::Outdated);
     }
 
-    let is_template_applied = resources::stored_volume_name(&stored).unwrap_or_default() == volume
+    let is_template_applied = resources::stored_volume_name(&stored).unwrap_or_default() == volume_name
         && template::of_stored(&stored) == validator.spec_hash;
     if !is_template_applied {
-        apply_template(client, workload, &stored, node, Some(volume), settings).await?;
+        apply_template(client, workload, &stored, node, Some(volume_name), settings).await?;
         return Ok(true);
     }
 

@@ -48,13 +48,15 @@ pub(super) fn targets(observed: &Observed) -> Vec<Target> {
         .collect()
 }
 
-/// Polls the nodes that the restart in `slot` relies on. Returns `true` if all still match their recorded status.
+/// Polls the nodes that the restart in `slot` relies on. Returns `false` if any contradicts its recorded status.
 ///
 /// A recorded status may date from the previous leader, so it is checked again just before a restart. The check covers:
 ///
 /// - The slot's holder.
 /// - The nodes recorded as up that use the holder's peer list.
 /// - The nodes recorded as up that are on the holder's network and in one of `namespaces`.
+///
+/// A node is skipped if it has no recorded status or no running sidecar, because there is nothing to compare.
 pub(super) async fn confirm_recorded_statuses(observed: &Observed, slot: &Slot, namespaces: &BTreeSet<&str>) -> bool {
     let validators = &observed.snapshot.validators;
     let holder = validators.iter().find(|validator| validator.uid == slot.uid);

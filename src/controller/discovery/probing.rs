@@ -70,7 +70,7 @@ struct ProbeFailure {
 struct ProbeState {
     probed_at: Instant,
     consecutive_failures: u32,
-    /// `None` until a probe has succeeded or [`FAILURE_THRESHOLD`] probes have failed.
+    /// `None` until a probe has succeeded or [`FAILURE_THRESHOLD`] probes in a row have failed.
     confirmed_result: Option<Result<(), ProbeFailure>>,
 }
 
@@ -81,13 +81,15 @@ impl ProbeState {
 
     /// Returns the `Reachable` condition, once there is a confirmed result.
     fn finding(&self) -> Option<Finding> {
-        let finding = match self.confirmed_result.as_ref()? {
+        let result = self.confirmed_result.as_ref()?;
+        let is_reachable = result.is_ok();
+        let finding = match result {
             Ok(()) => Finding::new(
                 Reachable::Answers,
-                true,
+                is_reachable,
                 "stellar-core responds to the operator on its peer port",
             ),
-            Err(failure) => Finding::new(failure.reason, false, failure.message.clone()).warning(),
+            Err(failure) => Finding::new(failure.reason, is_reachable, failure.message.clone()).warning(),
         };
         Some(finding)
     }
@@ -279,8 +281,9 @@ pub(super) async fn run(
                 () = tokio::time::sleep(next_delay) => {}
             }
         } else {
+            let no_limit = None;
             stream::iter(batch)
-                .for_each_concurrent(None, |target| probe_and_record(target, &results, &replan))
+                .for_each_concurrent(no_limit, |target| probe_and_record(target, &results, &replan))
                 .await;
         }
     }

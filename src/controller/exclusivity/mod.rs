@@ -92,7 +92,7 @@ pub(super) enum ExclusiveResource {
     Database { namespace: String, key: SecretKeyRef },
 }
 
-/// Returns the seed or database in the node's spec, or `None` if it is not a validator or has no identifiable one.
+/// Returns the seed or database in the node's spec, or `None` if the node is not a validator or names no source.
 pub(super) fn configured_resource(node: &StellarNode, what: Exclusive) -> Option<ExclusiveResource> {
     if node.spec.node_type != NodeType::Validator {
         return None;
@@ -133,15 +133,15 @@ pub fn taken_into_use(is_to_run: bool, stored: Option<&StatefulSet>) -> Vec<Excl
 
 /// Returns `true` if the `rival` StatefulSet already holds the resource that a validator wants to acquire.
 ///
-/// `stored` is that validator's own StatefulSet.
+/// `own_set` is that validator's own StatefulSet.
 ///
 /// - A rival holds a seed while it runs.
 /// - A rival holds a database if the validator has no StatefulSet yet, because the rival then came first.
 /// - A rival also holds a database once it has joined its group, which shows that it has initialised the database.
-pub fn has_it(rival: &StatefulSet, what: Exclusive, stored: Option<&StatefulSet>) -> bool {
+pub fn has_it(rival: &StatefulSet, what: Exclusive, own_set: Option<&StatefulSet>) -> bool {
     match what {
         Exclusive::Seed => runs(rival),
-        Exclusive::Database => stored.is_none() || was_member(rival),
+        Exclusive::Database => own_set.is_none() || was_member(rival),
     }
 }
 
@@ -171,14 +171,14 @@ pub fn all_rivals(node: &StellarNode, all: &[Arc<GuardedNode>]) -> BTreeSet<Stri
 
 /// Finds a rival that has priority over `node` because it is older, needs the resource, and is not being deleted.
 ///
-/// For a database, age decides only until `node` has a StatefulSet (`stored`). After that, see [`has_it`].
+/// For a database, age decides only until `node` has a StatefulSet (`own_set`). After that, see [`has_it`].
 pub fn elder<'a>(
     node: &StellarNode,
     what: Exclusive,
-    stored: Option<&StatefulSet>,
+    own_set: Option<&StatefulSet>,
     rivals: &[&'a StellarNode],
 ) -> Option<&'a StellarNode> {
-    if what == Exclusive::Database && stored.is_some() {
+    if what == Exclusive::Database && own_set.is_some() {
         return None;
     }
 
@@ -229,14 +229,14 @@ pub struct Contest {
 }
 
 impl Contest {
-    /// Returns the conflict that prevents `node` from starting, if any. `stored` is the node's own StatefulSet.
+    /// Returns the conflict that prevents `node` from starting, if any. `own_set` is the node's own StatefulSet.
     ///
     /// Rivals with priority are checked first, then existing pods and templates, then this process's claims. The caller
     /// must check `is_under_way` separately.
-    pub fn in_use(&self, node: &StellarNode, stored: Option<&StatefulSet>) -> Option<InUse> {
-        let metadata = stored.map(|stored| &stored.metadata);
+    pub fn in_use(&self, node: &StellarNode, own_set: Option<&StatefulSet>) -> Option<InUse> {
+        let metadata = own_set.map(|own_set| &own_set.metadata);
 
-        self.find_conflict(|what| self.rival_with_priority(node, what, stored))
+        self.find_conflict(|what| self.rival_with_priority(node, what, own_set))
             .or_else(|| self.find_conflict(|what| self.present.holder(node, what, metadata, &self.nodes)))
             .or_else(|| self.find_conflict(|what| self.rival_started_by_this_process(node, what)))
     }
@@ -249,9 +249,14 @@ impl Contest {
     }
 
     /// Finds a rival that is older than `node`, or whose StatefulSet already holds the resource.
-    fn rival_with_priority(&self, node: &StellarNode, what: Exclusive, stored: Option<&StatefulSet>) -> Option<Holder> {
+    fn rival_with_priority(
+        &self,
+        node: &StellarNode,
+        what: Exclusive,
+        own_set: Option<&StatefulSet>,
+    ) -> Option<Holder> {
         let rivals = rivals(node, what, &self.nodes);
-        if let Some(older) = elder(node, what, stored, &rivals) {
+        if let Some(older) = elder(node, what, own_set, &rivals) {
             return Some(Holder::Validator(older.name_any()));
         }
 
@@ -261,7 +266,7 @@ impl Contest {
             .find(|name| {
                 self.stateful_sets
                     .get(name)
-                    .is_some_and(|set| has_it(set, what, stored))
+                    .is_some_and(|set| has_it(set, what, own_set))
             })
             .map(Holder::Validator)
     }
@@ -334,19 +339,19 @@ impl Claims {
 impl Start<'_> {
     /// Returns the UID of the validator that was last started with each locked resource.
     pub fn claimed(&self) -> Vec<(Exclusive, String)> {
-        let holders = self.claims.holders.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_started = self.claims.holders.lock().unwrap_or_else(PoisonError::into_inner);
         self.resources
             .iter()
-            .filter_map(|(what, resource)| Some((*what, holders.get(resource)?.clone())))
+            .filter_map(|(what, resource)| Some((*what, last_started.get(resource)?.clone())))
             .collect()
     }
 
     /// Records that `node` is being started with the locked resources.
     pub fn claim(&self, node: &StellarNode) {
         let uid = node.uid().unwrap_or_default();
-        let mut holders = self.claims.holders.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_started = self.claims.holders.lock().unwrap_or_else(PoisonError::into_inner);
         for (_, resource) in &self.resources {
-            holders.insert(resource.clone(), uid.clone());
+            last_started.insert(resource.clone(), uid.clone());
         }
     }
 }

@@ -51,7 +51,7 @@ pub(crate) struct HangRestart {
 }
 
 impl HangRestart {
-    /// Returns the record for restarting this pod now. A second attempt for the same pod is not counted again.
+    /// Returns the record for restarting the pod `pod_uid` now. A second attempt for the same pod is not counted again.
     pub(crate) fn next(previous: Option<&Self>, pod_uid: &str, now: Timestamp) -> Self {
         let count = match previous.filter(|previous| previous.is_recent(now)) {
             Some(previous) if previous.pod_uid == pod_uid => previous.count,
@@ -65,7 +65,7 @@ impl HangRestart {
         }
     }
 
-    /// Returns the time before which this pod may not restart for a hang, unless that time has passed.
+    /// Returns the time before which the pod `pod_uid` may not restart for a hang, unless that time has passed.
     pub(crate) fn backoff_end(&self, pod_uid: &str, now: Timestamp) -> Option<Timestamp> {
         // If the pod that was to be replaced still exists, the recorded restart has not happened yet.
         if self.pod_uid == pod_uid || !self.is_recent(now) {

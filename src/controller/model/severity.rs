@@ -92,7 +92,7 @@ impl<'a> Condition<'a> {
 static KNOWN_CONDITIONS: LazyLock<HashMap<[&str; 3], Condition<'static>>> = LazyLock::new(|| {
     let conditions = Reason::all()
         .into_iter()
-        .flat_map(|reason| [from_reason(reason, true), from_reason(reason, false)])
+        .flat_map(|reason| [true, false].map(|status| from_reason(reason, status)))
         .chain(LedgerReason::VARIANTS.iter().copied().map(from_ledger_reason))
         .chain(UpgradedReason::VARIANTS.iter().copied().map(from_upgraded_reason))
         .chain(ProblemReason::VARIANTS.iter().copied().map(from_problem_reason));
@@ -100,7 +100,8 @@ static KNOWN_CONDITIONS: LazyLock<HashMap<[&str; 3], Condition<'static>>> = Lazy
         .clone()
         .filter(|condition| condition.severity > Healthy)
         .map(Condition::as_kstatus);
-    let unverified_voting = from_reason(Voting::PodReady.into(), true).as_unverified_voting();
+    let is_voting = true;
+    let unverified_voting = from_reason(Voting::PodReady.into(), is_voting).as_unverified_voting();
 
     conditions
         .chain(summaries)

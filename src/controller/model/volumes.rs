@@ -111,6 +111,7 @@ impl Volume {
         }
 
         match &self.record {
+            // A record from an older release names no PVC, and is assumed to belong to this PVC.
             Some(record) => record.claim.as_ref().is_none_or(|pvc_uid| *pvc_uid == self.uid),
             None => false,
         }

@@ -65,7 +65,8 @@ impl Retention {
         pvc: Option<&PersistentVolumeClaim>,
         node_uid: &str,
     ) -> Option<StorageStatus> {
-        let retention_policy = if is_owned_by(pvc?, node_uid) {
+        let pvc = pvc?;
+        let retention_policy = if is_owned_by(pvc, node_uid) {
             RetentionPolicy::Delete
         } else {
             RetentionPolicy::Retain

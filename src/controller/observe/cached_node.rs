@@ -77,6 +77,7 @@ impl CachedNode {
     }
 }
 
+// Implements `kube::Resource` by delegating to `base`.
 stellar_node_resource!(CachedNode, Arc::make_mut);
 
 impl<'de> Deserialize<'de> for CachedNode {
@@ -99,7 +100,7 @@ impl<'de> Deserialize<'de> for CachedNode {
 
 /// Returns `true` if `manager` owns status fields through server-side apply.
 ///
-/// The manager's name alone is not enough, because any client can use that name. The operator can release only fields
+/// The manager's name alone is not enough, because any client can use that name. The operator can give up only fields
 /// that were applied to the status subresource.
 fn has_applied_status(node: &GuardedNode, manager: &str) -> bool {
     node.managed_fields().iter().any(|entry| {

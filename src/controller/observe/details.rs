@@ -79,7 +79,7 @@ pub(super) fn hang_restart(stored: &StatefulSet) -> Option<Arc<HangRestart>> {
 
 /// Describes the update that the StatefulSet still needs, or returns `None` if it was built from the current spec.
 ///
-/// The hashes `from` and `to` exclude the peers and the quorum set, so they are equal if nothing else changes.
+/// The hashes `from` and `to` exclude the peers and the quorum set, so they are equal if only those change.
 pub(super) fn pending_update(node: Node<'_>, spec_hash: &str, stored: &StatefulSet) -> Option<Arc<PendingUpdate>> {
     if built_from(stored) == Some(spec_hash) {
         return None;

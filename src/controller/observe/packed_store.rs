@@ -103,12 +103,15 @@ impl<K: Resource<DynamicType = ()> + Clone> SplitStore<K> {
     where
         K: DeserializeOwned,
     {
-        let mut packed = self.lock();
-        packed.requested_names.clone_from(names);
+        let mut packed_store = self.lock();
+        packed_store.requested_names.clone_from(names);
 
         let mut objects = self.store.state();
         for name in names {
-            let entries = packed.current.entries.range_mut((*name, Id::MIN)..=(*name, Id::MAX));
+            let entries = packed_store
+                .current
+                .entries
+                .range_mut((*name, Id::MIN)..=(*name, Id::MAX));
             objects.extend(entries.filter_map(|(_, entry)| entry.unpack()));
         }
         objects
@@ -116,11 +119,17 @@ impl<K: Resource<DynamicType = ()> + Clone> SplitStore<K> {
 
     /// Returns the resource version of every watched object, wherever it is kept.
     pub(super) fn versions(&self) -> Versions {
-        let packed = self.lock();
+        let packed_store = self.lock();
 
         let objects = self.store.state();
         let mut versions: Versions = objects.iter().map(|object| id_and_version(object.meta())).collect();
-        versions.extend(packed.current.index.iter().map(|(id, entry)| (*id, entry.version)));
+        versions.extend(
+            packed_store
+                .current
+                .index
+                .iter()
+                .map(|(id, entry)| (*id, entry.version)),
+        );
         versions
     }
 }
@@ -146,17 +155,17 @@ pub(super) struct RoutedEvent<K> {
 impl<K: Resource> PackedStore<K> {
     /// Applies a watch event to the packed store, and returns what remains to be done for the reflector store.
     pub(super) fn route_event(&mut self, event: Event<K>, placement_of: fn(&K) -> Placement) -> RoutedEvent<K> {
-        let old_name = match &event {
+        let was_filed_under = match &event {
             Event::Apply(object) | Event::Delete(object) => self.current.remove(object.meta()),
             Event::Init | Event::InitApply(_) | Event::InitDone => None,
         };
 
-        let mut new_name = None;
+        let mut now_filed_under = None;
         let store_event = match event {
             Event::Apply(object) => match placement_of(&object) {
                 Placement::Store => Some(Event::Apply(object)),
                 placement => {
-                    new_name = self.current.insert(object.meta(), placement);
+                    now_filed_under = self.current.insert(object.meta(), placement);
                     // The previous version of the object may be in the reflector store.
                     Some(Event::Delete(object))
                 }
@@ -181,7 +190,7 @@ impl<K: Resource> PackedStore<K> {
 
         RoutedEvent {
             store_event,
-            changed_requested_object: self.is_requested(old_name) || self.is_requested(new_name),
+            changed_requested_object: self.is_requested(was_filed_under) || self.is_requested(now_filed_under),
         }
     }
 

@@ -4,8 +4,9 @@
 //! cannot be parsed keeps its published entry (rule R5). Tenants can edit the ConfigMap, so this module also detects
 //! when it needs repair.
 //!
-//! The *published* list is the list in the ConfigMap now. A list's *version* is the time of its last change. A
-//! ConfigMap is *intact* if it is exactly what the operator would write for the list in it, even an outdated list.
+//! The *published* list is the list in the ConfigMap now. In the code, `published` is that ConfigMap and `previous` is
+//! the list parsed from it. A list's *version* is the time of its last change. A ConfigMap is *intact* if it is exactly
+//! what the operator would write for the list in it, even an outdated list.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -244,11 +245,11 @@ pub(crate) fn required_action(list: &PeerList, network: &Network, published: Opt
 
 /// Tells why a ConfigMap needs a write: `true` if someone edited it, and `false` if only the group has changed.
 fn was_edited(published: &SharedList, desired: &PeerList, network: &Network) -> bool {
-    let Some(published_list) = &published.list else {
+    let Some(previous) = &published.list else {
         // The list was removed or cannot be parsed.
         return true;
     };
-    if published_list == desired {
+    if previous == desired {
         // The list is right, so another key or the network label was edited.
         return true;
     }
@@ -256,7 +257,7 @@ fn was_edited(published: &SharedList, desired: &PeerList, network: &Network) -> 
         // The group has changed its network.
         return false;
     }
-    if published_list.other_network(network.passphrase()).is_some() {
+    if previous.other_network(network.passphrase()).is_some() {
         // The label names the right network, so the passphrase in the list was edited.
         return true;
     }
@@ -266,7 +267,7 @@ fn was_edited(published: &SharedList, desired: &PeerList, network: &Network) -> 
 
     // A list from an older release names no network, and so never counts as intact. Repeat the comparison with the
     // group's network.
-    data_of(published_list, network) != published.data
+    data_of(previous, network) != published.data
 }
 
 /// Formats the `KNOWN_PEERS` setting as a TOML array, the only form that stellar-core accepts (`Config.cpp`).

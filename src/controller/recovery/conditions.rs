@@ -103,13 +103,14 @@ pub(super) fn report_running(group: &RecoveryGroup<'_>, recovery: &mut Recovery)
     }
 }
 
+/// Returns the condition that names a follower's source, provided that some pod of the group is Ready.
 fn for_follower<'a>(group: &RecoveryGroup<'a>, participant: &Participant<'a>) -> Option<LedgerCondition> {
-    let key = participant.followed_key()?;
+    let source_key = participant.followed_key()?;
     if !group.has_ready_pod() {
         return None;
     }
 
-    let source = match group.participants.iter().find(|other| other.key() == Some(key)) {
+    let source = match group.participants.iter().find(|other| other.key() == Some(source_key)) {
         Some(source) => source.id().to_string(),
         None => "another validator".to_owned(),
     };
@@ -148,7 +149,8 @@ pub(super) fn report_unrelated_sets(group: &RecoveryGroup<'_>, voters: &Voters<'
 
     for participant in group.waiting() {
         let set = participant.validator.quorum_set.as_deref();
-        if set.is_some_and(|set| !set.keys().iter().any(|key| voters.is_ready(key))) {
+        let trusts_no_voter = set.is_some_and(|set| !set.keys().iter().any(|key| voters.is_ready(key)));
+        if trusts_no_voter {
             let message = format!(
                 "{volume_state}; the validator's quorum set contains none of the voting validators, so starting this \
                  validator would fork the network. Add the voting validators to spec.validatorConfig.quorumSet",

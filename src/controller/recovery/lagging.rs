@@ -32,15 +32,15 @@ pub(super) fn find(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
         return;
     }
 
-    let network_ledger = group
+    let voters_ledger = group
         .local()
         .filter(|member| member.validator.is_voting())
         .filter_map(|member| Some(member.live_report()?.ledger.number))
         .min();
-    let Some(network_ledger) = network_ledger else { return };
+    let Some(voters_ledger) = voters_ledger else { return };
 
     let voters = LazyCell::new(|| Voters::new(group));
-    for member in group.local().filter(|member| is_lagging(member, network_ledger)) {
+    for member in group.local().filter(|member| is_lagging(member, voters_ledger)) {
         let Some((_, pod)) = restartable(member.validator) else {
             continue;
         };
@@ -59,7 +59,7 @@ pub(super) fn find(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
 }
 
 /// Returns `true` if the validator tracks an old ledger, and is too far behind to catch up from its peers.
-fn is_lagging(member: &Participant<'_>, network_ledger: u32) -> bool {
+fn is_lagging(member: &Participant<'_>, voters_ledger: u32) -> bool {
     let (Some(live), Some((started, _))) = (member.live_report(), member.started()) else {
         return false;
     };
@@ -71,11 +71,11 @@ fn is_lagging(member: &Participant<'_>, network_ledger: u32) -> bool {
         return false;
     }
 
-    // `network_ledger` is the ledger that this stellar-core believes the network to be at.
+    // `live.network_ledger` is the ledger that this stellar-core believes the network to be at.
     let tracks_old_ledger = live
         .network_ledger
-        .is_some_and(|heard| heard.saturating_add(MAX_LEDGER_SKEW) < network_ledger);
-    let is_stuck = tracks_old_ledger && is_too_far_behind(live.ledger, network_ledger);
+        .is_some_and(|believed| believed.saturating_add(MAX_LEDGER_SKEW) < voters_ledger);
+    let is_stuck = tracks_old_ledger && is_too_far_behind(live.ledger, voters_ledger);
 
     // The restart must neither take a vote from the network nor delete a ledger that is stored only in the pod.
     is_stuck && member.is_active() && !member.may_close_ledgers() && !member.is_ephemeral()

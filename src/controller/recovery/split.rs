@@ -24,12 +24,12 @@ pub(super) fn independent_quorum<'a, 'b>(
     group: &'b RecoveryGroup<'a>,
     participant: &Participant<'a>,
 ) -> Vec<&'b Participant<'a>> {
-    let set = match &participant.validator.quorum_set {
-        Some(set) if participant.has_written_set() => set,
+    let own_set = match &participant.validator.quorum_set {
+        Some(own_set) if participant.has_written_set() => own_set,
         _ => return Vec::new(),
     };
 
-    let trusted_keys: BTreeSet<&str> = set.keys().into_iter().collect();
+    let trusted_keys: BTreeSet<&str> = own_set.keys().into_iter().collect();
     let candidates = group
         .local()
         .filter_map(|other| as_candidate(other, participant))
@@ -37,7 +37,7 @@ pub(super) fn independent_quorum<'a, 'b>(
         .take(MAX_GENERATED_VALIDATORS)
         .collect();
 
-    let quorum = find_quorum_apart_from(set, candidates);
+    let quorum = find_quorum_apart_from(own_set, candidates);
     quorum.into_iter().map(|candidate| candidate.validator).collect()
 }
 
@@ -59,6 +59,7 @@ fn as_candidate<'a, 'b>(
     }
 
     let set = if is_source_with_unknown_set(other, participant) {
+        // `other` is still a candidate, but with an unknown set.
         None
     } else if other.validator.quorum_set == participant.validator.quorum_set {
         return None;
@@ -72,8 +73,8 @@ fn as_candidate<'a, 'b>(
     })
 }
 
-/// Returns the largest quorum among `candidates`, provided that `set` can be satisfied without that quorum.
-fn find_quorum_apart_from<'a, T>(set: &QuorumSet, mut candidates: Vec<Candidate<'a, T>>) -> Vec<Candidate<'a, T>> {
+/// Returns the largest quorum among `candidates`, provided that `own_set` can be satisfied without that quorum.
+fn find_quorum_apart_from<'a, T>(own_set: &QuorumSet, mut candidates: Vec<Candidate<'a, T>>) -> Vec<Candidate<'a, T>> {
     // Repeatedly drop each candidate whose quorum set needs a validator outside `candidates`. What remains is a quorum.
     for _ in 0..MAX_ROUNDS {
         let keys: BTreeSet<&str> = candidates.iter().map(|candidate| candidate.key).collect();
@@ -91,7 +92,7 @@ fn find_quorum_apart_from<'a, T>(set: &QuorumSet, mut candidates: Vec<Candidate<
         });
 
         if candidates.len() == previous_count {
-            let can_do_without_them = is_satisfied(set, |key| !keys.contains(key));
+            let can_do_without_them = is_satisfied(own_set, |key| !keys.contains(key));
             return if can_do_without_them { candidates } else { Vec::new() };
         }
     }

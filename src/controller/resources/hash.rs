@@ -56,7 +56,8 @@ pub(crate) fn hash_spec(spec: &StellarNodeSpec, added: &AddedSpec) -> String {
         value["validatorConfig"]["seedSecretRef"] = Value::from("");
     }
 
-    digest::short_hex(canonical(value).unwrap_or_default().to_string().as_bytes(), 16)
+    let canonical_json = canonical(value).unwrap_or_default().to_string();
+    digest::short_hex(canonical_json.as_bytes(), 16)
 }
 
 /// Like [`hash_spec`], but ignores the known peers and the quorum set.

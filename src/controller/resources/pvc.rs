@@ -54,8 +54,8 @@ pub enum ClaimStep {
 }
 
 impl ClaimStep {
-    /// Compares a stored PVC with the desired PVC. `owner` is the UID of the StellarNode.
-    pub fn of(stored: &PersistentVolumeClaim, desired: &Value, owner: &str) -> Self {
+    /// Compares a stored PVC with the desired PVC. `node_uid` identifies the StellarNode.
+    pub fn of(stored: &PersistentVolumeClaim, desired: &Value, node_uid: &str) -> Self {
         let stored_size = requested_size(stored);
         let desired_size = desired.pointer(SIZE_POINTER).and_then(Value::as_str);
         let must_grow = match (
@@ -72,7 +72,7 @@ impl ClaimStep {
             return Self::Grow(patch);
         }
 
-        if has_desired_metadata(stored, &desired["metadata"], owner) {
+        if has_desired_metadata(stored, &desired["metadata"], node_uid) {
             return Self::None;
         }
 

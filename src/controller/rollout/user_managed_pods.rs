@@ -77,7 +77,8 @@ impl UserManagedPod<'_> {
     pub(super) fn votes_with_unconfirmed_key(&self) -> bool {
         let status = self.node.recorded_status_for(self.validator.pod.as_ref());
         let is_in_sync = status.is_some_and(|status| status.state == State::InSync);
-        is_in_sync && self.node.had_unknown_role() && !self.node.is_watcher()
+        let key_may_have_changed = self.node.had_unknown_role();
+        is_in_sync && key_may_have_changed && !self.node.is_watcher()
     }
 
     /// Returns the revision of the last pod that was up.

@@ -43,7 +43,7 @@ pub(super) fn check_determinism(world: &World) {
     assert_eq!(first, second);
 }
 
-/// R5: a member's running pod stays in the peer list even while it is not Ready, and no list loses its last address.
+/// R5: a member's running pod stays in the peer list even while it is not Ready, and no list in use is removed.
 fn no_member_is_dropped(snapshot: &Snapshot, plan: &Plan, groups: &[Group<'_>]) {
     for write in &plan.lists {
         let list = PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap();
@@ -100,6 +100,7 @@ fn restarts_stay_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups
         assert!(!paused, "{} is paused and restarts", holder.id);
 
         let group = groups.iter().find(|group| group.id == holder.list).unwrap();
+        // Restarting a validator that is not voting costs no vote, and may repair the validator.
         let may_restore_voting = !holder.is_voting() && slot.cause != Cause::PeersChanged;
         if may_restore_voting || group.network != holder.network {
             continue;
@@ -236,17 +237,17 @@ pub(super) fn assert_converged(world: &World) {
         assert_group_converged(world, &group);
     }
 
-    // A release holds the values of a manifest that the user applied. `program` holds those that its pod really runs.
-    for values in world.releases.iter().filter(|values| values.is_active()) {
-        let set = &world.api.sets.all[&values.id];
-        let program = &world.processes[&values.pod(0)].program;
+    // Compare each manifest that the user applied with the `program` that its pod really runs.
+    for manifest in world.releases.iter().filter(|manifest| manifest.is_active()) {
+        let set = &world.api.sets.all[&manifest.id];
+        let program = &world.processes[&manifest.pod(0)].program;
         let is_updated_manually = set["spec"]["updateStrategy"]["type"] == "OnDelete"
             || set.label(labels::MANAGED_BY) != Some(labels::OPERATOR);
-        let is_current = program.version == values.version && program.port == values.port;
+        let is_current = program.version == manifest.version && program.port == manifest.port;
         assert!(
             is_updated_manually || is_current,
             "{} has an old template\n{}",
-            values.id,
+            manifest.id,
             world.describe()
         );
     }

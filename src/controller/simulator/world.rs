@@ -168,10 +168,10 @@ impl World {
 
     /// Builds a settled network, with short timeouts and long steps.
     ///
-    /// The network has a user-managed StatefulSet (`s0`, `s1`, …) for each replica count in `sizes`, then `nodes`
+    /// The network has a user-managed StatefulSet (`s0`, `s1`, …) for each of `replica_counts`, then `nodes`
     /// StellarNodes, and `outside` validators outside the cluster. Each quorum set needs 67% of all these validators.
     /// `edit` can change the manifest (`Values`) of each release.
-    pub(super) fn new(sizes: &[u8], nodes: u8, outside: u8, edit: impl Fn(&mut Values)) -> Self {
+    pub(super) fn new(replica_counts: &[u8], nodes: u8, outside: u8, edit: impl Fn(&mut Values)) -> Self {
         let options = Options {
             min_ready: Duration::from_secs(10),
             propagation: Duration::from_secs(20),
@@ -192,7 +192,7 @@ impl World {
         let mut world = Self::empty(options, timing);
         world.consensus.outside = Keys::outside(outside);
 
-        let user_managed = sizes.iter().map(|size| (Kind::UserManaged, *size));
+        let user_managed = replica_counts.iter().map(|size| (Kind::UserManaged, *size));
         let stellar_nodes = (0..nodes).map(|_| (Kind::StellarNode, 1));
         for (kind, replicas) in user_managed.chain(stellar_nodes) {
             let values = Values {
@@ -209,8 +209,9 @@ impl World {
             .flat_map(Values::keys)
             .chain(world.consensus.outside.iter())
             .collect();
+        let threshold_percent = 67;
         world.upgrade_all(|values| {
-            values.quorum = Quorum::Written(all_keys, 67);
+            values.quorum = Quorum::Written(all_keys, threshold_percent);
             edit(values);
         });
 
@@ -235,6 +236,7 @@ impl World {
         self.start_containers();
         self.close_ledgers();
         self.report_pods();
+        // Tell the invariant checks which stopped validators are healthy again.
         self.record_returns();
     }
 
@@ -264,6 +266,7 @@ impl World {
     pub(super) fn settle(&mut self) {
         let start = self.now;
         self.changed = start;
+        // A recent hang changes no object, but the operator acts on it once it has lasted long enough.
         while self.now - self.changed < 60_000 || self.operator.waits_for_time || self.has_unconfirmed_hang() {
             self.step(Millis::MAX);
             assert!(

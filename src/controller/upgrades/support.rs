@@ -33,7 +33,7 @@ const SLOTS_UNREADABLE: &str = "whose restart status is unknown because the oper
     records restarts: see that node's RolloutStalled condition";
 const RESTARTING: &str = "which is still restarting: if the restart does not complete, fix or revert its spec";
 
-/// The protocols that the nodes of one network can run. A public network has no known nodes, and so no limits.
+/// The protocols that the nodes of one network can run. Nodes are listed only if the network is private.
 #[derive(Debug)]
 pub(super) struct ProtocolSupport {
     /// The newest protocol that each node supports, or a clause that explains why it is unknown.
@@ -46,8 +46,8 @@ pub(super) struct ProtocolSupport {
 }
 
 impl ProtocolSupport {
-    /// Examines the nodes on the voter's network. Only its own and joined namespaces count, so that another tenant
-    /// cannot block the vote.
+    /// Examines the network of `voter`, the validator whose vote is being decided. Only its own and joined namespaces
+    /// count, so that another tenant cannot block the vote.
     pub(super) fn new(voter: &Validator, snapshot: &Snapshot, roster: &Roster, versions: &[NodeVersion]) -> Self {
         let namespaces = snapshot.with_joined_namespaces(BTreeSet::from([voter.id.namespace.clone()]));
         let mut supported = BTreeMap::new();
@@ -113,13 +113,14 @@ impl ProtocolSupport {
         }
     }
 
-    /// Names the nodes that delay the desired protocol. Returns `None` if there are none, or the ledger has the protocol.
+    /// Names the nodes that delay the desired protocol. Returns `None` if there are none, or the upgrade is done.
     pub(super) fn describe_wait(&self, desired: Protocol, ledger_protocol: Option<u32>) -> Option<String> {
         let target = match desired {
             Protocol::Number(number) => Some(number),
             Protocol::Newest => self.supported.values().flatten().copied().max(),
         };
-        if target.is_some() && target <= ledger_protocol {
+        let is_already_reached = target.is_some() && target <= ledger_protocol;
+        if is_already_reached {
             return None;
         }
 

@@ -137,10 +137,10 @@ fn next_status(
     peer_list: Option<&PeerList>,
     now: Timestamp,
 ) -> RecordedStatus {
-    let identity = report.core.as_ref().filter(|identity| identity.is_valid());
+    let reported_identity = report.core.as_ref().filter(|identity| identity.is_valid());
 
     // A serving stellar-core has an identity, so a report without a valid identity counts as no response.
-    let state = if report.state.is_serving() && identity.is_none() {
+    let state = if report.state.is_serving() && reported_identity.is_none() {
         State::Unanswered
     } else if peer_list.is_some_and(|peer_list| is_waiting_for_peer_list(validator, report, peer_list)) {
         State::Undelivered
@@ -151,8 +151,8 @@ fn next_status(
         Some(old) if old.pod == pod.uid && old.state == state && is_credible(old.since, now) => old.since,
         _ => now,
     };
-    let core = match identity {
-        Some(identity) => Some(merge_identity(node, identity)),
+    let identity_to_record = match reported_identity {
+        Some(reported_identity) => Some(merge_identity(node, reported_identity)),
         None => node.identity().cloned(),
     };
 
@@ -160,7 +160,7 @@ fn next_status(
         pod: pod.uid.clone(),
         state,
         since,
-        core,
+        core: identity_to_record,
     }
 }
 

@@ -114,11 +114,13 @@ impl From<WidePod> for Pod {
             status,
         };
 
+        let is_user_managed = pod.labels().contains_key(labels::JOINED);
         if let Some(spec) = &spec
-            && pod.labels().contains_key(labels::JOINED)
+            && is_user_managed
         {
+            let claim_templates = [];
             pod.annotations_mut()
-                .insert(PVCS_ANNOTATION.to_owned(), spec.pvcs_annotation(&[]));
+                .insert(PVCS_ANNOTATION.to_owned(), spec.pvcs_annotation(&claim_templates));
         }
 
         if let Some(machine) = spec.as_ref().and_then(|spec| spec.node_name.as_ref())

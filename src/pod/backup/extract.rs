@@ -29,29 +29,29 @@ pub(crate) struct Extract {
 impl Archive {
     /// Copies the newest checkpoint of `source` up to ledger `limit` into this archive, or resumes an interrupted copy.
     pub(crate) async fn extract(&self, source: &Self, limit: Option<u32>) -> Result<Extract, BackupError> {
-        let existing = self.newest_checkpoint().await?;
-        let number = if let Some(limit) = limit {
+        let newest_at_destination = self.newest_checkpoint().await?;
+        let number_to_copy = if let Some(limit) = limit {
             source.newest_checkpoint_up_to(limit).await?
-        } else if let Some(existing) = existing
-            && matches!(self.headers(existing).await?, FileStatus::Missing)
+        } else if let Some(newest_at_destination) = newest_at_destination
+            && matches!(self.headers(newest_at_destination).await?, FileStatus::Missing)
         {
             // Missing headers show an interrupted copy. Keep its checkpoint, even if the source has grown since.
-            existing
+            newest_at_destination
         } else {
             source.newest_checkpoint().await?.ok_or(BackupError::Empty)?
         };
-        if existing.is_some_and(|existing| existing != number) {
+        if newest_at_destination.is_some_and(|newest| newest != number_to_copy) {
             return Err(BackupError::Occupied);
         }
 
-        let checkpoint = source.checkpoint(number).await?;
+        let checkpoint = source.checkpoint(number_to_copy).await?;
         source.check_files_exist(&checkpoint).await?;
-        let is_resuming = existing.is_some();
+        let is_resuming = newest_at_destination.is_some();
         self.reserve(&checkpoint, is_resuming).await?;
 
         self.ensure_files(source, checkpoint.required_files()).await?;
         // A restore does not need the consensus (SCP) messages, so their file may be missing or damaged.
-        none_if_damaged(self.ensure_file(source, &scp_file(number)).await)?;
+        none_if_damaged(self.ensure_file(source, &scp_file(number_to_copy)).await)?;
 
         // A very young network is restored by replaying it from genesis, which needs the earlier checkpoints too.
         let headers = &checkpoint.headers.content;
@@ -96,10 +96,10 @@ impl Archive {
     async fn reserve(&self, checkpoint: &Checkpoint, is_resuming: bool) -> Result<(), BackupError> {
         let ledger = checkpoint.last_ledger();
         // An origin file that names this very ledger comes from an earlier attempt.
-        let is_reserved = self.has_origin(ledger).await?;
+        let is_reserved_by_this_copy = self.has_origin(ledger).await?;
         let is_free = matches!(self.origin().await?, FileStatus::Missing)
             && matches!(self.headers(ledger.number).await?, FileStatus::Missing);
-        if !is_reserved && !is_free {
+        if !is_reserved_by_this_copy && !is_free {
             return Err(BackupError::Occupied);
         }
 
@@ -113,7 +113,7 @@ impl Archive {
         if stored_state.is_none_or(|stored| stored.bytes != *state) {
             return Err(BackupError::Occupied);
         }
-        if !is_reserved && !self.set_origin(ledger, PutMode::Create).await? {
+        if !is_reserved_by_this_copy && !self.set_origin(ledger, PutMode::Create).await? {
             return Err(BackupError::Occupied);
         }
 

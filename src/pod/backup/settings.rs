@@ -151,6 +151,7 @@ impl Settings {
     fn find_rejected_variable(&self, base: AmazonS3Builder) -> Option<&str> {
         // The builder rejects half of an access key, so placeholders stand in until both variables have been added.
         let mut builder = base.with_access_key_id("id").with_secret_access_key("secret");
+        // If the builder already fails here, none of the variables is the cause.
         builder.clone().build().ok()?;
 
         // In reverse order, AWS_SERVER_SIDE_ENCRYPTION comes after the AWS_SSE_… variables that it depends on.

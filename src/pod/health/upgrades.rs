@@ -157,6 +157,7 @@ impl UpgradeVoter {
         ledger_info: &LedgerInfo,
     ) -> Result<SorobanSettings, CommandError> {
         match &desired.soroban_settings_key {
+            // No settings are requested, so there is nothing to vote for.
             None => Ok(SorobanSettings::InForce),
             Some(_) if !ledger_info.has_soroban() => Ok(SorobanSettings::Missing),
             Some(key) => {

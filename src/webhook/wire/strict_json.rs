@@ -75,7 +75,7 @@ struct ParseState<'de> {
     pending_fields: Vec<Field<'de>>,
 }
 
-/// A serde `DeserializeSeed` that passes the parse state down to the next value.
+/// A serde `DeserializeSeed` that passes the parse state down to the next value. It is unrelated to secret seeds.
 struct ValueSeed<'a, 'de> {
     position: Position,
     state: &'a mut ParseState<'de>,

@@ -72,9 +72,9 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
-fn check_pod_labels(object: &Json<'_>, verdict: &mut Verdict) {
+fn check_pod_labels(pod_labels: &Json<'_>, verdict: &mut Verdict) {
     let operator_prefix = format!("{}/", labels::GROUP);
-    for name in object
+    for name in pod_labels
         .names()
         .filter(|name| SELECTOR_LABELS.contains(name) || name.starts_with(&operator_prefix))
     {
@@ -84,12 +84,15 @@ fn check_pod_labels(object: &Json<'_>, verdict: &mut Verdict) {
         ));
     }
 
-    check_labels(object, "spec.podLabels", verdict);
+    check_labels(pod_labels, "spec.podLabels", verdict);
 }
 
 /// Checks annotation names as the API server does. Unlike label names, they may have capital letters in the prefix.
-fn check_annotations(object: &Json<'_>, verdict: &mut Verdict) {
-    for name in object.names().filter(|name| !is_qualified(&name.to_ascii_lowercase())) {
+fn check_annotations(annotations: &Json<'_>, verdict: &mut Verdict) {
+    for name in annotations
+        .names()
+        .filter(|name| !is_qualified(&name.to_ascii_lowercase()))
+    {
         verdict.error(FieldError::invalid(
             format!("spec.podAnnotations[{name}]"),
             not_qualified(name, "an annotation"),
@@ -155,12 +158,12 @@ fn check_reference(name: &Json<'_>, field: &str, kind: &str, verdict: &mut Verdi
 
 fn check_environment(spec: &Json<'_>, verdict: &mut Verdict) {
     let env = &spec["env"];
-    let (reserved, block): (Vec<_>, _) = match spec["nodeType"].as_str() {
+    let (reserved, config_field): (Vec<_>, _) = match spec["nodeType"].as_str() {
         Some("Horizon") => (HORIZON_ENV.iter().chain(&CONSUMER_ENV).collect(), "horizonConfig"),
         Some("SorobanRpc") => (RPC_ENV.iter().chain(&CONSUMER_ENV).collect(), "sorobanConfig"),
         _ => (Vec::new(), ""),
     };
-    let is_consumer = !block.is_empty();
+    let is_consumer = !config_field.is_empty();
 
     for (index, variable) in raw::items(env).enumerate() {
         let field = format!("spec.env[{index}].name");
@@ -171,7 +174,7 @@ fn check_environment(spec: &Json<'_>, verdict: &mut Verdict) {
                 format!("{name:?} is not a valid variable name: use a name such as LOG_LEVEL"),
             ));
         } else if let Some((_, advice)) = reserved.iter().find(|(reserved_name, _)| *reserved_name == name) {
-            let advice = advice.replace("{block}", block);
+            let advice = advice.replace("{block}", config_field);
             verdict.error(FieldError::forbidden(
                 field,
                 format!("{name} is set by the operator: remove it here; {advice}"),
@@ -212,8 +215,8 @@ fn check_probe(spec: &Json<'_>, name: &str, verdict: &mut Verdict) {
     };
 
     let field = format!("spec.probes.{name}");
-    let handlers = ["exec", "httpGet", "tcpSocket", "grpc"];
-    let handlers: Vec<&str> = handlers
+    let handler_kinds = ["exec", "httpGet", "tcpSocket", "grpc"];
+    let handlers: Vec<&str> = handler_kinds
         .into_iter()
         .filter(|handler| !probe[*handler].is_null())
         .collect();

@@ -18,7 +18,8 @@ use crate::peers::NodeId;
 
 /// Adds the group's generated quorum set, or the reason why there is none yet, to each validator that requests one.
 ///
-/// `outcome` is that set or that reason. Returns the validators whose next set is blocked until the user acts.
+/// `outcome` is that set or that reason, or `None` if no set is requested. Returns the validators whose next set is
+/// blocked until the user acts.
 pub(super) fn report_quorum(
     group: &Group<'_>,
     outcome: Option<&Result<GeneratedSet, String>>,

@@ -6,9 +6,6 @@
 //! - The *hold record* saves the user's update strategy, which protection replaces with `OnDelete` so that the operator
 //!   decides when each pod is replaced. It also notes whether the update that added the join label changed nothing
 //!   else.
-//!
-//! `ordinals` has an entry for each node, and `claiming_stellar_node` names a StellarNode that has the StatefulSet's
-//! name or uses it as its workload.
 
 use kube::ResourceExt as _;
 
@@ -21,6 +18,9 @@ use crate::kubernetes::watched::{StatefulSet, extra_fields};
 use crate::labels;
 
 /// Collects the state that all nodes of a StatefulSet share.
+///
+/// `ordinals` has an entry for each node, with its pod if there is one. `claiming_stellar_node` names a StellarNode
+/// that has the StatefulSet's name or uses the StatefulSet as its workload.
 pub(super) fn stateful_set_state(
     set: &StatefulSet,
     peer_list: &str,
@@ -34,7 +34,7 @@ pub(super) fn stateful_set_state(
 
     let requests_protection = set.join_label().is_some() && is_true(user_setting(set, labels::PROTECT));
     let strategy_blocks_pod_updates = leaves_updates_to_a_person(set);
-    let hold = if strategy_blocks_pod_updates {
+    let hold_record = if strategy_blocks_pod_updates {
         set.hold_record()
     } else {
         None
@@ -42,7 +42,7 @@ pub(super) fn stateful_set_state(
 
     // *Admitted* means that the StatefulSet has all of the webhook's changes. An update that was stored while the
     // webhook was down lacks them.
-    let is_protected_if_requested = hold.is_some() || !requests_protection;
+    let is_protected_if_requested = hold_record.is_some() || !requests_protection;
     let is_admitted = admission.is_some() && template_matches_join_label(set) && is_protected_if_requested;
 
     // Without the admission record, `ordinals` may be incomplete, so no per-pod annotation counts as stale (rule R5).
@@ -53,7 +53,7 @@ pub(super) fn stateful_set_state(
     };
 
     let status = set.status.clone().unwrap_or_default();
-    let existing_pods = status.replicas.unwrap_or_default();
+    let pods_in_status = status.replicas.unwrap_or_default();
     let observed_pods = ordinals.values().flatten().count();
 
     UserManagedStatefulSet {
@@ -61,18 +61,18 @@ pub(super) fn stateful_set_state(
         replicas: desired_replicas(set),
         is_admitted,
         claiming_stellar_node,
-        partition: hold.as_ref().map_or(0, |hold| partition(&hold.strategy)),
-        only_label_changed: hold.as_ref().is_some_and(|hold| hold.is_only_labelled),
+        partition: hold_record.as_ref().map_or(0, |record| partition(&record.strategy)),
+        only_label_changed: hold_record.as_ref().is_some_and(|record| record.is_only_labelled),
         min_ready: extra_fields::min_ready(set),
-        protection: match hold {
+        protection: match hold_record {
             Some(_) if requests_protection => Some(Protection::Active),
-            Some(hold) => Some(Protection::Ending(hold.strategy)),
+            Some(hold_record) => Some(Protection::Ending(hold_record.strategy)),
             None => None,
         },
         requested_restart: pending_restart_request(set),
-        has_unseen_pods: usize::try_from(existing_pods).is_ok_and(|existing| existing > observed_pods),
+        has_unseen_pods: usize::try_from(pods_in_status).is_ok_and(|existing| existing > observed_pods),
         is_up_to_date: status.observed_generation == set.metadata.generation
-            && status.updated_replicas.unwrap_or_default() == existing_pods,
+            && status.updated_replicas.unwrap_or_default() == pods_in_status,
         stale_records: stale_annotations,
         template_additions: admission,
     }

@@ -51,7 +51,7 @@ impl Instance {
 impl World {
     /// Runs the StellarNode controller for one validator.
     pub(super) fn reconcile(&mut self, index: usize) {
-        let serial = self.next_serial();
+        let unique_number = self.next_serial();
         let instance = &mut self.instances[index];
         if instance.node.is_none() {
             return;
@@ -63,10 +63,11 @@ impl World {
         // Starting or resuming gives the volume a new name, which makes it unverified.
         let is_starting = node.replicas == 0 && !node.suspended;
         if is_starting {
-            desired.volume = volume_name(&serial.to_string());
+            desired.volume = volume_name(&unique_number.to_string());
         }
 
-        // Updating the template of a running stellar-core needs a restart slot. Without a quorum set, none can run.
+        // Updating the template of a running stellar-core needs a restart slot. A pod without a quorum set runs no
+        // stellar-core, and so needs no slot.
         let has_no_quorum_set = node.template.as_ref().is_none_or(|stored| stored.set.is_none());
         if is_starting || is_stopped || has_no_quorum_set {
             node.template = Some(desired.clone());
@@ -169,7 +170,7 @@ impl World {
         let (key, _rendered_at) = *pod.rendered.get_or_insert((instance.key, now));
         let Some(mut quorum_set) = pod.template.set else { return };
 
-        let volume = &pod.template.volume;
+        let template_volume_name = &pod.template.volume;
         let ledger = self.oracle.ledger(data.tip);
         let verified_marker = match instance.kind {
             // A hostile tenant runs its own image, which does not wait for a permit.
@@ -177,7 +178,7 @@ impl World {
             _ => data
                 .marker
                 .as_ref()
-                .and_then(|marker| marker.start_without_permit(volume, Some(ledger))),
+                .and_then(|marker| marker.start_without_permit(template_volume_name, Some(ledger))),
         };
 
         let mut started = Started::default();
@@ -207,7 +208,7 @@ impl World {
                         started.follows = Some(source.key.clone());
                     }
                 }
-                Marker::from_permit(data.marker.clone(), volume, permit)
+                Marker::from_permit(data.marker.clone(), template_volume_name, permit)
             }
             (None, None) => {
                 self.report_volume(index, key);
@@ -270,8 +271,8 @@ impl World {
         let now = self.now;
         let pods = self.instances.iter_mut().filter_map(Instance::pod_mut);
         for pod in pods.filter(|pod| !pod.is_frozen) {
-            let closed = pod.core.and_then(|core| core.closed);
-            if closed.is_some_and(|closed| now - closed < READINESS_TIMEOUT) {
+            let last_closed_at = pod.core.and_then(|core| core.closed);
+            if last_closed_at.is_some_and(|last_closed_at| now - last_closed_at < READINESS_TIMEOUT) {
                 pod.voting_since.get_or_insert(now);
             } else if pod.voting_since.take().is_some() {
                 pod.not_voting_since = now;

@@ -58,7 +58,7 @@ pub(super) fn spacing(stop: &Stop<'_, '_>) -> Option<Refusal> {
     }
 
     let now = stop.gate.snapshot.now;
-    let (up_since, newest) = up_times
+    let (up_since, last_to_come_up) = up_times
         .into_iter()
         .filter(|(since, other)| other.uid != stop.validator.uid && is_credible(*since, now))
         .max_by_key(|(since, _)| *since)?;
@@ -71,7 +71,7 @@ pub(super) fn spacing(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
     let message = format!(
         "waiting until {end:.0}, when {} will have been up for {} s",
-        newest.id,
+        last_to_come_up.id,
         min_uptime.as_secs()
     );
     Some(Refusal::new(Wait::Until(end, message.into()), Remedy::Override))
@@ -81,7 +81,9 @@ pub(super) fn spacing(stop: &Stop<'_, '_>) -> Option<Refusal> {
 ///
 /// The window is a range of ledgers in which no operator in another cluster begins a restart.
 pub(super) fn window(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    let blocker = stop.gate.organisations.check_timing(stop.validator, stop.cause()?)?;
+    // An eviction has no cause, and needs no window.
+    let cause = stop.cause()?;
+    let blocker = stop.gate.organisations.check_timing(stop.validator, cause)?;
     Some(refusal(blocker))
 }
 

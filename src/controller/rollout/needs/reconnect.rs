@@ -77,6 +77,7 @@ impl<'a> Context<'a> {
             return Some(Wait::For(message.into()));
         }
 
+        // A stale read shows that some kubelet is slow to receive the list, so allow more time.
         let factor = if self.has_stale_read { 2 } else { 1 };
         let propagation = self.options.propagation * factor;
         let message = "waiting for the latest peer list to reach every machine";
@@ -88,7 +89,8 @@ impl<'a> Context<'a> {
         self.timed_wait(self.last_list_activity, propagation + self.reconnect_grace, message)
     }
 
-    /// Delays a second restart for the same view by `--restart-fuse`, unless a peer has since changed its address.
+    /// Prevents a restart loop: a second restart for the same view waits for `--restart-fuse`, unless a peer has since
+    /// changed its address.
     fn limit_reconnect_restarts(&self, validator: &Validator) -> Option<Wait> {
         let workload = validator.workload.as_ref()?;
         let wait = self.limit_repeated_restarts(validator, workload)?;

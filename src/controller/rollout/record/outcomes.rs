@@ -53,7 +53,8 @@ pub(crate) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
 fn outcome_from_observers(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
     let key = changed.key.as_deref();
     if changed.has_left {
-        // The validator was voting when the operator stopped managing it, so only a report can show otherwise.
+        // The validator was voting when the operator stopped managing it, so it counts as voting unless the observers
+        // miss its votes.
         return match gate.vote_status(&changed.group, key) {
             VoteStatus::Missing => Outcome::NotVoting,
             VoteStatus::ReceivedSince(_) | VoteStatus::Unknown => Outcome::Voting,
@@ -86,7 +87,7 @@ fn has_uncheckable_key(gate: &Gate<'_>, changed: &ChangedValidator, validator: &
 
 /// Returns when the validator began voting with the expected key, according to both its pod and the observers.
 fn voting_since(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> Option<Timestamp> {
-    let since = match &gate.details(validator).user_managed {
+    let pod_voting_since = match &gate.details(validator).user_managed {
         // There is no key to compare, so it is enough for the user-managed pod to be up.
         Some(node) if changed.key.is_none() || node.lacks_sidecar => {
             node.availability(validator.pod.as_ref()).up_since()?
@@ -98,8 +99,8 @@ fn voting_since(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validat
     };
 
     match gate.vote_status(&changed.group, validator.public_key.as_deref()) {
-        VoteStatus::ReceivedSince(received_since) => Some(since.max(received_since)),
-        VoteStatus::Unknown => Some(since),
+        VoteStatus::ReceivedSince(received_since) => Some(pod_voting_since.max(received_since)),
+        VoteStatus::Unknown => Some(pod_voting_since),
         VoteStatus::Missing => None,
     }
 }
@@ -108,8 +109,14 @@ fn voting_since(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validat
 ///
 /// No local pod can confirm this, so all observers must agree, and must have had time to notice the old pod stopping.
 pub(super) fn voting_elsewhere_since(gate: &Gate<'_>, list: &ListId, key: Option<&str>) -> Option<Timestamp> {
-    if !gate.group(list)?.is_published() || gate.unsettled_until(list, MAX_DETECTION_DELAY).is_some() {
+    let key = key?;
+    let group = gate.group(list)?;
+    let list_changed_recently = gate.unsettled_until(list, MAX_DETECTION_DELAY).is_some();
+    if !group.is_published() || list_changed_recently {
         return None;
     }
-    gate.enforced_observers(list)?.received_by_all_since(key?)
+
+    // The observers' reports count only with `--quorum-guard hold`.
+    let observers = gate.enforced_observers(list)?;
+    observers.received_by_all_since(key)
 }

@@ -29,7 +29,8 @@ impl World {
         if !self.serves_quorum_report(process) {
             return None;
         }
-        if self.consensus.liar == Some(process.key) {
+        let hides_missing_votes = self.consensus.liar == Some(process.key);
+        if hides_missing_votes {
             return Some(Keys::default());
         }
 
@@ -112,12 +113,12 @@ impl World {
             protocol: Some(27),
             has_ledgers: true,
         };
-        let delivered = self.mounted_list(process, self.now).map(|list| list.version);
+        let mounted_list_version = self.mounted_list(process, self.now).map(|list| list.version);
 
         IdentityReport {
             state,
             core: state.is_serving().then_some(core),
-            delivered,
+            delivered: mounted_list_version,
             has_peer: true,
         }
     }

@@ -2,6 +2,8 @@
 //!
 //! stellar-core reads the peer list only at startup. An outdated view is acceptable while the group stays connected.
 //!
+//! A `Finding` consists of the condition's reason, its status (true or false) and its message.
+//!
 //! [`Reporter`] has the facts about one validator: `needs` are its pending restarts, `slot` is the state of its restart
 //! slot, and `reconnection` is the text from [`describe_reconnection`], or `None` if the group is connected.
 
@@ -103,6 +105,7 @@ impl Reporter<'_> {
             return Finding::new(PeersReady::ListUnreadable, false, message).warning();
         }
 
+        // A StatefulSet that the operator did not build lacks the container that reports the loaded peers.
         if self.validator.has_foreign_pod() {
             let message = format!(
                 "the operator can neither restart this validator's pod nor update its peers. To keep this \

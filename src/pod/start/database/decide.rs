@@ -71,6 +71,8 @@ pub(super) enum Action {
     /// Remove `begun_marker`, then decide again. The marker is stale, because the user has since imported a ledger.
     RemoveBegunMarker,
     /// Run `new-db`. This is the only action that empties a database.
+    ///
+    /// `is_confirmed` is whether the user has explicitly allowed that, which is needed only for PostgreSQL.
     Create { is_confirmed: bool },
     /// Run `upgrade-db`, which adds the second SQLite file to the database of an older release.
     Upgrade(Sqlite),
@@ -122,11 +124,11 @@ impl Facts {
 
 fn first_start_with_sqlite(facts: &Facts, sqlite: &SqliteFacts) -> Result<Action, StartError> {
     let has_main_file = sqlite.main.exists()?;
-    let files = facts.files()?;
+    let ledger_files = facts.files()?;
     let buckets = facts.buckets()?;
 
     let create = Action::Create { is_confirmed: false };
-    if !has_main_file && files.is_empty() {
+    if !has_main_file && ledger_files.is_empty() {
         return Ok(create);
     }
 
@@ -138,7 +140,8 @@ fn first_start_with_sqlite(facts: &Facts, sqlite: &SqliteFacts) -> Result<Action
         let Some(usable_database) = &facts.usable_database else {
             return Ok(Action::TryOpen);
         };
-        if !usable_database.exists()? {
+        let can_be_opened = usable_database.exists()?;
+        if !can_be_opened {
             return Ok(create);
         }
     }
@@ -147,7 +150,7 @@ fn first_start_with_sqlite(facts: &Facts, sqlite: &SqliteFacts) -> Result<Action
     if facts.begun_marker.exists()? {
         return Ok(Action::RemoveBegunMarker);
     }
-    check_sqlite_locations(sqlite, files, buckets)?;
+    check_sqlite_locations(sqlite, ledger_files, buckets)?;
     use_sqlite(sqlite)
 }
 

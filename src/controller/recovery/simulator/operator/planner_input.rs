@@ -97,8 +97,8 @@ impl World {
         }
     }
 
-    /// Returns the `peerGroup` that joins the two namespaces, unless the remote namespace has no validators other than
-    /// restored copies of the local ones.
+    /// Returns the `peerGroup` that joins the two namespaces, if the remote namespace has a validator of its own.
+    /// Restored copies of the local validators do not count.
     fn peer_group(&self, namespace: &str) -> Option<PeerGroup> {
         let is_joined = self
             .instances
