@@ -54,7 +54,7 @@ impl Context for NoContext {
     fn each_validator(&self, _namespace: &str, _visit: &mut dyn FnMut(&StellarNode)) {}
 }
 
-/// A context with a single StellarNode, for checking the objects that are built from that node.
+/// A context for the objects that are built from one StellarNode. It finds that node by name, and has no neighbours.
 #[derive(Clone, Debug)]
 pub struct OneNode(pub StellarNode);
 

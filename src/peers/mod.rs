@@ -2,7 +2,7 @@
 //! loaded.
 //!
 //! The controller writes the list and reads the reports. `render-config`, in the validators' pods, reads the list and
-//! writes the reports. A pod may run an older version of this code for months, so both formats may only gain fields.
+//! writes the reports. A pod may run an older release for months, so lists and reports may only gain fields.
 //!
 //! A tenant may be able to edit the list, so parsing drops anything that the operator would not have written.
 

@@ -110,7 +110,8 @@ struct VersionHistory {
 impl VersionHistory {
     /// Records a Lease from a direct API response, and signals `went_back` if it is older than a Lease seen before.
     fn check(&self, lease: &Lease) {
-        if self.record(lease) {
+        let is_older = self.record(lease);
+        if is_older {
             self.went_back.notify_one();
         }
     }

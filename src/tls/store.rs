@@ -128,9 +128,9 @@ impl Store {
         })
     }
 
-    /// Stores `material`. Fails with [`StoreError::Conflict`] if the Secret is no longer at the version in `read`.
-    pub async fn write(&self, read: &Stored, material: &Material) -> Result<(), StoreError> {
-        match &read.version {
+    /// Stores `material`. Fails with [`StoreError::Conflict`] if the Secret is no longer at the version in `stored`.
+    pub async fn write(&self, stored: &Stored, material: &Material) -> Result<(), StoreError> {
+        match &stored.version {
             None => self.create(material).await,
             Some(version) => self.update(version, material).await,
         }

@@ -26,7 +26,7 @@ use super::limits::{Limits, Refusal, over_budget, read_body};
 use super::memory_budget::{MemoryBudget, Reservation, Size};
 use super::reviewer::{Answer, Reviewer};
 use crate::metrics::{Metrics, Outcome};
-use crate::util::http::Permit;
+use crate::util::http::Permit as ConnectionHandle;
 
 /// The state that all routes share.
 struct App {
@@ -143,8 +143,8 @@ impl App {
             _ => (Size::Large, &self.large_permits),
         };
 
-        // This `Permit` is a handle to the connection, which the budget may close to reclaim memory.
-        let connection = parts.extensions.remove::<Permit>();
+        // The budget may close the connection to reclaim memory.
+        let connection = parts.extensions.remove::<ConnectionHandle>();
         let reservation = self.budget.reserve(connection, size);
         let body = read_body(body, &self.limits, &reservation).await?;
         // The body has arrived, so the budget must not close the connection while the review runs.

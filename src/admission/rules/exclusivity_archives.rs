@@ -91,7 +91,8 @@ pub(crate) fn destination(put: &str) -> Option<Vec<&str>> {
         .find(|word| word.contains("{1}"))
         .unwrap_or_default();
 
-    if target.contains(':') {
+    let is_remote_target = target.contains(':');
+    if is_remote_target {
         // Reduce a flag such as `--endpoint-url=https://…` to its value.
         let urls = words
             .iter()

@@ -39,7 +39,7 @@ impl<'a> Budget<'a> {
         Some(Self { metadata, selector })
     }
 
-    /// Returns `true` unless the two name different namespaces. kubectl chooses the namespace if none is named.
+    /// Returns `false` only if both manifests name a namespace and the names differ. kubectl fills in a missing name.
     fn may_share_namespace(&self, stateful_set: &Value) -> bool {
         let budget_namespace = self.metadata["namespace"].as_str().unwrap_or_default();
         let pod_namespace = stateful_set["metadata"]["namespace"].as_str().unwrap_or_default();
@@ -59,8 +59,8 @@ pub(super) fn warnings(object: &Value, budgets: &[Budget<'_>]) -> Vec<String> {
 
 fn update_strategy_warning(stateful_set: &Value) -> Option<String> {
     let strategy = &stateful_set["spec"]["updateStrategy"];
-    let is_replaced = strategy["type"] == "RollingUpdate" || strategy["rollingUpdate"].is_object();
-    if !is_replaced {
+    let is_rolling_update = strategy["type"] == "RollingUpdate" || strategy["rollingUpdate"].is_object();
+    if !is_rolling_update {
         return None;
     }
 

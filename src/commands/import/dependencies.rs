@@ -78,8 +78,9 @@ pub(super) fn check_command(location: &str, command: &str, node: &mut ImportedNo
 
     let words: Vec<&str> = command.split_ascii_whitespace().collect();
     for pair in words.windows(2) {
-        if !programs.contains(&pair[1]) {
-            check_argument(location, pair[0], pair[1], node);
+        let (previous, word) = (pair[0], pair[1]);
+        if !programs.contains(&word) {
+            check_argument(location, previous, word, node);
         }
     }
 }
@@ -164,7 +165,7 @@ pub(super) fn programs(command: &str) -> Vec<&str> {
     programs
 }
 
-/// Checks a PostgreSQL connection. `value` looks up a libpq keyword.
+/// Checks a PostgreSQL connection. `value` returns the value of a libpq keyword, such as `sslmode`.
 pub(super) fn check_connection<'a>(value: impl Fn(&str) -> Option<&'a str>, node: &mut ImportedNode) {
     for keyword in LIBPQ_FILE_KEYWORDS {
         // Neither value names a file: an empty value selects the default, and `system` the system's trusted roots.
@@ -228,7 +229,7 @@ pub(super) fn check_host(location: &str, name: &str, node: &mut ImportedNode) {
     }
 }
 
-/// Returns `true` if `host` refers to the local machine. libpq also accepts a Unix socket directory as a host.
+/// Returns `true` if `host` refers to the local machine. For libpq, a leading `/` or `@` means a Unix socket.
 pub(super) fn is_local(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     address.is_ok_and(|address| address.is_loopback() || address.is_unspecified())

@@ -160,16 +160,16 @@ fn steps(node: &ImportedNode, directory: &str) -> Vec<String> {
     fill_applicable_sections(sections(node, old_objects), &values)
 }
 
-/// A placeholder in the template, and its replacement.
+/// A template variable, such as `{name}`, and its value.
 type Substitution = (&'static str, String);
 
 fn substitutions(node: &ImportedNode, old_objects: &OldObjects) -> Vec<Substitution> {
     // A Deployment's pod has no fixed name, but deleting the Deployment in the foreground waits for its pods.
-    let pod = old_objects
+    let pod_or_deployment = old_objects
         .pod
         .as_ref()
         .map_or_else(|| old_objects.workload.clone(), |pod| format!("pod/{pod}"));
-    let objects_to_delete: Vec<_> = [&pod]
+    let objects_to_delete: Vec<_> = [&pod_or_deployment]
         .into_iter()
         .chain(&old_objects.replaced)
         .map(|object| shell_word(object))
@@ -191,17 +191,17 @@ fn substitutions(node: &ImportedNode, old_objects: &OldObjects) -> Vec<Substitut
         ("{claim}", labels::pod_claim_name(&node.name)),
         ("{claims}", pvcs.join(", ")),
         ("{old}", objects_to_delete.join(" ")),
-        ("{pod}", pod),
+        ("{pod}", pod_or_deployment),
         ("{loss}", data_loss_warning),
     ];
 
-    for (placeholder, name) in [
+    for (variable, name) in [
         ("{old_claim}", &node.transfer.reused_pvc),
         ("{config_map}", &old_objects.config_map),
         ("{router}", &old_objects.router),
     ] {
         if let Some(name) = name {
-            values.push((placeholder, shell_word(name)));
+            values.push((variable, shell_word(name)));
         }
     }
     if let Some(HelmRelease::Named { name, namespace }) = &old_objects.helm {

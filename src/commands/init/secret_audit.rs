@@ -80,11 +80,11 @@ impl SecretAudit {
     }
 
     /// Returns the entries that kustomize would generate. Returns `None` after reporting a file that is unusable.
-    fn read_generator(&mut self, kustomization: &Path, generator: &Value) -> Option<Vec<Entry>> {
+    fn read_generator(&mut self, kustomization_path: &Path, generator: &Value) -> Option<Vec<Entry>> {
         let mut entries = Vec::new();
 
         for name in strings(&generator["envs"]).chain(generator["env"].as_str()) {
-            let file = kustomization.with_file_name(name);
+            let file = kustomization_path.with_file_name(name);
             let text = self.read_file(&file)?;
             // Keep blank lines and comments as entries, so that `verify_seed` can name even an empty file in its error.
             let lines = text.trim_start_matches('\u{feff}').split('\n');
@@ -94,7 +94,7 @@ impl SecretAudit {
         for source in strings(&generator["files"]) {
             let base_name = source.rsplit('/').next().unwrap_or(source);
             let (key, name) = source.split_once('=').unwrap_or((base_name, source));
-            let file = kustomization.with_file_name(name);
+            let file = kustomization_path.with_file_name(name);
             let value = self.read_file(&file)?;
             entries.push(Entry {
                 key: key.to_owned(),
@@ -103,7 +103,7 @@ impl SecretAudit {
             });
         }
 
-        entries.extend(strings(&generator["literals"]).map(|literal| Entry::from_line(literal, kustomization)));
+        entries.extend(strings(&generator["literals"]).map(|literal| Entry::from_line(literal, kustomization_path)));
 
         for entry in entries.iter().filter(|entry| !entry.key.starts_with('#')) {
             if let Some(concealment) = Concealment::detect(&entry.value) {

@@ -285,6 +285,7 @@ impl RecoverArgs {
                 }
             };
 
+            // Removing the annotations cancels nothing, because the operator keeps an open request in the status.
             group.remove_requests(&rows).await?;
             return Ok(code);
         }

@@ -78,23 +78,22 @@ impl WaitArgs {
         let mut objects = read_namespace(&client, &namespace).await?;
         let components = objects.components();
 
-        // These are the selected peer lists that have user-managed nodes.
-        let mut peer_lists = joined_peer_lists(&client, &namespace, out).await?;
-        peer_lists.retain(|peer_list| self.network.includes(peer_list, &components));
+        let mut user_managed_lists = joined_peer_lists(&client, &namespace, out).await?;
+        user_managed_lists.retain(|peer_list| self.network.includes(peer_list, &components));
 
         // Finding no StellarNode is not an error yet, because the network may consist of user-managed nodes.
-        let selection = self.network.select(&components, &namespace, "StellarNode");
-        if !peer_lists.is_empty() {
+        let network_or_error = self.network.select(&components, &namespace, "StellarNode");
+        if !user_managed_lists.is_empty() {
             Box::pin(user_managed::wait(
                 &self.connection,
-                &peer_lists,
+                &user_managed_lists,
                 self.timeout,
                 started_at,
                 out,
             ))
             .await?;
 
-            let group_has_no_stellar_nodes = self.network.group.is_some() && selection.is_err();
+            let group_has_no_stellar_nodes = self.network.group.is_some() && network_or_error.is_err();
             let namespace_has_no_stellar_nodes = objects.nodes.is_empty() && objects.unreadable.is_empty();
             if group_has_no_stellar_nodes || namespace_has_no_stellar_nodes {
                 return Ok(ExitCode::SUCCESS);
@@ -104,7 +103,7 @@ impl WaitArgs {
             objects = read_namespace(&client, &namespace).await?;
         }
 
-        let network = selection?;
+        let network = network_or_error?;
         let mut report = Report::default();
         loop {
             let stages = stages::for_network(&objects, &network);

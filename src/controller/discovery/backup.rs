@@ -22,6 +22,7 @@ pub(super) fn backup_status(validator: &Validator, observed: &Observed) -> Optio
         return observed.roster.get(&validator.id).volume.backup_status;
     };
 
+    // A pod that was polled, but returned no diagnostics or no backup progress, loses its stored status.
     let progress = diagnostics.as_ref()?.backup?;
     if progress.ledger == 0 {
         return None;

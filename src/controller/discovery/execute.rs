@@ -38,6 +38,8 @@ use crate::ledger::to_text;
 use crate::util::retry::Failures;
 
 /// How long the other writes wait for the membership records (annotations on the StatefulSets) to be written.
+///
+/// If a new member reached the peer list before its record was stored, a crash could drop the member again.
 const RECORDS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The client, caches and configuration that the discovery loop runs with.
@@ -155,14 +157,15 @@ impl Execution<'_> {
         let result = apply::list(&self.executor.client, write, stored, Some(&self.executor.settings)).await;
 
         let metrics = &self.executor.config.metrics;
+        let succeeded = result.is_ok();
         if let Err(error) = result {
             let subject = Subject::ConfigMap(&config_map);
             if write_failures::log(self.failures, &error, subject, &lines::LIST) != FailureKind::Conflict {
-                metrics.list_written(false);
+                metrics.list_written(succeeded);
             }
             return;
         }
-        metrics.list_written(true);
+        metrics.list_written(succeeded);
 
         if write.repair {
             tracing::info!(
@@ -241,9 +244,11 @@ impl Execution<'_> {
     async fn write_slots(&self, network: &str, write: &PlannedSlots) {
         let stored = self.observed.snapshot.slots.get(network);
         let Executor { client, config, .. } = self.executor;
-        let history = self.plan.rollout.records.get(network);
+        let rollout_record = self.plan.rollout.records.get(network);
 
-        match apply::write_slots_with_record(client, &config.own_namespace, network, stored, write, history).await {
+        match apply::write_slots_with_record(client, &config.own_namespace, network, stored, write, rollout_record)
+            .await
+        {
             Ok(()) => log_slot_changes(stored.map_or(&[], |lease| &lease.slots), &write.slots),
             Err(error) => {
                 let lease = labels::slots_lease_name(network);

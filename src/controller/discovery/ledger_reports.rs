@@ -3,8 +3,9 @@
 //! The reports show whether a private network is advancing, has halted or has forked, and whether a network upgrade
 //! has been applied. Nodes on a public network are polled only if they vote for upgrades.
 //!
-//! A fork shows up as two different hashes for the same ledger number. Pods are rarely at the same ledger, so each
-//! request also asks for the hashes at the lowest ledger numbers that the pod's group reported in the previous round.
+//! A fork shows up as two different hashes for the same ledger number. Hashes are compared within a *group*, which here
+//! means the validators of one network in one namespace, or the pods of one Horizon or RPC node. Pods are rarely at the
+//! same ledger, so each request also asks for the hashes at the group's lowest ledger numbers of the last round.
 //!
 //! A *full poll* of all pods runs every [`POLL_INTERVAL`]. A pod is *awaited* while a recovery or an upgrade depends on
 //! its next report. Faster rounds then run in between, which reuse the last reports of the other validators.
@@ -36,7 +37,7 @@ type Reports = BTreeMap<String, Report>;
 /// The UIDs of a group's pods that are waiting for a start permit. Shared, because hundreds may start at once.
 type WaitingPods = Arc<BTreeSet<String>>;
 
-/// Identifies a *group* in this module's sense: the pods whose ledgers are compared, whatever their peer lists.
+/// Identifies the pods whose ledgers are compared, whatever their peer lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct GroupKey {
     /// The namespace of a validator, or the full name of a Horizon or RPC node. Reports are untrusted, so a pod's
@@ -131,6 +132,7 @@ impl Poller for LedgerPoller {
 }
 
 impl LedgerPoller {
+    /// Returns `true` if the pod was skippable after the previous round, and has not become awaited since.
     fn skips(&self, target: &Target) -> bool {
         !Self::is_awaited(target) && self.skippable_pods.contains(&target.pod_uid)
     }

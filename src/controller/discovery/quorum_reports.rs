@@ -3,6 +3,8 @@
 //! A Ready pod does not prove that its votes reach the others. Before a restart, the gate uses these reports to check
 //! that each node of the group would still have a quorum without the restarting validator. The gate also chooses the
 //! pods to poll.
+//!
+//! `QuorumReports` has no entry for a pod that has not been polled, and `None` for a polled pod without a report.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -71,7 +73,6 @@ pub(super) fn is_group_unresponsive(observed: &Observed, plan: &Plan, slot: &Slo
     let (Some(reports), Some(pods)) = (&observed.quorum_reports, plan.rollout.poll_targets.get(&slot.group)) else {
         return false;
     };
-    // `Some(&None)` is a poll without a report, whereas `None` is a pod that has not been polled.
     pods.iter().all(|pod| reports.get(&pod.uid) == Some(&None))
 }
 

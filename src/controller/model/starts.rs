@@ -59,7 +59,7 @@ pub(crate) struct StartState {
 }
 
 impl StartState {
-    /// Returns `true` if the pod was created for a comparison. Only [`inspected_volume_name`] puts a `+` in the name.
+    /// Returns `true` if the pod was created for an inspection. Only [`inspected_volume_name`] adds a `+`.
     pub(crate) fn is_for_inspection(&self) -> bool {
         self.volume_name.contains('+')
     }
@@ -72,7 +72,7 @@ pub(crate) fn volume_name(occasion: &str) -> String {
     digest::short_hex(occasion.as_bytes(), DIGEST_LENGTH)
 }
 
-/// Returns the volume name for the successor of a pod that is stopped for a comparison.
+/// Returns the volume name for the successor of a pod that is stopped for an inspection.
 pub(crate) fn inspected_volume_name(pod_uid: &str) -> String {
     format!("recalled+{}", volume_name(pod_uid))
 }

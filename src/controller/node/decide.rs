@@ -168,6 +168,7 @@ pub fn decide(node: &StellarNode, built: &Built, stored: &Stored, settings: &Set
             None => decide_validator(node, objects, stored, settings),
         },
         Built::Server(objects) => horizon_rpc::decide(node, objects, stored, settings),
+        // An invalid spec must not take down a workload that was built from an earlier spec.
         Built::Invalid(error) => match node.spec.node_type {
             NodeType::Validator => leave_running(node, error, stored),
             NodeType::Horizon | NodeType::SorobanRpc => horizon_rpc::leave_running(node, error, stored),
@@ -241,7 +242,8 @@ fn report_unbound_pvc(report: &mut NodeReport, unbound: UnboundPvc) {
     };
 
     let message = unbound.message;
-    *not_ready = Finding::new(not_ready.reason, false, format!("{}: {message}", not_ready.message));
+    let is_ready = false;
+    *not_ready = Finding::new(not_ready.reason, is_ready, format!("{}: {message}", not_ready.message));
     if unbound.must_be_replaced {
         set_degraded(report, Finding::new(Degraded::Refused, true, message).warning());
     }

@@ -1,7 +1,7 @@
 //! Describes the API writes of a reconcile as plain data, so that decisions can be made and tested without a client.
 //!
-//! Each write carries the resource version or the UID of the object on which the decision was based. It fails with a
-//! conflict if that precondition no longer holds.
+//! A write to an existing object carries the resource version or the UID on which the decision was based, and fails
+//! with a conflict if that precondition no longer holds.
 
 use kube::api::ApiResource;
 use kube::{Resource, ResourceExt as _};

@@ -47,7 +47,7 @@ where
         Self::with_packed_store(SplitStore::new(store.clone()), part)
     }
 
-    /// Wraps a cache that keeps some of its objects in packed form.
+    /// Wraps a cache that keeps other applications' objects in a separate, compact store.
     pub(super) fn with_packed_store(objects: SplitStore<K>, part: &'a ScopePart) -> Self {
         Self {
             objects,

@@ -29,7 +29,7 @@ type PodsByNode<'a> = BTreeMap<NodeId, Vec<&'a Pod>>;
 /// `added` holds the fields that the released `StellarNode` type lacks.
 pub(super) fn for_validator(node: &StellarNode, added: Option<&AddedFields>, pod: Option<&Pod>) -> UpgradeInputs {
     let desired = added.and_then(|added| added.spec.validator_config.upgrades.as_ref());
-    let capable_pod = pod.filter(|pod| pod.annotations().contains_key(labels::ARMS_UPGRADES));
+    let pod_that_can_arm = pod.filter(|pod| pod.annotations().contains_key(labels::ARMS_UPGRADES));
 
     UpgradeInputs {
         desired: desired.map(|upgrades| upgrades.read().map_err(|error| error.to_string())),
@@ -37,8 +37,8 @@ pub(super) fn for_validator(node: &StellarNode, added: Option<&AddedFields>, pod
             ledger: added.and_then(|added| added.status.ledger.clone()),
             condition: stored_condition(node),
         },
-        can_arm: capable_pod.is_some(),
-        parameters: capable_pod.and_then(|pod| pod.annotations().get(labels::UPGRADES).cloned()),
+        can_arm: pod_that_can_arm.is_some(),
+        parameters: pod_that_can_arm.and_then(|pod| pod.annotations().get(labels::UPGRADES).cloned()),
     }
 }
 
@@ -142,8 +142,8 @@ pub(super) fn mark_outdated_if_unable_to_vote(
 ) {
     let is_upgrade_requested = matches!(upgrades.desired, Some(Ok(_)));
     let annotations = set.and_then(|set| set.template()?.annotations.as_ref());
-    let can_arm = annotations.is_some_and(|annotations| annotations.contains_key(labels::ARMS_UPGRADES));
-    if !is_upgrade_requested || can_arm {
+    let template_can_arm = annotations.is_some_and(|annotations| annotations.contains_key(labels::ARMS_UPGRADES));
+    if !is_upgrade_requested || template_can_arm {
         return;
     }
 

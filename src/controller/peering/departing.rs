@@ -12,7 +12,7 @@
 //!
 //! - `is_configured_with`: the status, template and pod all have the set, or need no update.
 //! - `has_older_quorum_set`: the pod actually uses another set, because it is outdated or is a follower.
-//! - `runs_with`: the first holds and the second does not.
+//! - `runs_with`: the validator is configured with the set, and its pod uses no other set.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -180,9 +180,8 @@ fn quorum_needs_candidates(
         return true;
     }
 
-    // The network is halted. If a restart explains the halt, and the staying validators are too few for a quorum even
-    // when all are back, the halt can end only with the candidates' votes. Any other halt exists although the
-    // candidates have not been stopped, and has no end in sight, so it does not delay their suspension.
+    // The network is halted. During a restart the halt is temporary, so keep the candidates if the staying validators
+    // alone could never form a quorum. Any other halt may last for ever, and must not delay the suspension.
     let is_restarting = set_members
         .iter()
         .any(|member| !runs_with(member, set) || has_slot(snapshot, member));

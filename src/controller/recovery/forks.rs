@@ -53,12 +53,12 @@ pub(super) fn detect<'a>(group: &'a RecoveryGroup<'a>) -> BTreeMap<&'a NodeId, F
     forks
 }
 
-/// Returns the known sides, and a side for each validator that missed a newly disputed ledger.
+/// Returns the result of `stored_or_live_sides`, plus a side for each validator that missed the disputed ledger.
 ///
 /// A sidecar misses ledgers that close between two of its polls. If A and C have just reported different hashes for
 /// ledger 54, and B missed that ledger but has the same ledger 55 as A, then B is on A's side.
 fn all_sides<'a>(group: &'a RecoveryGroup<'a>) -> Vec<Side<'a>> {
-    let known = known_sides(group);
+    let known = stored_or_live_sides(group);
 
     let mut sides = Vec::new();
     for participant in &group.participants {
@@ -74,22 +74,26 @@ fn all_sides<'a>(group: &'a RecoveryGroup<'a>) -> Vec<Side<'a>> {
     sides
 }
 
-/// Returns the sides that follow from the stored statuses and from conflicts between the running pods' reports.
-fn known_sides<'a>(group: &'a RecoveryGroup<'a>) -> Vec<Side<'a>> {
+/// Returns each validator's side, from the first of these sources that has one:
+///
+/// 1. Its own status.
+/// 2. The status of a validator with the same history.
+/// 3. A conflict between its live report and another pod's.
+fn stored_or_live_sides<'a>(group: &'a RecoveryGroup<'a>) -> Vec<Side<'a>> {
     let participants = group.participants.iter().enumerate();
     let live_forks =
         find_forks(participants.filter_map(|(index, participant)| Some((index, participant.live_report()?))));
 
-    let mut stored = Vec::new();
+    let mut stored_sides = Vec::new();
     for participant in &group.participants {
         if let Some(ledger) = stored_fork_ledger(participant) {
-            stored.push(Side { participant, ledger });
+            stored_sides.push(Side { participant, ledger });
         }
     }
 
     let mut sides = Vec::new();
     for (index, participant) in group.participants.iter().enumerate() {
-        let live_ledger = live_forks.get(&index).and_then(|(_opponent, first_disputed_number)| {
+        let live_fork_ledger = live_forks.get(&index).and_then(|(_opponent, first_disputed_number)| {
             participant
                 .live_report()?
                 .ledgers()
@@ -100,8 +104,8 @@ fn known_sides<'a>(group: &'a RecoveryGroup<'a>) -> Vec<Side<'a>> {
         // stored ledger 54, and that D is first seen at ledger 60, with the same hash as A. D then takes A's ledger 54
         // as its side, instead of ledger 60.
         let ledger = stored_fork_ledger(participant)
-            .or_else(|| infer_fork_ledger(participant, &stored))
-            .or(live_ledger);
+            .or_else(|| infer_fork_ledger(participant, &stored_sides))
+            .or(live_fork_ledger);
         if let Some(ledger) = ledger {
             sides.push(Side { participant, ledger });
         }

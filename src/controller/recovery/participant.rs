@@ -9,6 +9,9 @@
 //!
 //! A pod with a verified volume begins at stage 3. Facts that must outlive the pod are *stored* in `status.recovery`.
 //!
+//! A validator's last ledger therefore has two sources. `startup_ledger` is what the pod found on the volume, and
+//! `highest_live_ledger` is what stellar-core was seen to reach. A volume that is behind the latter has lost data.
+//!
 //! [`request`] tracks whether the user has asked for a comparison.
 //!
 //! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
@@ -53,6 +56,7 @@ impl<'a> Participant<'a> {
         Self {
             validator,
             pod,
+            // `details` may describe a terminating pod, so its pod data counts only if `pod` is set.
             start: pod.and(details.volume.start.as_ref()),
             volume: None,
             details,
@@ -251,8 +255,7 @@ impl<'a> Participant<'a> {
 
     /// Returns `true` if the pod follows a source that was already closing ledgers, as opposed to the source of a plan.
     ///
-    /// A follower's volume becomes verified when it passes the ledger in its permit. A source that is still voting has
-    /// no final ledger to put there, so the volume stays unverified, and the follower's next pod needs a permit too.
+    /// Only the permit for a plan names the source's last ledger, because a voting source keeps advancing.
     pub(super) fn follows_a_voter(&self) -> bool {
         let permit = self.start.and_then(|start| start.permit.as_ref());
         permit.is_some_and(|permit| matches!(&permit.role, Role::Follow(source) if source.ledger.is_none()))
@@ -325,6 +328,8 @@ impl<'a> Participant<'a> {
     }
 
     /// Like [`Self::has_voted_since_resume`], but also consults the status, which survives a suspension.
+    ///
+    /// The status also counts ledgers on the volume, in an archive or in a backup as evidence of past votes.
     pub(super) fn has_ever_voted(&self) -> bool {
         let is_stored = self.stored_status().is_some_and(|stored| stored.has_voted);
         self.has_voted_since_resume() || (is_stored && Clause::TraceLasts.applies())

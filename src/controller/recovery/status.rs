@@ -34,6 +34,7 @@ pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             phase,
             volume: volume_ledger.map(Into::into),
             last_reported: ledger_to_remember(participant).map(Into::into),
+            // Despite its name, this field is cleared while an active validator votes.
             has_voted: must_remember_history(participant),
             follows: participant.followed_key().map(str::to_owned),
             // Readiness already shows a voting validator. This flags one that may be working without being Ready.

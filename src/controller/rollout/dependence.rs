@@ -3,9 +3,9 @@
 //! All groups with one passphrase share their restart slots, although many have nothing else in common: think of two
 //! teams on testnet, or two copies of a test network. A restart that has stalled in one must not block the other.
 //!
-//! Two groups are *linked* if a quorum set in either names a validator of the other, or if they share a key, a home
-//! domain or their peers. Groups depend on each other if a chain of links connects them. Trusting the same validator
-//! outside the cluster is no link. A group whose keys or sets are not all known depends on every other group.
+//! Two groups are *tied* if a quorum set in either names a validator of the other, or if they share a key, a home
+//! domain or their peers. Groups depend on each other if a chain of ties connects them. Trusting the same validator
+//! outside the cluster is no tie. A group whose keys or sets are not all known depends on every other group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use crate::controller::peering::groups::Group;
 
 #[derive(Debug)]
 pub(super) struct Dependence<'a> {
-    /// A number for each fully known group. Groups that are connected by links have the same number.
+    /// A number for each fully known group. Groups that are connected by ties have the same number.
     components: BTreeMap<&'a ListId, usize>,
 }
 
-/// Something that links all the groups that refer to it.
+/// Something that ties together all the groups that refer to it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Link<'a> {
+enum Tie<'a> {
     Key(&'a str),
     HomeDomain(&'a str),
     PeerList(&'a ListId),
@@ -31,16 +31,16 @@ enum Link<'a> {
 impl<'a> Dependence<'a> {
     pub(super) fn new(snapshot: &'a Snapshot, roster: &'a Roster, groups: &'a [Group<'a>]) -> Self {
         let validators = snapshot.validators.iter();
-        let local_keys = validators
+        let keys_in_cluster = validators
             .filter_map(|validator| validator.public_key.as_deref())
             .collect();
 
-        // Each group starts as a component of its own, and is merged with the first group that has the same link.
+        // Each group starts as a component of its own, and is merged with the first group that has the same tie.
         let mut components: Vec<usize> = (0..groups.len()).collect();
-        let mut first_with_link = BTreeMap::new();
+        let mut first_with_tie = BTreeMap::new();
         for (index, group) in groups.iter().enumerate() {
-            for link in links(group, roster, &local_keys) {
-                let first = *first_with_link.entry((&group.network, link)).or_insert(index);
+            for tie in ties(group, roster, &keys_in_cluster) {
+                let first = *first_with_tie.entry((&group.network, tie)).or_insert(index);
                 merge(&mut components, first, index);
             }
         }
@@ -75,25 +75,25 @@ fn merge(components: &mut [usize], first: usize, second: usize) {
     }
 }
 
-fn links<'a>(group: &'a Group<'a>, roster: &'a Roster, local_keys: &BTreeSet<&str>) -> BTreeSet<Link<'a>> {
-    let mut links = BTreeSet::from([Link::PeerList(&group.id)]);
-    links.extend(group.joined.iter().copied().map(Link::PeerList));
+fn ties<'a>(group: &'a Group<'a>, roster: &'a Roster, keys_in_cluster: &BTreeSet<&str>) -> BTreeSet<Tie<'a>> {
+    let mut ties = BTreeSet::from([Tie::PeerList(&group.id)]);
+    ties.extend(group.joined.iter().copied().map(Tie::PeerList));
 
     // Equal quorum sets share their memory, so each distinct set is read only once.
     let mut seen_sets = BTreeSet::new();
     for validator in &group.validators {
-        links.extend(validator.public_key.as_deref().map(Link::Key));
-        links.extend(roster.get(&validator.id).home_domain.as_deref().map(Link::HomeDomain));
+        ties.extend(validator.public_key.as_deref().map(Tie::Key));
+        ties.extend(roster.get(&validator.id).home_domain.as_deref().map(Tie::HomeDomain));
 
         if let Some(set) = &validator.quorum_set
             && seen_sets.insert(Arc::as_ptr(set))
         {
-            let trusted = set.keys().into_iter().filter(|key| local_keys.contains(key));
-            links.extend(trusted.map(Link::Key));
+            let trusted = set.keys().into_iter().filter(|key| keys_in_cluster.contains(key));
+            ties.extend(trusted.map(Tie::Key));
         }
     }
 
-    links
+    ties
 }
 
 fn is_fully_known(snapshot: &Snapshot, group: &Group<'_>) -> bool {

@@ -155,7 +155,7 @@ impl<'a> Observers<'a> {
             }
         }
 
-        // The spec matters only if a key is gone. The `quorums` module covers validators that may return.
+        // Fall back to the spec only if a key is gone. The `quorums` module checks specs against temporary absences.
         let is_any_gone = self.down.keys().any(|key| self.is_gone(key));
         if is_any_gone && let Some(set) = &node.quorum_set {
             self.all.push(Observer {
@@ -227,13 +227,13 @@ impl<'a> Observers<'a> {
     /// Returns the veto of the first observer that objects to `proposal`. `name` turns a key into a display name.
     pub(super) fn veto(&self, proposal: &Proposal<'_>, name: impl Fn(&str) -> String) -> Option<Veto> {
         self.all.iter().find_map(|observer| {
-            let key = self.key_to_wait_for(observer, proposal)?;
-            if !self.may_veto(observer, proposal) {
+            let awaited_key = self.key_to_wait_for(observer, proposal)?;
+            if !self.objection_counts(observer, proposal) {
                 return None;
             }
             Some(Veto {
-                why: self.describe_veto(observer, proposal, key, &name(key)),
-                needs_user: self.is_gone(key),
+                why: self.describe_veto(observer, proposal, awaited_key, &name(awaited_key)),
+                needs_user: self.is_gone(awaited_key),
             })
         })
     }
@@ -251,9 +251,9 @@ impl<'a> Observers<'a> {
 
     /// Returns `true` if the observer's objection counts, which is in doubt only when it objects to its own stop.
     ///
-    /// Suppose that A is to be stopped, and that A's own set has no quorum without A. That does not harm A, which needs
-    /// no quorum while stopped. But nodes that the operator cannot poll may have the same set, and would halt.
-    fn may_veto(&self, observer: &Observer<'_>, proposal: &Proposal<'_>) -> bool {
+    /// A stopped validator needs no quorum. Its objection only stands in for nodes that the operator cannot poll, such
+    /// as those outside the cluster, which may use the same quorum set and would halt.
+    fn objection_counts(&self, observer: &Observer<'_>, proposal: &Proposal<'_>) -> bool {
         let Some(key) = proposal.key else { return true };
         if observer.node.public_key.as_deref() != Some(key) {
             return true;
@@ -342,18 +342,18 @@ impl<'a> Observers<'a> {
 }
 
 impl Observer<'_> {
-    /// Returns `true` if the observer needs `key`, and waiting for the absent validators would help.
+    /// Returns `true` if the observer needs `key_to_stop`, and waiting for the absent validators would help.
     ///
     /// After waiting, only the `excused` keys would still be absent. For example, take a set that needs three of A, B,
     /// C and D, with D absent. Stopping A has to wait for D. But if D is excused, waiting gains nothing, so A may stop.
     /// Waiting also helps if the set has no quorum now, but would have one afterwards.
-    fn objects_to_stop(&self, key: Option<&str>, absent: &BTreeSet<&str>, excused: &BTreeSet<&str>) -> bool {
+    fn objects_to_stop(&self, key_to_stop: Option<&str>, absent: &BTreeSet<&str>, excused: &BTreeSet<&str>) -> bool {
         // A key is *needed* if the set has no quorum without that key and the absent keys.
         let needed_now = self.set.critical_validators(absent);
         let needed_after_waiting = self.set.critical_validators(excused);
         let waiting_ends_a_halt = self.set.is_blocked_by(absent) && !self.set.is_blocked_by(excused);
 
-        match key {
+        match key_to_stop {
             Some(key) => {
                 let waiting_helps = !needed_after_waiting.contains(key) || waiting_ends_a_halt;
                 needed_now.contains(key) && waiting_helps

@@ -1,7 +1,8 @@
 //! Helpers for tests of peer lists, reconnection and slots, which simulate groups of StellarNodes.
 //!
 //! These tests use the operator's default timeouts and half-second steps. A validator is identified by its index in
-//! [`World::releases`], which holds the values of each manifest that the user has applied, in order of creation.
+//! [`World::releases`], which holds the values of each manifest that the user has applied, in order of creation. As in
+//! Helm, to *upgrade* is to edit those values and apply them. A *set* is a StatefulSet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

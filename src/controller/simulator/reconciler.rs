@@ -33,9 +33,9 @@ pub(super) struct Reconciler {
     /// Whether reconciles run only when a test calls [`World::reconcile`].
     pub(super) is_manual: bool,
     /// For each StellarNode, the inputs of its last reconcile that wrote nothing.
-    idle: BTreeMap<NodeId, Value>,
-    /// The API write count at the last run, or `None` to force another run.
-    idle_at: Option<u64>,
+    idle_inputs: BTreeMap<NodeId, Value>,
+    /// `None` forces another run, even if nothing has been written to the API server.
+    write_count_at_last_run: Option<u64>,
 }
 
 /// Failures to inject into one reconcile.
@@ -100,11 +100,11 @@ impl World {
             return;
         }
 
-        let version = self.api.nodes.version + self.api.sets.version + self.api.services.version;
-        if self.reconciler.idle_at == Some(version) {
+        let write_count = self.api.nodes.version + self.api.sets.version + self.api.services.version;
+        if self.reconciler.write_count_at_last_run == Some(write_count) {
             return;
         }
-        self.reconciler.idle_at = Some(version);
+        self.reconciler.write_count_at_last_run = Some(write_count);
 
         for (id, node) in self.api.nodes.all.clone() {
             let set = self.api.sets.get(&id);
@@ -113,13 +113,13 @@ impl World {
             // A node that has yet to start may be waiting for other objects, so it is retried in every step.
             let is_waiting = node["spec"]["suspended"] == false && set.as_ref().is_none_or(|set| replicas(set) == 0);
             if is_waiting {
-                self.reconciler.idle_at = None;
-            } else if self.reconciler.idle.get(&id) == Some(&inputs) {
+                self.reconciler.write_count_at_last_run = None;
+            } else if self.reconciler.idle_inputs.get(&id) == Some(&inputs) {
                 continue;
             }
 
             if self.reconcile(&id, Fault::default()) == 0 {
-                self.reconciler.idle.insert(id, inputs);
+                self.reconciler.idle_inputs.insert(id, inputs);
             }
         }
     }
@@ -239,7 +239,9 @@ impl World {
     }
 }
 
-/// Applies a write, and returns `false` on a conflict. Panics if it deletes anything or changes an unmanaged object.
+/// Applies a write, and returns `false` on a conflict.
+///
+/// Panics if the write deletes anything (rule R12) or changes an unmanaged object (rule R7).
 fn apply<K>(store: &mut Store<K>, id: &NodeId, write: &Write, now: Millis) -> bool {
     let is_foreign = store
         .get(id)

@@ -200,8 +200,8 @@ impl Report {
         if let Some(peers) = self.peers(node) {
             patch["peers"] = json!(peers);
         }
-        if let Some(observed) = self.base.observed {
-            patch["observedGeneration"] = json!(observed);
+        if let Some(reconciled_generation) = self.base.observed {
+            patch["observedGeneration"] = json!(reconciled_generation);
         }
         patch
     }
@@ -219,7 +219,7 @@ fn raise_severity_of_cause(progress: Condition<'_>, conditions: &mut [Condition<
     }
 }
 
-/// Returns the cause of `progress`, with the severity of `progress`.
+/// Returns `progress` with the type and reason of its cause, which decide the rank among equally severe conditions.
 fn cause_of<'a>(progress: Condition<'a>, conditions: &[Condition<'a>]) -> Condition<'a> {
     // The conditions of the StellarNode controller are not part of the report, so their reason is unknown.
     let cause = conditions.iter().find(|condition| condition.r#type == progress.reason);

@@ -110,6 +110,7 @@ pub(super) fn evaluate(
     {
         core_state.message += &format!("; {hint}");
     }
+    // `escalates_at` is set only while the pod still has time to start.
     let may_be_starting = escalates_at.is_some();
     if !may_be_starting
         && let Some(pending) = findings

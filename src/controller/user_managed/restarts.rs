@@ -125,6 +125,7 @@ fn replacement_need(
         return None;
     }
 
+    // There is nothing to delete if the pod is missing or terminating, or the operator does not manage the StatefulSet.
     let (_, running_pod) = restartable(validator)?;
     let has_pending_template = node.is_protected() && validator.is_outdated();
     let is_requested = node.pod_to_replace.as_ref() == Some(&running_pod.uid);

@@ -7,7 +7,7 @@
 //! stellar-core adds the validator itself to `[[VALIDATORS]]`. A whole group usually shares one text that lists every
 //! validator, so each pod first removes its own entry. Outside the pod, the validator's public key is often unknown,
 //! and the parser tries the entries that could be the validator's own. This file calls those entries *members*.
-//! Many members would give the same result, so only one *representative* of each kind is tried.
+//! Where several members would give the same result, only one *representative* is tried.
 
 pub(crate) mod generated;
 mod names;
@@ -113,7 +113,8 @@ pub(crate) fn parse_member_quorum(document: &Table) -> ParsedQuorum {
 
 /// Parses the config as each representative member would, and returns the results that have no problems.
 fn valid_member_quorums(document: &Table) -> impl Iterator<Item = ParsedQuorum> {
-    representative_members(document, None)
+    let own_name = None;
+    representative_members(document, own_name)
         .map(move |key| Parser::new(&config_for_member(document, key), key).parse())
         .filter(|parsed| parsed.problems.is_empty())
 }
@@ -195,7 +196,8 @@ impl<'a> Parser<'a> {
         // `level` is the lowest safe threshold: more than two thirds (`Byzantine`), or more than half.
         let (set, level) = match self.document.get("QUORUM_SET") {
             Some(table) => {
-                let set = self.parse_explicit_set("QUORUM_SET", table, 0);
+                let depth = 0;
+                let set = self.parse_explicit_set("QUORUM_SET", table, depth);
                 if !entries.is_empty() && !self.allows_unsafe_quorum() && set != derived {
                     self.problems.push(
                         "QUORUM_SET and VALIDATORS are both given and differ: keep one of them, or set \

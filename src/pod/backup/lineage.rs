@@ -199,16 +199,17 @@ impl Backup {
         let mut on_volume = self.volume.checkpoint(backup_end).await?;
         let replacement = on_volume.headers.content.clone();
 
-        // The root state is a second copy of the newest state file. The loop does not read it, so compare it here.
-        let newest_state = match self.remote.state(backup_end).await?.valid() {
+        // If the backup has also lost the state file of `backup_end`, use the copy at the root of the archive.
+        let end_state = match self.remote.state(backup_end).await?.valid() {
             Some(state) => Some(state),
             None => self.remote.root_state_at(backup_end).await?,
         };
-        let has_end_state = newest_state.is_some();
-        if newest_state.is_some_and(|state| state.content.buckets != on_volume.state.content.buckets) {
+        let has_end_state = end_state.is_some();
+        if end_state.is_some_and(|state| state.content.buckets != on_volume.state.content.buckets) {
             return Ok(None);
         }
 
+        // Each iteration compares the checkpoint `on_volume` with the backup, then steps back by one checkpoint.
         loop {
             let state = self.remote.state(on_volume.number()).await?.valid();
             if state.is_some_and(|state| state.content.buckets != on_volume.state.content.buckets) {
@@ -220,22 +221,23 @@ impl Backup {
             if self.remote.has_origin(on_volume.last_ledger()).await? {
                 return Ok(Some(replacement));
             }
-            let previous = on_volume.headers.content.previous_ledger();
-            match self.remote.contains_ledger(previous).await? {
+            let previous_ledger = on_volume.headers.content.previous_ledger();
+            match self.remote.contains_ledger(previous_ledger).await? {
                 Some(true) => return Ok(Some(replacement)),
                 Some(false) => return Ok(None),
+                // The backup has no hash for that ledger.
                 None => {}
             }
 
-            let earlier_checkpoint = self.volume.checkpoint(previous.number).await?;
+            let earlier_checkpoint = self.volume.checkpoint(previous_ledger.number).await?;
 
             // The backup has no usable headers for the earlier checkpoint either, so only a state file can reveal a
             // fork. Go on only if the backup has one, at `backup_end` or at the earlier checkpoint.
-            let has_state_to_compare = has_end_state || self.remote.has_state(previous.number).await?;
+            let has_state_to_compare = has_end_state || self.remote.has_state(previous_ledger.number).await?;
             if !has_state_to_compare {
                 return Ok(None);
             }
-            if earlier_checkpoint.last_ledger() != previous {
+            if earlier_checkpoint.last_ledger() != previous_ledger {
                 // The volume's own hash chain is broken, so an older match would prove nothing about `backup_end`.
                 return Ok(None);
             }

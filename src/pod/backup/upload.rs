@@ -34,6 +34,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 pub(super) const READ_BACK_INTERVAL: Duration = Duration::from_secs(23 * 3600);
 
 /// Keeps the backup current. Every error is retried, because the validator's pod is not Ready if the sidecar exits.
+///
+/// `kept_ledgers` is the number of ledgers that the volume's archive keeps, if the archive is pruned.
 pub(in crate::pod) async fn run(
     shared: Arc<LazyBackup>,
     kept_ledgers: Option<u32>,
@@ -45,7 +47,8 @@ pub(in crate::pod) async fn run(
             Ok(backup) => break backup,
             Err(error) => report_error(&error, &progress),
         }
-        sleep(retry_delay(0)).await;
+        let bytes_read = 0;
+        sleep(retry_delay(bytes_read)).await;
     };
 
     let mut uploader = Uploader::new(backup, kept_ledgers, &progress);
@@ -123,6 +126,7 @@ impl<'a> Uploader<'a> {
             .inspect(|_| backfill_ended.notify_one());
         let upload_new = async {
             let mut delay = POLL_INTERVAL;
+            // A timeout means that the backfill is still running.
             while timeout(delay, backfill_ended.notified()).await.is_err() {
                 delay = attempt(tip.backup, tip.progress, tip.advance())
                     .await

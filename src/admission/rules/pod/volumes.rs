@@ -92,7 +92,7 @@ fn is_writable_csi_volume(spec: &Json<'_>, name: Option<&str>) -> bool {
         .any(|volume| volume["name"].as_str() == name && volume["csi"].is_object() && volume["csi"]["readOnly"] != true)
 }
 
-/// Checks that `spec.{list}` is not too long, and that `key` is unique in it. Returns each item with its field path.
+/// Checks the length of `spec.{list}`, and that its items differ in the field `key`. Returns each item with its path.
 fn check_list<'a>(spec: &'a Json<'a>, list: &str, key: &str, verdict: &mut Verdict) -> Vec<(String, &'a Json<'a>)> {
     let value = &spec[list];
     if value.is_null() {
@@ -132,7 +132,9 @@ fn check_name(name: &str, field: &str, verdict: &mut Verdict) {
     }
 }
 
-/// Checks that a volume, or an entry of a projected volume, has exactly one source, which is allowed and valid.
+/// Checks that `parent` has exactly one source, which is allowed and valid.
+///
+/// `parent` is either a volume, with `ALLOWED_SOURCES`, or an entry of a projected volume, with `ALLOWED_PROJECTIONS`.
 fn check_source(parent: &Json<'_>, allowed: &[&str], field: &str, verdict: &mut Verdict) {
     let mut kinds = parent
         .names()

@@ -17,9 +17,10 @@ const MAX_VALUE_LENGTH: usize = 256;
 
 pub(super) fn trim_stateful_set(mut set: StatefulSet) -> Option<StatefulSet> {
     let spec = set.spec.as_mut()?;
+    let pod_spec = spec.template.spec.take()?;
     let template = PodTemplateSpec {
         metadata: spec.template.metadata.take().map(trim_metadata),
-        spec: Some(trim_pod_spec(spec.template.spec.take()?)?),
+        spec: Some(trim_pod_spec(pod_spec)?),
     };
 
     set.spec = Some(StatefulSetSpec {
@@ -32,7 +33,8 @@ pub(super) fn trim_stateful_set(mut set: StatefulSet) -> Option<StatefulSet> {
 }
 
 pub(super) fn trim_pod(mut pod: Pod) -> Option<Pod> {
-    pod.spec = Some(trim_pod_spec(pod.spec.take()?)?);
+    let spec = pod.spec.take()?;
+    pod.spec = Some(trim_pod_spec(spec)?);
     pod.status = pod.status.map(|status| PodStatus {
         phase: status.phase,
         ..PodStatus::default()
@@ -41,7 +43,7 @@ pub(super) fn trim_pod(mut pod: Pod) -> Option<Pod> {
     Some(pod)
 }
 
-/// Keeps only the object's identity, owners and network. Tenants can write very large annotations.
+/// Keeps only the object's identity, owners, network and spec hash. Tenants can write very large annotations.
 fn trim_metadata(metadata: ObjectMeta) -> ObjectMeta {
     ObjectMeta {
         name: metadata.name,

@@ -12,7 +12,7 @@ use crate::crd::QuorumStatus;
 use crate::labels;
 use crate::peers::NodeId;
 
-/// Returns a status message if the operator cannot be sure which validators the group has.
+/// Returns a status message if the namespace has an unparsable StellarNode, or two `staying` validators share a key.
 pub(super) fn find_uncertainty(snapshot: &Snapshot, group: &Group<'_>, staying: &[&Validator]) -> Option<String> {
     let namespace = &group.id.namespace;
     // IDs sort by namespace first, so the empty name marks the start of this namespace.

@@ -59,7 +59,8 @@ fn startup_seconds(consumer: &ConsumerInput<'_>) -> i64 {
 }
 
 fn strategy(consumer: &ConsumerInput<'_>) -> Value {
-    if consumer.pvc_storage().is_some() {
+    let is_rpc_with_pvc = consumer.pvc_storage().is_some();
+    if is_rpc_with_pvc {
         // Two pods cannot write one database, and pods on two machines cannot mount one volume.
         json!({ "type": "Recreate" })
     } else {

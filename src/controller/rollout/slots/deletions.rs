@@ -42,8 +42,8 @@ impl<'a> Planner<'a, '_> {
         }
 
         if let Some(since) = holder.availability.up_since() {
-            // The pod must stay up for `--min-ready` by two clocks: the stored timestamp `since`, unless that lies far
-            // in the future, and this process's monotonic timer `voted_for`, if that is running.
+            // The pod must stay up for `--min-ready`. The wall clock can jump, so this process's monotonic timer
+            // `voted_for` must agree with the timestamp `since`. A missing timer or a far-future timestamp is ignored.
             let now = self.snapshot.now;
             let min_ready = self.options.min_ready;
             let voted_for = pod.and_then(|pod| pod.voted_for).unwrap_or(min_ready);

@@ -77,7 +77,7 @@ pub(super) fn non_empty_sqlite_file(host: &Host, file: &Path) -> Observation {
 
         host.read_bytes(file).and_then(|bytes| {
             if bytes.starts_with(SQLITE_MAGIC) {
-                // The file itself has no tables, but its write-ahead log may have some.
+                // The file itself has no tables, but its write-ahead log may. `size` treats an empty log as absent.
                 host.size(with_suffix(file, "-wal")).map(drop)
             } else {
                 // A file with unrecognised content must not be treated as blank.
@@ -130,7 +130,6 @@ fn postgres_facts(host: &Host, args: &Prepare) -> PostgresFacts {
     let has_psql = table_count.is_some();
     let tables = table_count.unwrap_or_else(postgres::unreadable);
 
-    // The database's last ledger counts as being on this volume if the volume has all of that ledger's bucket files.
     let buckets = match tables {
         Observation::Present(_) => postgres::last_ledger_buckets(host),
         // Without tables, the ledger is reported as unknown. `Absent` would let a bucket on the volume pass as the
@@ -144,6 +143,7 @@ fn postgres_facts(host: &Host, args: &Prepare) -> PostgresFacts {
     PostgresFacts {
         has_psql,
         owner_record: tables.as_ref().and_then(|_| postgres::owner_record(host, &args.uid)),
+        // The database's last ledger counts as being on this volume if all of that ledger's bucket files are there.
         ledger: buckets.map(|hashes| !hashes.is_empty() && hashes.iter().all(|hash| has_bucket(host, hash))),
         tables,
         is_confirmed: pod_uid.is_some() && pod_uid == host.pod_field(EMPTY_DATABASE_FILE).present(),

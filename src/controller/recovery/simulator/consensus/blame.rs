@@ -41,8 +41,10 @@ impl World {
         (0..self.instances.len())
             .filter_map(|index| self.data(index)?.unseen)
             .find(|unseen| match unseen {
+                // The PVC was replaced, but the StatefulSet kept its pod template.
                 Unseen::TemplateKept => true,
                 Unseen::RolledBack => !rollback_is_visible,
+                // Neither of these causes is a restore.
                 Unseen::LeftOut | Unseen::AllGone => false,
             })
     }

@@ -6,8 +6,6 @@
 //!
 //! A [`Stop`] is either a restart by the operator or an eviction by a drain. Refusing an eviction *closes* the peer
 //! list's PodDisruptionBudget (its *budget*), which then allows no eviction.
-//!
-//! A *repair of a voter* replaces a user-managed pod that votes, but with a key that the user has not confirmed.
 
 use std::collections::BTreeSet;
 
@@ -93,6 +91,8 @@ fn wait_after_list_change(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Opt
 
 /// Returns `true` if stopping the pod may remove a vote. The observers' reports take precedence over the pod's status.
 fn costs_a_vote(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> bool {
+    // A repair replaces a broken pod, which still votes only if its sole fault is a key that the user has not
+    // confirmed. `is_reconnecting` applies only to a validator that is not voting.
     let repairs_non_voter = stop.is_repair() && !stop.is_repair_of_a_voter();
     if repairs_non_voter || stop.is_reconnecting() {
         return false;
@@ -100,6 +100,7 @@ fn costs_a_vote(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> bool {
 
     let may_vote = match stop.user_managed {
         Some(pod) => pod.node.is_expected_to_vote() && pod.availability != Availability::Down,
+        // The validator is not on the network of its peer list's group.
         None if stop.validator_group().is_none() => return false,
         None => stop.validator.is_voting(),
     };
@@ -164,7 +165,8 @@ fn is_excused(validator: &Validator, change: Change, observers: &Observers<'_>, 
 
 /// Returns the veto that the leader stored on the pod, if this process does not poll pods for quorum reports itself.
 fn stored_veto(stop: &Stop<'_, '_>) -> Option<Veto> {
-    if stop.gate.observed.quorum_reports.is_some() || stop.is_eviction() {
+    let polls_pods = stop.gate.observed.quorum_reports.is_some();
+    if polls_pods || stop.is_eviction() {
         return None;
     }
     stop.gate.details(stop.validator).veto.as_deref().cloned()
@@ -203,7 +205,7 @@ fn display_name(list: &ListContext<'_, '_>, key: &str) -> String {
     }
 }
 
-/// Returns how many pods may be evicted at once, up to `limit`.
+/// Returns how many pods may be evicted at once, up to `limit`. Refusing all evictions is left to `observers`.
 ///
 /// A budget is only a number, so the observers must be able to spare that many validators, whichever they are.
 pub(in crate::controller::rollout::gate) fn max_concurrent_evictions(list: &ListContext<'_, '_>, limit: u32) -> u32 {
