@@ -312,6 +312,7 @@ pub fn unlisted_keys(text: &str) -> Vec<String> {
 
 /// Returns the URLs of SDF's archives for a public network, or none for a private network.
 pub fn history_archives(network: &Network) -> &'static [&'static str] {
+    // Stellar calls mainnet "the public network".
     let is_mainnet = network.is_public();
     if is_mainnet {
         &MAINNET_ARCHIVES
@@ -329,7 +330,8 @@ pub fn archive_problem(url: &str) -> Option<String> {
     if url.contains(',') {
         return Some(format!("{url:?} contains a comma: list each URL as a separate entry"));
     }
-    base::url_problem(url, "")
+    let extra_advice = "";
+    base::url_problem(url, extra_advice)
 }
 
 #[cfg(test)]

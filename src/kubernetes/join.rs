@@ -29,7 +29,7 @@ pub(crate) const MAX_PODS: u32 = 32;
 pub(crate) const RELEASED: &str = "released";
 
 /// The annotations that a StatefulSet has once for each of its pods.
-const RECORDS: [&str; 4] = [labels::MEMBER, labels::STANDING, labels::PROVEN, labels::REPLACE];
+const PER_POD_RECORDS: [&str; 4] = [labels::MEMBER, labels::STANDING, labels::PROVEN, labels::REPLACE];
 
 /// How many characters of a restart request are hashed.
 const MAX_RESTART_REQUEST_CHARS: usize = 256;
@@ -111,10 +111,12 @@ pub(crate) fn record_name(record: &str, ordinal: u32) -> String {
 
 /// Returns the ordinal of the pod that a record belongs to. This is the inverse of [`record_name`].
 pub(crate) fn ordinal_of_record(name: &str) -> Option<u32> {
-    RECORDS.iter().find_map(|record| match name.strip_prefix(record)? {
-        "" => Some(0),
-        suffix => parse_ordinal(suffix.strip_prefix('.')?).filter(|ordinal| *ordinal != 0),
-    })
+    PER_POD_RECORDS
+        .iter()
+        .find_map(|record| match name.strip_prefix(record)? {
+            "" => Some(0),
+            suffix => parse_ordinal(suffix.strip_prefix('.')?).filter(|ordinal| *ordinal != 0),
+        })
 }
 
 /// Splits a pod name (`core-1`) or the corresponding member name (`core-1.core`) into StatefulSet name and ordinal.
@@ -148,7 +150,7 @@ pub(crate) fn restart_digest(request: &str) -> String {
 impl StatefulSet {
     /// Returns the peer list of a user-managed StatefulSet, or `None` for any other StatefulSet.
     pub(crate) fn joined_peer_list(&self) -> Option<&String> {
-        let peer_list = self.join_label().or_else(|| self.departing_peer_list())?;
+        let peer_list = self.join_label().or_else(|| self.peer_list_being_left())?;
 
         let belongs_to_stellar_node =
             is_ours(self.labels()) || self.owner_references().iter().any(|owner| owner.kind == labels::KIND);
@@ -161,7 +163,7 @@ impl StatefulSet {
 
     /// Returns the peer list of a held StatefulSet whose join label the user has removed. The StatefulSet stays in that
     /// list while its pods leave one at a time. `JOINED` is the webhook's copy of the join label.
-    fn departing_peer_list(&self) -> Option<&String> {
+    fn peer_list_being_left(&self) -> Option<&String> {
         let peer_list = self.labels().get(labels::JOINED)?;
         if self.hold_record().is_some() {
             Some(peer_list)

@@ -34,7 +34,7 @@ pub(crate) struct VolumeReport {
     pub(crate) ledger: Option<Ledger>,
     /// Whether the volume has a marker file, which records an earlier start permit. Older releases wrote none.
     pub(crate) is_marked: bool,
-    /// The UID of the PVC on which the validator last ran with this data and its own quorum set.
+    /// The UID of the PVC on which the validator last ran with this data, other than as a follower.
     pub(crate) claim: Option<String>,
     /// The other public keys that have used the volume.
     pub(crate) earlier_keys: Vec<String>,

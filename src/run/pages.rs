@@ -53,13 +53,16 @@ impl Pages {
         let mut size = chosen_size.unwrap_or(MAX_PAGE_SIZE);
 
         let pages = self.clone();
-        let (head, _) = request.into_parts();
+        let (request_head, _) = request.into_parts();
         Box::pin(async move {
             loop {
-                let uri = head.uri.to_string().replace(&original_limit, &format!("limit={size}"));
-                let mut request = Request::from_parts(head.clone(), kube::client::Body::empty());
+                let uri = request_head
+                    .uri
+                    .to_string()
+                    .replace(&original_limit, &format!("limit={size}"));
+                let mut request = Request::from_parts(request_head.clone(), kube::client::Body::empty());
                 *request.uri_mut() = uri.parse()?;
-                let (response, body) = send(request).await?.into_parts();
+                let (response_head, body) = send(request).await?.into_parts();
 
                 // The smallest page is never abandoned, so this loop runs at most twice.
                 let max_bytes = if size > MIN_PAGE_SIZE {
@@ -72,11 +75,11 @@ impl Pages {
                     continue;
                 };
 
-                if response.status.is_success() {
+                if response_head.status.is_success() {
                     // Scale the page size, so that the next response has about `TARGET_PAGE_BYTES`.
                     pages.set_next_size(key, size * TARGET_PAGE_BYTES / page.len().max(1));
                 }
-                return Ok(Response::from_parts(response, Body::from(page)));
+                return Ok(Response::from_parts(response_head, Body::from(page)));
             }
         })
     }

@@ -53,7 +53,7 @@ pub struct Webhook {
     readiness: Readiness,
     drain: Duration,
     listener: std::net::TcpListener,
-    probes: std::net::TcpListener,
+    probe_listener: std::net::TcpListener,
 }
 
 impl Webhook {
@@ -70,7 +70,7 @@ impl Webhook {
         metrics: Arc<Metrics>,
     ) -> Result<Self, ServerError> {
         let listener = listen(config.webhook_listen)?;
-        let probes = listen(config.probe_listen)?;
+        let probe_listener = listen(config.probe_listen)?;
 
         // A replica without readiness conditions counts as ready, so these must exist before the probes are served.
         readiness.require(CERTIFICATE, "the webhook has no certificate yet");
@@ -91,7 +91,7 @@ impl Webhook {
             readiness,
             drain: config.drain_time,
             listener,
-            probes,
+            probe_listener,
         })
     }
 
@@ -125,7 +125,7 @@ impl Webhook {
         tokio::select! {
             result = server.serve(reviewer, self.readiness, shutdown) => result,
             () = certificate_loader.run() => Ok(()),
-            result = serve_plain(self.probes, probes_router, Handle::new()) => {
+            result = serve_plain(self.probe_listener, probes_router, Handle::new()) => {
                 result.map_err(ServerError::Serve)
             }
         }
@@ -182,7 +182,7 @@ impl HttpsServer {
             .http1_only();
         server.http_builder().http1().header_read_timeout(self.limits.idle);
 
-        let drain = async {
+        let drain_on_shutdown = async {
             shutdown.await;
             info!(
                 seconds = self.drain.as_secs_f32(),
@@ -198,7 +198,7 @@ impl HttpsServer {
         tokio::pin!(running_server);
         tokio::select! {
             result = &mut running_server => result,
-            () = drain => running_server.await,
+            () = drain_on_shutdown => running_server.await,
         }
         .map_err(ServerError::Serve)
     }

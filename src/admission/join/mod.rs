@@ -111,8 +111,8 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
     let change = Change {
         object,
         old,
-        previous: previous_additions.as_ref(),
-        desired: desired.as_ref(),
+        previous_additions: previous_additions.as_ref(),
+        desired_additions: desired.as_ref(),
         was_held,
         is_held: hold.is_some(),
     };
@@ -159,9 +159,9 @@ struct Change<'a> {
     /// The stored object, or `None` for a create.
     old: Option<&'a Json<'a>>,
     /// The additions in the stored template.
-    previous: Option<&'a AdmissionRecord>,
+    previous_additions: Option<&'a AdmissionRecord>,
     /// The additions that the request calls for. `None` if the join label is absent or the settings are invalid.
-    desired: Option<&'a AdmissionRecord>,
+    desired_additions: Option<&'a AdmissionRecord>,
     was_held: bool,
     is_held: bool,
 }
@@ -190,10 +190,10 @@ impl Change<'_> {
         let (mut old_desired, _) = settings::desired_additions(old_stripped);
         // `has_claim` says whether the ledger is known to be on a PVC. An annotation that names the ledger's volume can
         // change that flag alone, which is no reason to replace the pod.
-        if !template_changed && let (Some(old_desired), Some(desired)) = (&mut old_desired, self.desired) {
+        if !template_changed && let (Some(old_desired), Some(desired)) = (&mut old_desired, self.desired_additions) {
             old_desired.has_claim = desired.has_claim;
         }
-        old_desired.as_ref() != self.desired
+        old_desired.as_ref() != self.desired_additions
     }
 
     /// Returns `true` if a newly added annotation overrides the command port in the stored record.
@@ -202,7 +202,7 @@ impl Change<'_> {
     /// If this release detects 8080 by itself, the settings are the same with and without the annotation. Only the
     /// stored record shows that the sidecar still uses the wrong port.
     fn corrects_command_port(&self) -> bool {
-        let (Some(previous), Some(desired)) = (self.previous, self.desired) else {
+        let (Some(previous), Some(desired)) = (self.previous_additions, self.desired_additions) else {
             return false;
         };
 
@@ -217,11 +217,11 @@ impl Change<'_> {
             return Ok(());
         };
 
-        // `check` only warns about a replica count that has not changed. But an unchanged count of 3 becomes invalid
-        // when the StatefulSet joins without a seed per pod, or stops declaring that. The rollout would stop the extra
-        // pods, and the operator's ValidatingAdmissionPolicy would refuse their replacements, so fail here.
-        let was_joined_with_one_seed = self.previous.is_some_and(|previous| !previous.distinct_seeds);
-        if self.desired.is_some() && !was_joined_with_one_seed {
+        // Several replicas need a seed per pod. `check` only warns if the count is unchanged, so fail here if this
+        // request introduces the single seed, by joining or by no longer declaring distinct seeds. Otherwise the
+        // rollout would stop the extra pods, and the operator's admission policy would refuse their replacements.
+        let was_joined_with_one_seed = self.previous_additions.is_some_and(|previous| !previous.distinct_seeds);
+        if self.desired_additions.is_some() && !was_joined_with_one_seed {
             check_replicas(self.object)?;
         }
 
@@ -232,7 +232,7 @@ impl Change<'_> {
         if !will_replace_pods {
             return Ok(());
         }
-        let Some(record) = self.desired.or(self.previous) else {
+        let Some(record) = self.desired_additions.or(self.previous_additions) else {
             return Ok(());
         };
 
@@ -249,29 +249,29 @@ impl Change<'_> {
     /// Returns `true` if the webhook is responsible for checking that the ledger survives the pod's replacement.
     fn must_check_ledger(&self, settings_changed: bool) -> bool {
         // The pods of a held StatefulSet may be older than its template, so only the operator can check their volumes.
-        if self.was_held && self.desired.is_some() {
+        if self.was_held && self.desired_additions.is_some() {
             return false;
         }
 
         // Only a change to the additions is checked. Any other change, such as a new image, would replace the
         // pod even without the webhook.
-        let is_joining = self.previous.is_none() && self.desired.is_some();
+        let is_joining = self.previous_additions.is_none() && self.desired_additions.is_some();
         is_joining || settings_changed
     }
 
     /// Makes the desired additions to the template of `set`, or cleans the template up if the StatefulSet is leaving.
     fn rebuild_template(&self, set: &mut Value, sidecar: &Sidecar, edited_sidecar: Option<&Value>) {
-        if let Some(desired) = self.desired {
+        if let Some(desired) = self.desired_additions {
             template::add(set, desired, sidecar, edited_sidecar);
 
-            // The new template replaces the pod, which also satisfies any pending restart request. Record that only if
-            // the operator restarts pods through the template. Otherwise the entry would just stop a rollback from
-            // reproducing the earlier template exactly.
+            // Unless the operator deletes pods itself, it carries out a restart request by copying the request into the
+            // template. Copy the request now, so that the new pod is not restarted again. Where the copy is not needed,
+            // it would only keep a rollback from reproducing the earlier template.
             let operator_deletes_pods = self.is_held || desired.distinct_seeds;
             if !operator_deletes_pods {
                 mark_restart_request_satisfied(set, self.object);
             }
-        } else if self.is_leaving() && self.previous.is_some() {
+        } else if self.is_leaving() && self.previous_additions.is_some() {
             for name in TEMPLATE_RESTART_ANNOTATIONS {
                 set_metadata(&mut set["spec"]["template"], "annotations", name, None);
             }
@@ -280,9 +280,9 @@ impl Change<'_> {
 }
 
 /// Returns the request's sidecar container if it differs from the stored sidecar.
-fn find_edited_sidecar<'a>(requested: &'a Value, stored: Option<&Value>) -> Option<&'a Value> {
-    let sidecar = template::find_sidecar(requested)?;
-    if stored.and_then(template::find_sidecar) == Some(sidecar) {
+fn find_edited_sidecar<'a>(object: &'a Value, old: Option<&Value>) -> Option<&'a Value> {
+    let sidecar = template::find_sidecar(object)?;
+    if old.and_then(template::find_sidecar) == Some(sidecar) {
         return None;
     }
     Some(sidecar)

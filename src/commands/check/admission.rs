@@ -1,7 +1,7 @@
 //! Predicts how a cluster would respond to the creation of one object.
 //!
 //! A StellarNode or a validator's StatefulSet is patched and validated by the webhook's code, and then checked as the
-//! API server would check it. If both object to a field, the more helpful message is kept. A validator's report also
+//! API server would check it. If both reject a field, the more helpful message is kept. A validator's report also
 //! says how many failures its quorum set tolerates.
 //!
 //! `objects` is the whole input of `check`, and `context` has the input's StellarNodes, which stand in for the cluster.
@@ -17,7 +17,7 @@ use crate::admission::mutate::mutate;
 use crate::admission::validate::validate;
 use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::core_config::{QuorumSet, Tolerance};
-use crate::crd::StellarNodeSpec;
+use crate::crd::{StellarNode, StellarNodeSpec};
 use crate::kubernetes::field_error::{FieldError, Reason};
 use crate::labels;
 use crate::util::json::Json;
@@ -100,7 +100,8 @@ impl SourceObject<'_> {
 ///
 /// Returns those errors that only quote the deserialiser.
 fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) -> Vec<FieldError> {
-    let mutation = mutate(&Json::from(&*object), None, context);
+    let stored_object = None;
+    let mutation = mutate(&Json::from(&*object), stored_object, context);
     report.warnings.extend(mutation.warnings);
     if let Err(error) = json_patch::patch(object, &mutation.patch) {
         report
@@ -108,7 +109,7 @@ fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) -> 
             .push(format!("failed to apply the webhook's defaults to the object: {error}"));
     }
 
-    let verdict = validate(&Json::from(&*object), None, context);
+    let verdict = validate(&Json::from(&*object), stored_object, context);
     report.warnings.extend(verdict.warnings);
     report.errors.extend(verdict.errors);
     verdict.parse_errors
@@ -128,7 +129,8 @@ fn tolerance(node: &Value, context: &Manifests) -> Option<Tolerance> {
     };
 
     // A generated set is assumed to consist of the group's validators in the input.
-    let group = context.group_members(&serde_json::from_value(node.clone()).ok()?);
+    let parsed_node: StellarNode = serde_json::from_value(node.clone()).ok()?;
+    let group = context.group_members(&parsed_node);
     if !(1..=MAX_GENERATED_VALIDATORS).contains(&group.len()) {
         return None;
     }

@@ -29,7 +29,7 @@ struct PodComparison<'a> {
     old_labels: Labels,
     new_labels: Labels,
     /// The ports that the old pod's containers declare.
-    ports: Vec<&'a Value>,
+    old_ports: Vec<&'a Value>,
     peer_port: u64,
 }
 
@@ -78,7 +78,7 @@ impl<'a> PodComparison<'a> {
         Self {
             old_labels: pod_labels(template_labels(workload.object), workload.pod_name()),
             new_labels,
-            ports: workload
+            old_ports: workload
                 .all_containers()
                 .flat_map(|container| array_items(&container["ports"]))
                 .collect(),
@@ -110,6 +110,7 @@ impl<'a> PodComparison<'a> {
         old_objects: &mut OldObjects,
     ) {
         let name = name_of(service);
+        // A shared Service also selects the pods of another workload.
         let is_shared = neighbours
             .iter()
             .any(|other| service_selects(service, &pod_labels(template_labels(other), None)));
@@ -128,6 +129,7 @@ impl<'a> PodComparison<'a> {
         for port in array_items(&service["spec"]["ports"]) {
             let service_port = &port["port"];
             let target = port.get("targetPort").unwrap_or(service_port);
+            // The replacement Service forwards port 80 to the new pod's history archive.
             let is_redirected_to_archive = is_replaced_by_import && serves_archive && service_port == 80;
 
             if self.is_peer_port(target) {
@@ -183,7 +185,7 @@ impl<'a> PodComparison<'a> {
 
     /// Returns `true` if a `targetPort`, which is a name or a number, resolves to the old pod's peer port.
     fn is_peer_port(&self, target: &Value) -> bool {
-        match self.ports.iter().find(|port| port["name"] == *target) {
+        match self.old_ports.iter().find(|port| port["name"] == *target) {
             Some(port) => port["containerPort"] == self.peer_port,
             None => *target == self.peer_port,
         }
@@ -214,7 +216,7 @@ impl<'a> PodComparison<'a> {
             ));
         }
 
-        for port in &self.ports {
+        for port in &self.old_ports {
             if let Some(number) = port["hostPort"].as_u64().filter(|number| *number > 0) {
                 node.add_note(format!(
                     "the hostPort {number} is not carried over: if clients connect to that port, create a Service for \
@@ -304,7 +306,7 @@ fn replace_service(node: &mut ImportedNode, serves_archive: bool) {
         .push(json!({ "apiVersion": "v1", "kind": "Service", "metadata": { "name": name }, "spec": spec }));
 }
 
-/// Points the chart's nginx router at the new Service, so that the archive keeps its public URL.
+/// Points the chart's *router*, an nginx proxy for the archive, at the new Service, so that the public URL still works.
 ///
 /// Returns the name of the router's Deployment, or `None` if the input has no router.
 fn redirect_router(neighbours: &[&Value], node: &mut ImportedNode) -> Option<String> {

@@ -34,7 +34,7 @@ pub(super) struct OldObjects {
     pub(super) workload: String,
     /// The pod's name, or `None` for a Deployment.
     pub(super) pod: Option<String>,
-    /// The ConfigMap with the old config, if the last step can delete it.
+    /// The ConfigMap with the old config, if the last migration step can delete it.
     pub(super) config_map: Option<String>,
     /// The objects that are deleted together with the workload, as `kind/name`.
     pub(super) replaced: Vec<String>,
@@ -53,7 +53,7 @@ impl OldObjects {
     }
 }
 
-/// A Secret that kustomize generates from files in `secrets`.
+/// A Secret that kustomize generates from files in the `secrets` directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 #[strum(serialize_all = "lowercase")]
 pub(super) enum SecretKind {
@@ -215,7 +215,7 @@ impl ImportedNode {
         let line = self
             .source_lines
             .iter()
-            .find(|(known, _)| field.starts_with(*known))
+            .find(|(prefix, _)| field.starts_with(*prefix))
             .map(|(_, line)| *line);
         let line = line.or_else(|| self.input.line_of_field(&self.name, field));
         self.input.error(line, format!("{field} of {}: {message}", self.name))

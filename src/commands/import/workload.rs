@@ -42,12 +42,12 @@ type ConfigMaps<'a> = BTreeMap<(&'a str, &'a str), &'a Value>;
 impl<'a> Workload<'a> {
     /// Returns the workloads among `objects`, except those that a StellarNode owns.
     pub(super) fn find_all(objects: &'a [Value], default_namespace: &'a str) -> Vec<Self> {
-        let mut maps = ConfigMaps::new();
+        let mut maps_by_name = ConfigMaps::new();
         for config_map in objects.iter().filter(|object| object["kind"] == "ConfigMap") {
             let namespace = config_map["metadata"]["namespace"]
                 .as_str()
                 .unwrap_or(default_namespace);
-            maps.insert((namespace, name_of(config_map)), config_map);
+            maps_by_name.insert((namespace, name_of(config_map)), config_map);
         }
 
         let mut workloads = Vec::new();
@@ -56,13 +56,13 @@ impl<'a> Workload<'a> {
             let owners = array_items(&object["metadata"]["ownerReferences"]);
             if is_workload && !owners.iter().any(|owner| owner["kind"] == labels::KIND) {
                 let namespace = object["metadata"]["namespace"].as_str().unwrap_or(default_namespace);
-                workloads.push(Self::new(object, namespace, objects, &maps));
+                workloads.push(Self::new(object, namespace, objects, &maps_by_name));
             }
         }
         workloads
     }
 
-    fn new(object: &'a Value, namespace: &'a str, objects: &'a [Value], maps: &ConfigMaps<'a>) -> Self {
+    fn new(object: &'a Value, namespace: &'a str, objects: &'a [Value], maps_by_name: &ConfigMaps<'a>) -> Self {
         let pod = pod_spec(object);
         let containers = array_items(&pod["containers"]);
         let json = Json::from(object);
@@ -78,16 +78,16 @@ impl<'a> Workload<'a> {
             Err(error) => unique_position(containers, has_core_image)
                 .or_else(|| {
                     unique_position(containers, |container| {
-                        find_config(container, pod, namespace, maps).is_some()
+                        find_config(container, pod, namespace, maps_by_name).is_some()
                     })
                 })
                 .ok_or(error),
         };
         let config = match core_index {
-            Ok(index) => find_config(&pod["containers"][index], pod, namespace, maps),
+            Ok(index) => find_config(&pod["containers"][index], pod, namespace, maps_by_name),
             Err(_) => containers
                 .iter()
-                .find_map(|container| find_config(container, pod, namespace, maps)),
+                .find_map(|container| find_config(container, pod, namespace, maps_by_name)),
         };
 
         Self {
@@ -173,7 +173,7 @@ fn find_config<'a>(
     container: &'a Value,
     pod: &'a Value,
     namespace: &'a str,
-    maps: &ConfigMaps<'a>,
+    maps_by_name: &ConfigMaps<'a>,
 ) -> Option<MountedConfig<'a>> {
     let mut files = Vec::new();
     for mount in array_items(&container["volumeMounts"]) {
@@ -182,7 +182,7 @@ fn find_config<'a>(
         };
         for source in config_maps(volume) {
             if let Some(name) = source["name"].as_str()
-                && let Some(&config_map) = maps.get(&(namespace, name))
+                && let Some(&config_map) = maps_by_name.get(&(namespace, name))
             {
                 files.extend(mounted_files(mount, source, config_map));
             }
@@ -216,6 +216,8 @@ pub(super) fn config_maps(volume: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// Returns the files that a mount exposes from a ConfigMap, taking `items` and `subPath` into account.
+///
+/// `source` is the volume's reference to `config_map`.
 fn mounted_files<'a>(
     mount: &'a Value,
     source: &'a Value,

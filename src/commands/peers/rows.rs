@@ -137,7 +137,7 @@ pub(crate) fn rows(plans: &[(OperatorState, Plan)]) -> Vec<Row> {
 
 /// Marks the validators that have no pod because no operator has seen them.
 ///
-/// The plan assumes that an operator is running, so it would show these validators as starting.
+/// This command computes the plan as if an operator were running, so these validators would appear to be starting.
 pub(crate) fn mark_unseen(rows: &mut [Row], nodes: &[Arc<GuardedNode>]) {
     let unseen: BTreeSet<(&str, &str)> = nodes
         .iter()

@@ -139,6 +139,7 @@ fn desired_database(node: &CompleteNode) -> Option<Data> {
 /// Returns the database that [`psql_pod`] would empty. A Deployment can lag behind the StellarNode's spec.
 pub(super) fn deployed_database(deployment: &Value) -> Option<Data> {
     let env = deployment["spec"]["template"]["spec"]["containers"][0]["env"].as_array()?;
+    // If a variable is listed twice, the last entry wins.
     let variable = env.iter().rfind(|variable| variable["name"] == "DATABASE_URL")?;
     let source = &variable["valueFrom"]["secretKeyRef"];
 

@@ -57,13 +57,13 @@ pub(super) async fn wait(
 
     loop {
         let states = node_states(&view.plans().await, peer_lists);
-        let now = started_at.elapsed();
-        for line in progress.update(&states, now) {
-            writeln!(out, "{:>4} s  {line}", now.as_secs())?;
+        let elapsed = started_at.elapsed();
+        for line in progress.update(&states, elapsed) {
+            writeln!(out, "{:>4} s  {line}", elapsed.as_secs())?;
         }
 
-        if progress.is_done(&states, now, timeout)? {
-            writeln!(out, "{:>4} s  the StatefulSets are up to date", now.as_secs())?;
+        if progress.is_done(&states, elapsed, timeout)? {
+            writeln!(out, "{:>4} s  the StatefulSets are up to date", elapsed.as_secs())?;
             return Ok(());
         }
         sleep(POLL_INTERVAL).await;
@@ -119,7 +119,7 @@ struct Progress {
 
 impl Progress {
     /// Records one poll, and returns a line for each node whose reason has changed.
-    fn update(&mut self, states: &[NodeState], now: Duration) -> Vec<String> {
+    fn update(&mut self, states: &[NodeState], elapsed: Duration) -> Vec<String> {
         let mut lines = Vec::new();
         for state in states {
             // Each milestone counts once per node, so that a crash loop does not extend the timeout.
@@ -129,7 +129,7 @@ impl Progress {
                 state.severity == Severity::Healthy && self.finished.insert(state.name.clone())
             };
             if is_progress {
-                self.last_progress_at = now;
+                self.last_progress_at = elapsed;
             }
 
             let previous_reason = self.printed_reasons.insert(state.name.clone(), state.reason);
@@ -141,8 +141,8 @@ impl Progress {
     }
 
     /// Returns `true` once all nodes are healthy. Fails on a timeout, or if a node needs the user's attention.
-    fn is_done(&mut self, states: &[NodeState], now: Duration, timeout: Duration) -> Result<bool, WaitError> {
-        let has_timed_out = now.saturating_sub(self.last_progress_at) >= timeout;
+    fn is_done(&mut self, states: &[NodeState], elapsed: Duration, timeout: Duration) -> Result<bool, WaitError> {
+        let has_timed_out = elapsed.saturating_sub(self.last_progress_at) >= timeout;
         let rolling = states.iter().find(|state| state.is_rolling());
 
         let failing = states.iter().filter(|state| {
@@ -152,8 +152,8 @@ impl Progress {
         });
         // One broken node can put the others out of sync, so report that node first.
         if let Some(state) = failing.min_by_key(|state| state.reason == NOT_IN_SYNC) {
-            let failing_since = *self.failing_since.get_or_insert(now);
-            if has_timed_out || now >= failing_since + FAILURE_GRACE_PERIOD {
+            let failing_since = *self.failing_since.get_or_insert(elapsed);
+            if has_timed_out || elapsed >= failing_since + FAILURE_GRACE_PERIOD {
                 return Err(WaitError::NeedsUser(state.describe()));
             }
         } else {

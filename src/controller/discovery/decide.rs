@@ -166,7 +166,7 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     confine::exclude_unsynced_namespaces(&mut plan, snapshot, unsynced_namespaces);
 
     if !plan.upgrades.parameters.is_empty() || !plan.upgrades.reminders.is_empty() {
-        // No watch event shows whether a pod has read its upgrade parameters, so check again soon.
+        // Some pod has yet to read its upgrade parameters. No watch event shows when it does, so check again soon.
         plan.wake_no_later_than(times::later(snapshot.now, INITIAL_RETRY_DELAY));
     }
 
@@ -228,7 +228,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
         ..
     } = observed;
 
-    // The planners below use a copy of the snapshot in which departing validators are not suspended.
+    // Departing validators are suspended in `observed.snapshot`, but count as active in `snapshot`.
     let departing = DepartingValidators::new(&observed.snapshot, roster);
     let snapshot = &*departing.still_running_in(&observed.snapshot);
     let groups = groups::form_with(snapshot, roster, options);
@@ -393,7 +393,7 @@ impl Plan {
         self.reports = reports.into_iter().collect();
     }
 
-    /// Builds the PodDisruptionBudget for an entry of `budgets`.
+    /// Builds the PodDisruptionBudget for an entry of `budgets` that lets `evictions` pods be unavailable.
     pub(crate) fn build_budget(&self, snapshot: &Snapshot, list: &ListId, evictions: u32) -> serde_json::Value {
         let pods = ExpectedPods::new(&snapshot.validators).count(list);
         match self.user_managed.drains.budgets.get(list) {
@@ -445,8 +445,10 @@ fn next_timer(snapshot: &Snapshot, options: &Options, groups: &[Group<'_>], plan
         .clone()
         .filter(|member| member.address.is_some())
         .filter_map(|member| Some(times::later(member.record.lost?, options.grace)));
+    // A new member is given `--join-wait` to cast its first vote.
     let join_deadlines = members.filter_map(|member| member.awaited_until(options.join_wait));
 
+    // A running validator that does not vote counts first as catching up, and later as left behind.
     let catch_up_deadlines = snapshot.validators.iter().flat_map(|validator| {
         let catch_up_ends = validator.catches_up_until(snapshot.now, options.catch_up);
         let left_behind_from = validator.left_behind_from(snapshot.now, options.catch_up);

@@ -96,9 +96,12 @@ struct Background {
     status_reports: watch::Sender<CompleteReports>,
     probe_targets: watch::Sender<Vec<Target>>,
     ledgers: Scheduler<ledger_reports::LedgerPoller>,
+    /// Polls whether the other validators of each pod's organisation are in consensus.
     maintenance: Scheduler<maintenance::MaintenancePoller>,
+    /// Polls the network, public key and sync state of user-managed nodes.
     identities: Scheduler<identity_reports::IdentityPoller>,
     quorums: Scheduler<quorum_reports::QuorumReportPoller>,
+    /// Polls the ledger of each validator that has restarted and still holds its slot.
     holder_ledgers: Scheduler<holder_ledgers::HolderLedgerPoller>,
     diagnostics: Scheduler<diagnostics::DiagnosticsPoller>,
 }
@@ -193,7 +196,7 @@ async fn run_cycles(executor: &Executor, background: &Background) {
 
     let max_delay = Duration::from_secs(executor.config.options.discovery_interval_secs);
     let mut reported = Reported::default();
-    let mut volumes = VolumeReader::default();
+    let mut volume_reader = VolumeReader::default();
     let mut failed_cycles: u32 = 0;
 
     loop {
@@ -201,7 +204,7 @@ async fn run_cycles(executor: &Executor, background: &Background) {
         let span = tracing::info_span!("discovery");
         let started_at = Instant::now();
         // `survive` catches a panic, and then returns `None`.
-        let outcome = survive(run_cycle(executor, now, &mut volumes, &mut reported, background))
+        let outcome = survive(run_cycle(executor, now, &mut volume_reader, &mut reported, background))
             .instrument(span)
             .await;
 
@@ -240,11 +243,11 @@ fn delay_until(now: Timestamp, time: Timestamp) -> Duration {
 async fn run_cycle(
     executor: &Executor,
     now: Timestamp,
-    volumes: &mut VolumeReader,
+    volume_reader: &mut VolumeReader,
     reported: &mut Reported,
     background: &Background,
 ) -> Option<Timestamp> {
-    let observed = observe_and_set_poll_targets(executor, now, volumes, background);
+    let observed = observe_and_set_poll_targets(executor, now, volume_reader, background);
     log_observed(&observed.snapshot, reported);
 
     let mut plan = make_plan(&observed, &executor.config.options);
@@ -350,10 +353,10 @@ fn emit_user_managed_events(plan: &UserManagedPlan, now: Timestamp, reported: &m
     last_events.retain(|id, _| plan.statuses.contains_key(id));
 
     for (id, (status, _)) in &plan.statuses {
-        let previous = last_events.get(id).filter(|event| event.reason == status.reason);
-        let is_warning_due = previous.is_none_or(|event| is_past(event.emitted_at, WARNING_REPEAT_INTERVAL, now));
+        let same_event = last_events.get(id).filter(|event| event.reason == status.reason);
+        let is_warning_due = same_event.is_none_or(|event| is_past(event.emitted_at, WARNING_REPEAT_INTERVAL, now));
         let event_type = match status.severity {
-            Severity::Healthy if previous.is_none() => EventType::Normal,
+            Severity::Healthy if same_event.is_none() => EventType::Normal,
             Severity::NeedsUser if is_warning_due => {
                 tracing::warn!(validator = %id, reason = status.reason, "{}", status.message);
                 EventType::Warning

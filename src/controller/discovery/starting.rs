@@ -16,6 +16,7 @@ use crate::util::text::{plain, truncate, without_seeds};
 /// A progress message for each node whose pod is not Ready and reports a startup step.
 pub(super) type StartupMessages = BTreeMap<NodeId, String>;
 
+/// Builds the messages from the `polled` diagnostics. A pod that is unpolled or unresponsive gets none.
 pub(super) fn find<'a>(
     targets: impl IntoIterator<Item = &'a DiagnosticsTarget>,
     polled: &DiagnosticsByPod,

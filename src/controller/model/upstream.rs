@@ -84,8 +84,7 @@ pub(crate) enum NoUpstream {
     NotYet,
 }
 
-/// Returns `true` for only those consumers that need an [`Upstream`]: the node ingests a private network, and its spec
-/// omits the validators or the archives.
+/// Returns `true` if the node ingests a private network, and its spec omits the validators or the archives.
 pub(crate) fn needs_upstream(spec: &StellarNodeSpec) -> bool {
     let (captive_config, archives) = match (spec.node_type, &spec.horizon_config, &spec.soroban_config) {
         (NodeType::Horizon, Some(config), _) if config.enable_ingest => {
@@ -157,6 +156,7 @@ impl Upstream {
         } else {
             archive_urls(&validators)
         };
+        // The validators of a group must have the same test settings, so any validator's config will do.
         let core_config = validators
             .first()
             .and_then(|validator| validator.config.core_config.as_deref());

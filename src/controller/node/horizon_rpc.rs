@@ -115,11 +115,13 @@ fn replace_with_waiting_conditions(node: Node<'_>, cause: &NoUpstream, stored: &
         endpoint: "",
         deployment,
     };
+    let is_ready = false;
+    let is_progressing = true;
     report.conditions = match deployment {
         Some(_) => serving.report().conditions,
         None => vec![
-            Finding::new(Ready::PodsNotReady, false, cause.to_string()),
-            Finding::new(Progressing::Creating, true, cause.to_string()),
+            Finding::new(Ready::PodsNotReady, is_ready, cause.to_string()),
+            Finding::new(Progressing::Creating, is_progressing, cause.to_string()),
         ],
     };
 }
@@ -130,7 +132,8 @@ pub(crate) fn report_recovery_hold(report: &mut NodeReport) {
     for finding in &mut report.conditions {
         if finding.reason == Ready::Suspended.into() {
             let message = "this node was stopped for a network recovery: see the condition Ledger";
-            *finding = Finding::new(Ready::PodsNotReady, false, message);
+            let is_ready = false;
+            *finding = Finding::new(Ready::PodsNotReady, is_ready, message);
         }
     }
 }
@@ -149,10 +152,11 @@ fn spec_replicas(deployment: &Deployment) -> Option<i32> {
 
 /// Adds a `Progressing=False` condition, for a node that cannot be rolled out.
 pub(super) fn with_rollout_stopped(mut report: NodeReport) -> NodeReport {
+    let is_progressing = false;
     let message = "the rollout is stopped until you fix the problem in the node's Ready condition";
     report
         .conditions
-        .push(Finding::new(Progressing::Stopped, false, message));
+        .push(Finding::new(Progressing::Stopped, is_progressing, message));
     report
 }
 
@@ -256,6 +260,7 @@ fn repair_deployment(existing: &Deployment, without_template: &Value) -> Option<
         return None;
     }
 
+    // A separate field manager is needed, because an apply removes the fields that its manager no longer sends.
     let write = Write::apply(without_template.clone(), labels::MANAGER_REPLICAS, Some(existing));
     Some(write.with_log("Deployment's replica count, labels or owner updated to match the StellarNode"))
 }

@@ -176,8 +176,8 @@ impl Converted {
             && node.metadata.generation.is_some()
             && previous.metadata.generation == node.metadata.generation;
 
-        // The generated quorum set comes from the status, so it can change within a generation. Its timestamp is not
-        // enough to compare, because two sets can be generated in the same second.
+        // The operator copies the generated quorum set from the status into its in-memory spec, so the set can change
+        // within a generation. Comparing timestamps is not enough, as two sets can be generated in the same second.
         is_same_generation && group_quorum(previous) == group_quorum(node)
     }
 }

@@ -123,9 +123,9 @@ pub(crate) async fn follow_namespaces(
     let mut states = sender.borrow().clone();
     let mut is_failing = false;
 
-    let mut changes = Changes::default();
+    let mut watches = Changes::default();
     for name in &names {
-        changes.add(api.clone(), name);
+        watches.add(api.clone(), name);
     }
 
     loop {
@@ -163,6 +163,6 @@ pub(crate) async fn follow_namespaces(
         // `POLL_INTERVAL` at the latest.
         let max_wait = if is_failing { POLL_INTERVAL } else { MAX_IDLE_INTERVAL };
         tokio::time::sleep(MIN_POLL_INTERVAL).await;
-        changes.wait(POLL_INTERVAL, max_wait).await;
+        watches.wait(POLL_INTERVAL, max_wait).await;
     }
 }

@@ -143,8 +143,8 @@ fn is_foreign(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool 
         return false;
     }
 
-    // Once the network in the example passes ledger 500, the numbers no longer reveal the conflict. The condition from
-    // an earlier cycle remembers it.
+    // Once the network in the example passes ledger 500, the numbers no longer reveal the conflict. Only the `Ledger`
+    // condition that an earlier cycle stored still shows it.
     let stored_condition = participant.details.volume.ledger_condition.as_ref();
     if stored_condition.is_some_and(|condition| condition.reason == LedgerReason::ForeignArchive) {
         return true;

@@ -159,7 +159,7 @@ fn must_compare_for_new_seed(group: &RecoveryGroup<'_>) -> bool {
         return false;
     };
 
-    let current_keys = group.keys_where(|_| true);
+    let current_keys = group.keys_where(|_participant| true);
     group
         .active()
         .flat_map(Participant::earlier_keys)
@@ -173,6 +173,7 @@ fn must_compare_for_new_seed(group: &RecoveryGroup<'_>) -> bool {
 fn send_reminders(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
     for participant in group.local().filter(|participant| participant.has_unused_permit()) {
         recovery.reminders.push(participant.id().clone());
+        // The interval begins now, so this call only requeues.
         group.elapsed_or_requeue(group.input.snapshot.now, super::REMINDER_INTERVAL, recovery);
     }
 }

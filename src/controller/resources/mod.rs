@@ -287,28 +287,28 @@ impl ValidatorInput<'_> {
 }
 
 /// Returns the labels that all of a node's objects carry.
-fn object_labels(node: &str, component: &str) -> Value {
+fn object_labels(node_name: &str, component: &str) -> Value {
     json!({
         labels::NAME: labels::STELLAR_NODE,
-        labels::INSTANCE: node,
+        labels::INSTANCE: node_name,
         labels::COMPONENT: component,
         labels::MANAGED_BY: labels::OPERATOR,
     })
 }
 
 /// Returns the metadata for an object that belongs to a node and is deleted with it.
-fn owned_metadata(name: &str, namespace: &str, node: &str, component: &str, owner: &Value) -> Value {
+fn owned_metadata(name: &str, namespace: &str, node_name: &str, component: &str, owner: &Value) -> Value {
     json!({
         "name": name,
         "namespace": namespace,
-        "labels": object_labels(node, component),
+        "labels": object_labels(node_name, component),
         "ownerReferences": [owner],
     })
 }
 
 /// Returns the labels that select a node's pods.
-fn selector(node: &str) -> Value {
-    json!({ labels::NAME: labels::STELLAR_NODE, labels::INSTANCE: node })
+fn selector(node_name: &str) -> Value {
+    json!({ labels::NAME: labels::STELLAR_NODE, labels::INSTANCE: node_name })
 }
 
 /// Removes null list items, null fields and empty lists from the top level of an object.

@@ -31,10 +31,11 @@ pub(crate) fn adjust(
     needs: &mut BTreeMap<NodeId, Vec<Need>>,
 ) {
     for validator in &group.nodes {
-        let (Some(current_set), Some(pending)) = (recorded_set(validator), needs.get_mut(&validator.id)) else {
+        let (Some(set_in_status), Some(pending)) = (recorded_set(validator), needs.get_mut(&validator.id)) else {
             continue;
         };
 
+        // A restart that loads only the set also has the cause `PeersChanged`, and replaces the restart for peers.
         if roster.get(&validator.id).loads_quorum_set_first() {
             pending.retain(|need| need.cause != Cause::PeersChanged);
             pending.extend(need_for_set_alone(group, validator, pending));
@@ -51,7 +52,7 @@ pub(crate) fn adjust(
         }
 
         // A set that was generated in this cycle takes effect once it has been written to the validator's status.
-        let is_set_new = *current_set != generated.set;
+        let is_set_new = *set_in_status != generated.set;
         for need in pending.iter_mut().filter(|need| need.wait.is_none()) {
             if is_set_new && validator.is_voting() {
                 need.wait = Some(Wait::For(
@@ -134,5 +135,6 @@ fn has_restarted_for_departure(group: &Group<'_>, validator: &Validator, generat
 
     let runs_with_set = !pod.has_older_quorum_set && recorded_set(validator) == Some(&generated.set);
     let members_in_set = members.filter(|member| is_in_set(member.validator, &generated.set));
-    runs_with_set && members_in_set.count() == generated.set.validators.len()
+    let set_has_only_members = members_in_set.count() == generated.set.validators.len();
+    runs_with_set && set_has_only_members
 }

@@ -170,14 +170,14 @@ impl<'a> KeyIndex<'a> {
 }
 
 impl<'a> Quorums<'a> {
-    /// Analyses the quorum sets of a group. The holders of the slots in `other_slots` count as down.
+    /// Analyses the quorum sets of a group. The holders of `slots_in_use` count as down.
     ///
     /// Returns `None` if a member's key or a voter's running quorum set is unknown.
     pub(crate) fn for_group(
         snapshot: &Snapshot,
         options: &Options,
         group: &'a Group<'a>,
-        other_slots: &[&Slot],
+        slots_in_use: &[&Slot],
     ) -> Option<Self> {
         let mut listed = group.list.members.iter();
         if group.members.iter().any(lacks_key_or_set) || listed.any(|record| snapshot.unreadable.contains(&record.node))
@@ -197,7 +197,7 @@ impl<'a> Quorums<'a> {
             snapshot,
             options,
             validators.map(|validator| (*validator, group)),
-            other_slots,
+            slots_in_use,
         )
     }
 
@@ -207,7 +207,7 @@ impl<'a> Quorums<'a> {
         options: &Options,
         groups: &'a [Group<'a>],
         network: &Network,
-        other_slots: &[&Slot],
+        slots_in_use: &[&Slot],
     ) -> Option<Self> {
         let is_changing_sets = groups
             .iter()
@@ -218,7 +218,7 @@ impl<'a> Quorums<'a> {
             return None;
         }
 
-        Self::from_specs(snapshot, options, groups, network, other_slots)
+        Self::from_specs(snapshot, options, groups, network, slots_in_use)
     }
 
     /// Like [`Self::for_network`], but assumes that every pod has already loaded the quorum set in its spec.
@@ -227,13 +227,13 @@ impl<'a> Quorums<'a> {
         options: &Options,
         groups: &'a [Group<'a>],
         network: &Network,
-        other_slots: &[&Slot],
+        slots_in_use: &[&Slot],
     ) -> Option<Self> {
         let validators = groups
             .iter()
             .filter(|group| group.network == *network)
             .flat_map(|group| group.validators.iter().map(move |validator| (*validator, group)));
-        Self::new(snapshot, options, validators, other_slots)
+        Self::new(snapshot, options, validators, slots_in_use)
     }
 
     /// Returns `None` if the sets contain more than [`MAX_KEYS`] keys.
@@ -241,7 +241,7 @@ impl<'a> Quorums<'a> {
         snapshot: &Snapshot,
         options: &Options,
         validators: impl Iterator<Item = (&'a Validator, &'a Group<'a>)>,
-        other_slots: &[&Slot],
+        slots_in_use: &[&Slot],
     ) -> Option<Self> {
         let mut index = KeyIndex {
             by_key: AHashMap::with_capacity(validators.size_hint().0),
@@ -250,7 +250,7 @@ impl<'a> Quorums<'a> {
         // Validators that share a quorum set in memory also share its analysis.
         let mut owners_by_set: BTreeMap<*const QuorumSet, (&QuorumSet, Vec<&Validator>)> = BTreeMap::new();
         for (validator, group) in validators {
-            let presence = presence(snapshot, options, validator, group, other_slots);
+            let presence = presence(snapshot, options, validator, group, slots_in_use);
             index.insert(AnalysedValidator {
                 validator,
                 group,
@@ -428,29 +428,30 @@ fn lacks_key_or_set(member: &Member<'_>) -> bool {
 /// a broken validator would wait for that validator for ever.
 pub(super) fn has_older_set(snapshot: &Snapshot, options: &Options, validator: &Validator) -> bool {
     let is_older = validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
-    let changed_at = validator.asked();
-    let end = changed_at.map(|time| later(time, options.rollout_deadline));
+    let change_requested_at = validator.asked();
+    let end = change_requested_at.map(|time| later(time, options.rollout_deadline));
     is_older && validator.is_voting() && end.is_some_and(|end| end > snapshot.now)
 }
 
 /// Returns `true` if the validator is not expected to vote again without the user's help.
 pub(super) fn is_gone(snapshot: &Snapshot, options: &Options, validator: &Validator, group: &Group<'_>) -> bool {
-    presence(snapshot, options, validator, group, &[]) == Presence::Gone
+    let slots_in_use = &[];
+    presence(snapshot, options, validator, group, slots_in_use) == Presence::Gone
 }
 
-/// Classifies a validator. The holders of the slots in `other_slots` count as down.
+/// Classifies a validator. The holders of `slots_in_use` count as down.
 fn presence(
     snapshot: &Snapshot,
     options: &Options,
     validator: &Validator,
     group: &Group<'_>,
-    other_slots: &[&Slot],
+    slots_in_use: &[&Slot],
 ) -> Presence {
     if !validator.is_wanted() {
         return Presence::Gone;
     }
     // A pod is about to go if its StatefulSet has changed, so that Kubernetes may replace the pod at any moment.
-    if validator.is_voting() && !validator.is_about_to_go() && other_slots.iter().all(|slot| slot.uid != validator.uid)
+    if validator.is_voting() && !validator.is_about_to_go() && slots_in_use.iter().all(|slot| slot.uid != validator.uid)
     {
         return Presence::Voting;
     }

@@ -274,7 +274,8 @@ impl World {
             self.write_statuses(&plan);
         }
 
-        self.schedule_next_cycle(&observed.snapshot, !writes.is_empty());
+        let had_writes = !writes.is_empty();
+        self.schedule_next_cycle(&observed.snapshot, had_writes);
     }
 
     /// Schedules the next cycle at once if there is work left. Otherwise, cycles get rarer the longer nothing changes.

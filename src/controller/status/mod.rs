@@ -109,9 +109,11 @@ pub fn unreadable_part(invalid: &InvalidObject, stored: &Value, now: Timestamp) 
          again",
         error = invalid.error
     );
+    let is_ready = false;
+    let is_config_invalid = true;
     let findings = [
-        Finding::new(Ready::ConfigInvalid, false, message.clone()),
-        Finding::new(ConfigInvalid::Unreadable, true, message),
+        Finding::new(Ready::ConfigInvalid, is_ready, message.clone()),
+        Finding::new(ConfigInvalid::Unreadable, is_config_invalid, message),
     ];
     let desired = findings.each_ref().map(Condition::from);
     let generation = invalid.metadata.generation;

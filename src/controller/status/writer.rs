@@ -281,8 +281,8 @@ impl StatusWriter {
 ///
 /// Later decisions depend on the generated quorum set and the recovery state, so a former leader with a stale cache
 /// must not overwrite them.
-fn version_precondition<'a>(node: &'a StellarNode, stored: &AddedStatus, report: &Report) -> Option<&'a str> {
-    if uses_generated_quorum(node) || report.added.recovery.is_some() || stored.recovery.is_some() {
+fn version_precondition<'a>(node: &'a StellarNode, stored_added: &AddedStatus, report: &Report) -> Option<&'a str> {
+    if uses_generated_quorum(node) || report.added.recovery.is_some() || stored_added.recovery.is_some() {
         return node.metadata.resource_version.as_deref();
     }
     None
@@ -303,15 +303,16 @@ fn uses_generated_quorum(node: &StellarNode) -> bool {
 /// Returns the report, but keeps the stored quorum set and `status.recovery` if they are newer than the decision.
 ///
 /// A decision may be based on a cache that has not yet seen the latest write. Once the cache catches up, the change
-/// triggers another decision. `stored` has the status fields that the released `StellarNode` type lacks.
-fn with_newest_state<'a>(node: &StellarNode, stored: &AddedStatus, report: &'a Report) -> Cow<'a, Report> {
+/// triggers another decision. `stored_added` has the status fields that the released `StellarNode` type lacks.
+fn with_newest_state<'a>(node: &StellarNode, stored_added: &AddedStatus, report: &'a Report) -> Cow<'a, Report> {
     let mut report = Cow::Borrowed(report);
 
     // The stored state is newer if it is neither what the decision saw nor what the decision wants to write.
-    let has_recovery_moved_on = stored.recovery != report.observed_recovery && stored.recovery != report.added.recovery;
+    let has_recovery_moved_on =
+        stored_added.recovery != report.observed_recovery && stored_added.recovery != report.added.recovery;
     if has_recovery_moved_on {
         let report = report.to_mut();
-        report.added.recovery.clone_from(&stored.recovery);
+        report.added.recovery.clone_from(&stored_added.recovery);
         // The `Ledger` condition describes the recovery's phase, so the two have to stay together.
         report.ledger_condition = LedgerCondition::from_node(node);
     }

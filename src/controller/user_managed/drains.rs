@@ -86,9 +86,10 @@ pub(crate) fn plan(
         let selected = list.covered().filter(|pod| is_selected(pod, list));
         drains.selected.extend(selected.map(|pod| pod.validator.uid.clone()));
 
+        let max_evictions = 1;
         let budget = Budget {
             pods: stellar_node_pods.count(id).saturating_add(covered_count),
-            evictions: allowed_evictions(id, 1),
+            evictions: allowed_evictions(id, max_evictions),
             awaited: find_awaited_validator(list),
         };
         drains.budgets.insert((*id).clone(), budget);
@@ -97,7 +98,7 @@ pub(crate) fn plan(
     drains
 }
 
-/// Finds a covered pod that is not both up and Ready, or else a group member that has stopped voting.
+/// Finds a covered pod that is not both voting and Ready, or else a group member that has stopped voting.
 fn find_awaited_validator(list: &UserManagedList<'_>) -> Option<NodeId> {
     for pod in list.covered() {
         if !pod.availability.is_up() || pod.node.ready_since.is_none() {

@@ -113,7 +113,7 @@ fn is_readable(number: f64) -> bool {
     number.is_normal() || number == 0.0
 }
 
-/// Converts a value as stellar-core's TOML parser does, which accepts an integer where it expects a double.
+/// Reads a double. stellar-core also accepts an integer in its place, which here must fit in 32 bits.
 fn as_double(value: &Value) -> Option<f64> {
     match value {
         Value::Float(number) => Some(*number),
@@ -180,10 +180,11 @@ fn operation_problem(name: &str, version: Keys) -> Option<String> {
         return None;
     }
 
+    let max_typos = 2;
     let upper = name.to_ascii_uppercase();
     let suggestion = OPERATIONS
         .iter()
-        .find(|known| edit_distance(known, &upper, 2).is_some());
+        .find(|known| edit_distance(known, &upper, max_typos).is_some());
     let advice = match suggestion {
         Some(suggestion) if !is_too_new => format!("did you mean {suggestion}?"),
         _ => "use an OperationType of that version, such as PAYMENT".to_owned(),

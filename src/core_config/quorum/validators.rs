@@ -67,11 +67,11 @@ impl Parser<'_> {
     /// Parses one entry and reports all of its problems. Returns `None` if it has any.
     fn parse_validator(&mut self, table: &Table, domains: &BTreeMap<String, Quality>) -> Option<ValidatorEntry> {
         let earlier_problems = self.problems.len();
-        self.check_validator_keys(table);
+        self.check_entry_fields(table);
 
         let name = get_str(table, "NAME").unwrap_or_default();
         let home_domain = get_str(table, "HOME_DOMAIN").unwrap_or_default();
-        let key = get_str(table, "PUBLIC_KEY").unwrap_or_default();
+        let public_key = get_str(table, "PUBLIC_KEY").unwrap_or_default();
         let location = format!("VALIDATORS {name:?}");
         for required in ["NAME", "HOME_DOMAIN", "PUBLIC_KEY"] {
             if get_non_empty_str(table, required).is_none() {
@@ -81,10 +81,10 @@ impl Parser<'_> {
 
         let quality = self.resolve_quality(&location, table, home_domain, domains);
 
-        if !key.is_empty() {
-            match key_problem(key) {
+        if !public_key.is_empty() {
+            match key_problem(public_key) {
                 Some(problem) => self.problems.push(format!("{location}: PUBLIC_KEY: {problem}")),
-                None => self.define_name(&location, key, name),
+                None => self.define_name(&location, public_key, name),
             }
         }
 
@@ -104,14 +104,14 @@ impl Parser<'_> {
         }
         Some(ValidatorEntry {
             name: name.to_owned(),
-            key: key.to_owned(),
+            key: public_key.to_owned(),
             home_domain: home_domain.to_owned(),
             quality: quality?,
             has_history,
         })
     }
 
-    fn check_validator_keys(&mut self, table: &Table) {
+    fn check_entry_fields(&mut self, table: &Table) {
         for (key, value) in table {
             match key.as_str() {
                 "NAME" | "HOME_DOMAIN" | "QUALITY" | "PUBLIC_KEY" | "ADDRESS" | "HISTORY" => {

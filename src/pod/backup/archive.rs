@@ -312,7 +312,8 @@ impl Archive {
         let mut check = ContentCheck::new(file);
         while let Some(chunk) = chunks.try_next().await? {
             self.count_bytes_read(&chunk);
-            if !check.update(&chunk) {
+            let is_damaged = !check.update(&chunk);
+            if is_damaged {
                 break;
             }
         }

@@ -35,7 +35,7 @@ pub(super) struct LedgerInfo {
     /// votes.
     values: Parameters,
     /// The newest protocol that this stellar-core supports.
-    supported: u32,
+    max_protocol: u32,
     network: Network,
     /// Seconds since the ledger closed. This is large while the validator is catching up.
     age: i64,
@@ -54,7 +54,7 @@ impl LedgerInfo {
                 soroban_settings_key: None,
                 time: ledger["closeTime"].as_i64().filter(|time| *time > 0)?,
             },
-            supported: as_u32(&info["protocol_version"])?,
+            max_protocol: as_u32(&info["protocol_version"])?,
             network: Network::parse(info["network"].as_str().unwrap_or_default()),
             age: as_u32(&ledger["age"]).map_or(0, i64::from),
         })
@@ -92,13 +92,15 @@ impl LedgerInfo {
 }
 
 /// Returns the parameters to arm now, and the progress to report. The parameters never downgrade the protocol.
+///
+/// `settings` is the state of the desired Soroban settings, which must be uploaded (`Proposed`) before a vote.
 pub(super) fn due_parameters(
     desired: &Parameters,
     ledger_info: &LedgerInfo,
     settings: SorobanSettings,
 ) -> (Parameters, Progress) {
     let current = &ledger_info.values;
-    let supported = ledger_info.supported;
+    let supported = ledger_info.max_protocol;
     let newer_protocol = desired
         .protocol_version
         .filter(|protocol| Some(*protocol) > current.protocol_version);

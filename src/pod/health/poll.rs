@@ -127,7 +127,10 @@ pub(super) async fn poll_info(
                 }
                 LatestPoll::new(verdict, Some(&body))
             }
-            Err(failure) => LatestPoll::failed(judge.silence(started_at.elapsed(), failure.clone()), &failure),
+            Err(failure) => {
+                let verdict = judge.silence(started_at.elapsed(), failure.clone());
+                LatestPoll::failed(verdict, &failure)
+            }
         };
 
         if sender.send(poll).is_err() {

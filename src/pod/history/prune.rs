@@ -125,12 +125,12 @@ impl Archive {
     fn delete_checkpoints(&self, batch: &BTreeSet<u32>, first_kept: u32) -> Result<(), PruneError> {
         // A new checkpoint can reuse an old bucket, and stellar-core writes the bucket before the state that lists it.
         // A bucket that was written since the last complete checkpoint may therefore be in use.
-        let published_at = self.modified_at(ROOT_STATE).map_err(cannot("read", ROOT_STATE))?;
+        let last_checkpoint_at = self.modified_at(ROOT_STATE).map_err(cannot("read", ROOT_STATE))?;
         for hash in self.buckets_used_only_by(batch, first_kept)? {
             let path = bucket_path(&hash);
             if self
                 .modified_at(&path)
-                .is_ok_and(|written_at| written_at < published_at)
+                .is_ok_and(|written_at| written_at < last_checkpoint_at)
             {
                 self.delete(&path)?;
             }

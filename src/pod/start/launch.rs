@@ -40,7 +40,8 @@ const MAX_METRICS_BYTES: usize = 1 << 20;
 /// Runs the remaining tasks. The handover is saved before each, so a restarted container continues where it stopped.
 pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Result<(), StartError> {
     let mut handover = Handover::load(host)?.ok_or(StartError::Missing(HANDOVER))?;
-    if handover.has_run {
+    let is_core_restart = handover.has_run;
+    if is_core_restart {
         host.enter(Step::Exec);
         report_volume_error(host);
         return Ok(());
@@ -153,7 +154,7 @@ fn has_archive_advanced(host: &Host, archive: &Archive, handover: &Handover) -> 
     Ok(state.ledger > reported_checkpoint.max(volume_ledger))
 }
 
-/// Catches up to `target`, and fails unless the volume is then at exactly `ledger`.
+/// Runs `stellar-core catchup` with the argument `target`, and fails unless the volume is then at exactly `ledger`.
 ///
 /// `is_external` means that the ledgers come from an external archive, rather than from a downloaded backup.
 fn restore(host: &Host, target: &str, ledger: Ledger, is_external: bool) -> Result<(), StartError> {
@@ -161,7 +162,7 @@ fn restore(host: &Host, target: &str, ledger: Ledger, is_external: bool) -> Resu
     // old volume still has 127 queued. Publishing 127 would make the archive name it as the newest checkpoint. Leaving
     // it queued is no option either, because the replay waits for a long queue to drain (`DownloadApplyTxsWork`).
     let queue = Path::new(BUCKET_DIR).join("publishqueue");
-    let has_queued_external_uploads = is_external && host.entry_in(&queue, |_| true).exists()?;
+    let has_queued_external_uploads = is_external && host.entry_in(&queue, |_path| true).exists()?;
     if has_queued_external_uploads {
         host.set_aside(&[queue])?;
     }

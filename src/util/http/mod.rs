@@ -121,6 +121,7 @@ pub async fn serve_within(
 ) -> io::Result<()> {
     let timeouts = Timeouts {
         write: limits.write_timeout,
+        // Any partial write restarts the timer.
         whole_write: false,
         lifetime: limits.lifetime,
     };
@@ -140,7 +141,7 @@ pub async fn serve_within(
     server.serve(routes.into_make_service()).await
 }
 
-/// Takes a [`Permit`] for each connection, applies the [`Timeouts`], and sets `TCP_NODELAY`.
+/// Counts each connection against the limits with a [`Permit`], applies the [`Timeouts`], and sets `TCP_NODELAY`.
 ///
 /// A response takes several writes. Without `TCP_NODELAY`, the last would wait for the client's delayed acknowledgement.
 #[derive(Clone, Debug)]
@@ -160,8 +161,8 @@ impl Acceptor {
 
     fn admit<S>(&self, stream: TcpStream, inner: S) -> io::Result<(TimeoutStream<TcpStream>, WithPermit<S>)> {
         stream.set_nodelay(true)?;
-        let (permit, closed) = self.limit.take(stream.peer_addr()?.ip());
-        let stream = TimeoutStream::new(stream, self.timeouts, closed);
+        let (permit, close_signal) = self.limit.take(stream.peer_addr()?.ip());
+        let stream = TimeoutStream::new(stream, self.timeouts, close_signal);
         Ok((stream, WithPermit { inner, permit }))
     }
 }

@@ -79,6 +79,7 @@ fn depends_on_local_validators(spec: &Json<'_>, block: &str) -> bool {
 /// There is no warning if the validators may still be created. That is the case in a namespace without validators, and
 /// for manifests from `stellar-operator init`, whose validators kubectl applies after this node.
 pub(super) fn check_validators_network(node: &Json<'_>, block: &str, context: &dyn Context, verdict: &mut Verdict) {
+    // `init` marks its nodes with a network ID.
     let is_from_init = !node["spec"]["podAnnotations"][labels::NETWORK_ID].is_null();
     if !depends_on_local_validators(&node["spec"], block) || is_from_init {
         return;

@@ -125,7 +125,8 @@ fn check_without_own_entry(node: &Json<'_>, config: &ValidatorConfig, context: &
     }
 
     if certain_problems.is_empty() && shares_quorum_set(node, config, context) {
-        for problem in core_config::problems_as_listed(config, network, version, None) {
+        let any_entry_name = None;
+        for problem in core_config::problems_as_listed(config, network, version, any_entry_name) {
             verdict.warn(format!("{FIELD}: {EXPLANATION}: {problem}"));
         }
     }

@@ -54,6 +54,8 @@ impl Execution<'_> {
             );
             return;
         };
+
+        // Missing quorum reports matter only if the validator was voting before its restart.
         if let Step::Restart(slot) | Step::ApplyTemplate(slot) = step
             && slot.voting
             && quorum_reports::is_group_unresponsive(self.observed, self.plan, slot)
@@ -78,7 +80,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Returns the Event for a step that took a pod down.
+    /// Returns the step's Event, or `None` if the slot was given back or a new template's validator is not found.
     fn describe_step(&self, step: &Step) -> Option<StepEvent> {
         let (action, message) = match step {
             Step::GiveBack(_) => return None,

@@ -166,13 +166,14 @@ pub(crate) fn trimmed_conditions(conditions: Vec<PodCondition>) -> Vec<PodCondit
 
 /// Returns `None` for a condition that the operator does not read. Only a scheduling failure keeps its message.
 fn trimmed_condition(mut condition: PodCondition, is_pod_unready: bool) -> Option<PodCondition> {
-    condition.message = match condition.type_.as_str() {
+    let kept_message = match condition.type_.as_str() {
         "Ready" => None,
         // Ready containers in an unready pod are a sign that the pod's machine has stopped reporting.
         "ContainersReady" if is_pod_unready && condition.status == "True" => None,
         "PodScheduled" if condition.status == "False" => condition.message.as_deref().map(truncate_message),
         _ => return None,
     };
+    condition.message = kept_message;
     Some(condition)
 }
 
@@ -188,7 +189,8 @@ pub(crate) fn is_reporting_container(status: &ContainerStatus) -> bool {
 pub(crate) fn trimmed_status(status: ContainerStatus) -> ContainerStatus {
     let is_blocked = is_container_blocked(&status);
     let is_reporting = is_reporting_container(&status);
-    // Pods from an earlier release deliver their volume report by failing once, which leaves it in `last_state`.
+    // In a pod from an earlier release, an init container reports the volume's ledger in the termination message of a
+    // deliberate failure. After the container's restart, that message is in `last_state`.
     let needs_last_state = is_blocked || legacy_volume_report(&status).is_some();
 
     let mut state = status.state.unwrap_or_default();

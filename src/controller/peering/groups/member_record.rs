@@ -13,7 +13,7 @@ use crate::controller::model::times::is_credible;
 use crate::labels;
 use crate::peers::NodeId;
 
-/// Like [`membership`], but uses the roster to tell user-managed nodes from StellarNodes.
+/// Returns the validator's updated membership record, or `None` if the validator is not a member.
 pub(crate) fn membership_with(
     validator: &Validator,
     roster: &Roster,

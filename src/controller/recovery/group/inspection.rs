@@ -40,7 +40,7 @@ impl RecoveryGroup<'_> {
 
         // Any new volume name replaces the pod. An inspection's name also tells later cycles that the operator, and not
         // the user, stopped the validator. Keep the same kind of name, so that this fact is not lost.
-        let volume = if start.is_for_inspection() {
+        let next_name = if start.is_for_inspection() {
             inspected_volume_name(&pod.uid)
         } else {
             volume_name(&pod.uid)
@@ -49,7 +49,10 @@ impl RecoveryGroup<'_> {
         // A stop that was planned earlier in this cycle would restore the old volume name.
         let node = participant.id().clone();
         recovery.stops.retain(|stop| stop.node != node);
-        recovery.stops.push(StopForInspection { node, volume });
+        recovery.stops.push(StopForInspection {
+            node,
+            volume: next_name,
+        });
     }
 
     /// Replaces the validator's pod. The new pod has the current spec, reports its volume and waits for a permit.
@@ -65,7 +68,7 @@ impl RecoveryGroup<'_> {
             return;
         }
 
-        let volume = match participant.start {
+        let next_name = match participant.start {
             // A pod from an older release (format 3) may lose its report, and so has to be replaced even if its spec is
             // current. The suffix serves only to change the template.
             Some(start) if !participant.is_running() && start.is_legacy => format!("{}.4", start.volume_name),
@@ -75,7 +78,10 @@ impl RecoveryGroup<'_> {
             _ => inspected_volume_name(&pod.uid),
         };
         let node = participant.id().clone();
-        recovery.stops.push(StopForInspection { node, volume });
+        recovery.stops.push(StopForInspection {
+            node,
+            volume: next_name,
+        });
     }
 
     /// Returns `false`, and requeues the group, if one of the pod's containers may be too young to handle SIGTERM.

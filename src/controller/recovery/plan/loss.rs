@@ -1,9 +1,13 @@
 //! Decides whether a recovery plan is *lossless*, and tells the user what the plan may lose.
 //!
-//! The plan resumes from the ledger `newest`. Its [`Coverage`] says whether intact volumes prove nothing, the history
-//! up to `newest`, or also the next ledger, which saved votes would reproduce. A lossless plan covers every ledger that
-//! can have closed, and no node has reported a later ledger. `volumes` are the PVCs that may contain a ledger of this
-//! network.
+//! A plan is lossless if it keeps every ledger that can have closed, and no node has reported a later ledger. For a
+//! plan that resumes from ledger 100 (`newest`), the [`Coverage`] says what is at risk:
+//!
+//! - `Unknown`: any number of later ledgers may have closed without a trace on an intact volume.
+//! - `NewestLedger`: only ledger 101 is at risk.
+//! - `NextLedger`: nothing is at risk. If ledger 101 was decided, the saved votes reproduce it.
+//!
+//! `volumes` are the PVCs that may contain a ledger of this network.
 //!
 //! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
@@ -41,8 +45,8 @@ pub(super) fn assess_loss(
     let lost_up_to = highest_live_ledger(group)
         .filter(|number| *number > last_kept_number && Clause::NothingHigherReported.applies());
 
-    let history_is_complete = coverage != Coverage::Unknown;
-    let not_compared = not_compared(group, volumes, history_is_complete);
+    let is_coverage_known = coverage != Coverage::Unknown;
+    let not_compared = not_compared(group, volumes, is_coverage_known);
     let all_intact = group.active().all(counts_as_intact) || !Clause::NextLedgerKept.applies();
     let covers_all_closed_ledgers = match coverage {
         Coverage::Unknown => false,
@@ -71,9 +75,10 @@ fn highest_live_ledger(group: &RecoveryGroup<'_>) -> Option<u32> {
 
 /// Names the validators in the quorum sets whose volumes are not part of the comparison.
 ///
-/// Unless the history is known to be complete, this also names every other PVC that may contain a ledger.
-fn not_compared(group: &RecoveryGroup<'_>, volumes: &[&Volume], history_is_complete: bool) -> BTreeSet<String> {
-    let compared_keys = current_and_earlier_keys(group, |_| true);
+/// Unless the coverage is known, this also names every other PVC that may contain a ledger.
+fn not_compared(group: &RecoveryGroup<'_>, volumes: &[&Volume], is_coverage_known: bool) -> BTreeSet<String> {
+    // The volume of every active validator is compared.
+    let compared_keys = current_and_earlier_keys(group, |_participant| true);
     let absent_keys: BTreeSet<&str> = group
         .quorum_sets()
         .into_iter()
@@ -81,7 +86,7 @@ fn not_compared(group: &RecoveryGroup<'_>, volumes: &[&Volume], history_is_compl
         .collect();
 
     let mut names: BTreeSet<String> = absent_keys.iter().map(|key| display_name(group, key)).collect();
-    if history_is_complete {
+    if is_coverage_known {
         return names;
     }
 

@@ -7,6 +7,7 @@
 //! the operator. Rewording a message therefore does not change what the search covers.
 //!
 //! Below, a `tip` is the last ledger on a volume, and the `oracle` knows the network's true (*canonical*) history.
+//! An *instance* is everything that belongs to one validator name, even after its StellarNode is deleted.
 //! `status.peers.quorumHeld` is the message that explains why a generated quorum set cannot be created or changed.
 
 mod recover;
@@ -193,7 +194,7 @@ impl World {
     }
 
     /// Returns the written quorum sets of the validators that are followers or are not voting.
-    fn sets_of_excluded_validators(&self) -> impl Iterator<Item = Keys> {
+    fn sets_of_followers_and_stalled(&self) -> impl Iterator<Item = Keys> {
         self.instances
             .iter()
             .filter(|instance| Self::is_follower(instance) || self.is_stalled(instance))
@@ -203,8 +204,8 @@ impl World {
     /// Returns the user's next action, or `None` if the status suggests nothing.
     pub(super) fn remedy(&self) -> Option<Remedy> {
         // `lacks` lists the missing validators that the written quorum sets need.
-        let prompt = self.prompt();
-        if let Some((_, plan)) = prompt
+        let plan_to_confirm = self.prompt();
+        if let Some((_, plan)) = plan_to_confirm
             && plan.lacks.is_empty()
         {
             return Some(Remedy::Confirm {
@@ -215,7 +216,7 @@ impl World {
             return Some(Remedy::Repair);
         }
         // `recover` refuses a plan whose written quorum sets need missing validators.
-        if prompt.is_some() {
+        if plan_to_confirm.is_some() {
             return Some(Remedy::EditSets);
         }
 
@@ -273,11 +274,11 @@ impl World {
         // The network is voting, but a validator's written set may be keeping it out.
         if has_voters {
             let absent = self.member_keys(|instance| instance.active_node().is_none());
-            let trusts_absent_validator = self.sets_of_excluded_validators().any(|set| set.intersects(absent));
+            let trusts_absent_validator = self.sets_of_followers_and_stalled().any(|set| set.intersects(absent));
             if trusts_absent_validator {
                 return Some(Remedy::BringBack);
             }
-            let trusts_no_voter = self.sets_of_excluded_validators().any(|set| !set.intersects(voters));
+            let trusts_no_voter = self.sets_of_followers_and_stalled().any(|set| !set.intersects(voters));
             if any_in_phase(nodes, RecoveryPhase::Comparing) && trusts_no_voter {
                 return Some(Remedy::EditSets);
             }

@@ -16,7 +16,7 @@ use crate::controller::rollout::wait::Wait;
 
 const TURN_SECONDS: u64 = 60;
 
-/// How long a budget is open in each turn. The rest of the turn lets the operator notice an eviction.
+/// How long a budget is *open* (allows evictions) in each turn. The remainder lets the operator notice an eviction.
 const OPEN_SECONDS: u64 = 45;
 
 /// Refuses an eviction unless it is this namespace's turn, and the validators in the other namespaces are voting.
@@ -27,6 +27,7 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
+    // `joined` has the group's peer lists in the other namespaces, each with its own budget.
     let concurrent_evictions = (group.joined.len() + 1) * stop.max_unavailable();
     if gate
         .quorums
@@ -36,7 +37,8 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    // Kubernetes subtracts only the unavailable pods of the budget's own namespace.
+    // Kubernetes counts only the unavailable pods of the budget's own namespace, so check the other namespaces here. A
+    // new member that has not voted within `--join-wait` is no longer awaited.
     for member in group.members.iter().filter(|member| member.validator.list != group.id) {
         if !member.validator.is_voting() && !member.is_given_up(gate.options.join_wait, gate.snapshot.now) {
             let absent = describe_absence(gate.snapshot, gate.options, member);
@@ -47,25 +49,25 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let namespaces = gate
         .snapshot
         .with_joined_namespaces(BTreeSet::from([group.id.namespace.clone()]));
-    let position = namespaces
+    let own_turn = namespaces
         .iter()
         .position(|namespace| *namespace == group.id.namespace)?;
     let now = gate.snapshot.now.as_second().unsigned_abs();
-    let elapsed = now % TURN_SECONDS;
-    let has_turn = (now / TURN_SECONDS) % namespaces.len() as u64 == position as u64;
+    let seconds_into_turn = now % TURN_SECONDS;
+    let has_turn = (now / TURN_SECONDS) % namespaces.len() as u64 == own_turn as u64;
 
     // The write that closes the previous budget may have failed.
     let is_another_open = group.joined.iter().any(|list| gate.has_open_budget(list));
-    if has_turn && elapsed < OPEN_SECONDS && !is_another_open {
+    if has_turn && seconds_into_turn < OPEN_SECONDS && !is_another_open {
         return None;
     }
 
-    let next_change = if elapsed < OPEN_SECONDS {
+    let next_change = if seconds_into_turn < OPEN_SECONDS {
         OPEN_SECONDS
     } else {
         TURN_SECONDS
     };
-    let end = later(gate.snapshot.now, Duration::from_secs(next_change - elapsed));
+    let end = later(gate.snapshot.now, Duration::from_secs(next_change - seconds_into_turn));
     let message = "waiting for this namespace's turn, because the group's namespaces allow evictions one after another";
     Some(Refusal::new(Wait::Until(end, message.into()), Remedy::Wait))
 }

@@ -5,6 +5,8 @@
 //!
 //! A restart that changes only the peers or a generated quorum set brings nothing that could fail later. It succeeds
 //! as soon as the others have received the validator's votes in two new ledgers.
+//!
+//! The `holder` is the validator that has the restart slot.
 
 use std::time::Duration;
 
@@ -30,12 +32,14 @@ impl Planner<'_, '_> {
             return true;
         }
 
-        is_done(slot, holder, self.snapshot.now, self.options) && self.is_confirmed_by_sidecars(slot, holder)
+        let works_as_before = is_done(slot, holder, self.snapshot.now, self.options);
+        works_as_before && self.is_confirmed_by_sidecars(slot, holder)
     }
 
     /// Returns `true` if the sidecars confirm what the holder's readiness claims, or there are no votes to confirm.
     pub(super) fn is_confirmed_by_sidecars(&mut self, slot: &Slot, holder: &Validator) -> bool {
-        if !slot.voting || !holder.is_voting() {
+        let voted_before_restart = slot.voting;
+        if !voted_before_restart || !holder.is_voting() {
             return true;
         }
         self.are_votes_received(holder) && self.is_still_closing_ledgers(holder)
@@ -64,7 +68,8 @@ impl Planner<'_, '_> {
 
     fn needs_trial(&self, slot: &Slot, holder: &Validator) -> bool {
         let user_chose_min_ready = self.options.min_ready != DEFAULT_MIN_READY;
-        user_chose_min_ready || !record::keeps_software(self.gate, self.network, slot, holder)
+        let changes_only_peers_or_set = || record::keeps_software(self.gate, self.network, slot, holder);
+        user_chose_min_ready || !changes_only_peers_or_set()
     }
 
     fn was_heard_in_two_ledgers(&self, holder: &Validator, pod: &Pod) -> bool {
@@ -97,7 +102,8 @@ impl Planner<'_, '_> {
         }
     }
 
-    /// Rules out that stellar-core has hung. The observers cannot: if the hang halts the network, they miss no vote.
+    /// Rules out that stellar-core has hung. Quorum observers cannot show that, because they report no missing vote if
+    /// the hang halts the whole network.
     fn is_still_closing_ledgers(&mut self, holder: &Validator) -> bool {
         #[cfg(test)]
         if crate::controller::rollout::gate::disabled_checks::is_disabled("advancing ledger") {

@@ -39,10 +39,13 @@ impl World {
 
     /// Returns `true` if the validator's StatefulSet has no membership record, or the record says that it never voted.
     fn has_never_voted(&self, key: Key) -> bool {
-        let Some(set) = self.find_release(key).and_then(|values| self.api.sets.get(&values.id)) else {
+        let Some(stateful_set) = self
+            .find_release(key)
+            .and_then(|release| self.api.sets.get(&release.id))
+        else {
             return false;
         };
-        let record = set["metadata"]["annotations"][labels::MEMBER].as_str();
+        let record = stateful_set["metadata"]["annotations"][labels::MEMBER].as_str();
         record.is_none_or(|json| json.contains("neverVoted"))
     }
 
@@ -71,6 +74,7 @@ impl World {
             return;
         }
 
+        // R15: no other validator of the organisation may be absent.
         let mut excuses = Vec::new();
         if process.is_stellar_node && process.program.network != PRIVATE {
             let organisation = process.quorum_set.as_ref().unwrap().organisation;
@@ -81,19 +85,19 @@ impl World {
             }
         }
 
-        // Check only the quorum sets that this stop breaks directly. Any other validator halts as a result of those.
+        // R17: check only the quorum sets that this stop breaks directly. Any other halt follows from those.
         let stopping = Keys::single(process.key);
         let broken_sets = others
             .iter()
             .filter(|other| voters_before.contains(other.key) && !voters_after.contains(other.key))
             .filter_map(|other| other.quorum_set.as_deref())
             .filter(|set| !set.is_met_by(voters_before.without(stopping)));
-        let replaced: Keys = in_sync.iter().filter_map(|other| other.earlier_key).collect();
+        let replaced_keys: Keys = in_sync.iter().filter_map(|other| other.earlier_key).collect();
 
         for set in broken_sets {
             let other_keys = set.keys().without(stopping);
             let absent = set.keys().without(voters_before);
-            let excuse = if !set.is_met_by(other_keys.without(replaced)) {
+            let excuse = if !set.is_met_by(other_keys.without(replaced_keys)) {
                 // The set would need this pod even if all absent validators returned. A replaced key never returns.
                 Some(Excuse::WaitingCannotHelp)
             } else if !set.is_met_by(other_keys.without(absent.intersection(unawaited))) {
@@ -138,10 +142,11 @@ impl World {
         let is_tracked = if self.is_removed(key) {
             // The operator tracks a removed validator only if it can read the quorum sets, which requires StellarNodes,
             // and if the leader has never been lost.
-            self.releases.iter().all(|values| values.kind == Kind::StellarNode) && self.operator.away_until == 0
+            self.releases.iter().all(|release| release.kind == Kind::StellarNode) && self.operator.away_until == 0
         } else {
             release.kind == Kind::StellarNode || release.joins
         };
+        // Comparing original keys finds the validator's pod even after its seed was replaced.
         let pod = self
             .processes
             .values()

@@ -92,7 +92,8 @@ impl Backup {
                 Some(false) => Relation::Foreign,
                 None => Relation::OutOfReach,
             },
-            // The volume is ahead and needs nothing from the backup, so only a contradiction matters.
+            // The volume is ahead and needs nothing from the backup. Only check that the history archive on the volume
+            // does not contradict the backup.
             Some(_) => match self.volume.contains_ledger(newest.last_ledger()).await? {
                 Some(false) => Relation::Foreign,
                 Some(true) | None => Relation::Compatible,
