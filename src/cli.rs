@@ -219,7 +219,8 @@ fn report_error(result: Result<ExitCode, impl std::error::Error + 'static>) -> E
 impl Cli {
     /// Parses a command line. As usual with clap, `--help` is returned as an error that prints the help.
     pub fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
-        // In stellar-core's image, a static build is started with a dynamic loader's arguments first. Drop those.
+        // Pods run this program in stellar-core's image as `loader --library-path DIRECTORY PROGRAM ...`. A static
+        // build takes the loader's place, so it receives those arguments itself.
         let arguments = program::without_loader(arguments.into_iter().collect());
         let executable = arguments.first().and_then(|name| Path::new(name).file_stem());
         if executable == Some(PEERS_PLUGIN.as_ref()) {

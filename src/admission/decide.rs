@@ -95,7 +95,7 @@ fn lacks_stellar_node(object: &Json<'_>, context: &dyn Context) -> bool {
         return false;
     };
 
-    // Without an owner reference, `config` looks up the StellarNode that the StatefulSet's instance label names.
+    // Without an owner reference, the instance label names the StellarNode. A missing node yields no config.
     set.owner().is_none() && set.config(context).is_none()
 }
 

@@ -130,6 +130,7 @@ pub(crate) fn writable_archives(
         archives.push((COMMANDS.to_owned(), commands.clone()));
     }
 
+    // The text search avoids parsing a config that has no `put` command.
     if let Some(text) = core_config
         && text.contains("put")
         && let Ok(config) = document::parse_untrusted("coreConfig", text)
@@ -225,12 +226,18 @@ pub(super) fn problems(config: &Table) -> Problems {
     for entry in validator_entries(config) {
         if let Some(text) = get_str(entry, HISTORY) {
             let name = get_str(entry, "NAME").unwrap_or_default();
-            problems.extend(command_problem(&format!("HISTORY of VALIDATORS {name:?}"), text, 2));
+            // The entry's `HISTORY` is a `get` command.
+            let placeholder_count = 2;
+            problems.extend(command_problem(
+                &format!("HISTORY of VALIDATORS {name:?}"),
+                text,
+                placeholder_count,
+            ));
         }
     }
 
-    let history: BTreeSet<&str> = archive_tables(config).map(|(name, _)| name.as_str()).collect();
-    let duplicates = validator_archive_names(config).filter(|name| history.contains(name));
+    let table_names: BTreeSet<&str> = archive_tables(config).map(|(name, _)| name.as_str()).collect();
+    let duplicates = validator_archive_names(config).filter(|name| table_names.contains(name));
     problems.extend(duplicates.map(|name| {
         format!(
             "HISTORY.{name} has the name of a VALIDATORS entry that also defines an archive, which stellar-core \

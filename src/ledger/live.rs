@@ -16,8 +16,8 @@ pub(crate) const PATH: &str = "/ledger";
 
 /// How long stellar-core may go without a new ledger before it counts as stalled.
 ///
-/// An overloaded network takes 20 s per ledger, and stellar-core itself gives up after 35 s. Polling adds 1 s and two
-/// readiness probes add 10 s, so a pod shows a halt within 45 s.
+/// An overloaded network takes 20 s per ledger, and stellar-core itself gives up after 35 s. After this timeout,
+/// polling takes up to 1 s and two failed readiness probes take 10 s, so a pod shows a halt within 45 s.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(33);
 
 /// Maximum number of earlier ledgers in a report.

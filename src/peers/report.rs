@@ -95,7 +95,7 @@ impl Report {
 
     /// Parses a termination message. Returns `None` if it is truncated, malformed or in an unknown format.
     ///
-    /// The operator does not restart a pod because of such a message.
+    /// The operator does not restart a pod just because its message cannot be parsed.
     pub fn parse(message: &str) -> Option<Self> {
         let mut words = body_words(message)?;
         let view = words.next()?;

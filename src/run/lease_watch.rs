@@ -161,7 +161,7 @@ impl LeaseWatch {
                 Some(Event::Delete(_)) => return false,
                 Some(Event::InitDone) => {
                     // The watch has started afresh, perhaps after a restore of etcd. Return, so that the caller reads
-                    // the Lease directly and can detect the restore.
+                    // the Lease directly and can detect the restore, which invalidates every cache.
                     sleep_until(next_poll).await;
                     return false;
                 }
@@ -170,10 +170,10 @@ impl LeaseWatch {
         }
     }
 
-    /// Reconnects all watches whenever no event arrives for `duration`. The leader runs this while renewing the Lease.
-    pub(super) async fn detect_hangs(&mut self, duration: Duration) {
+    /// Reconnects all watches after `max_silence` without an event. The leader runs this while renewing the Lease.
+    pub(super) async fn detect_hangs(&mut self, max_silence: Duration) {
         loop {
-            if timeout_at(Instant::now() + duration, self.next()).await.is_err() {
+            if timeout_at(Instant::now() + max_silence, self.next()).await.is_err() {
                 self.replace_watches();
             }
         }

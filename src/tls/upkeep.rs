@@ -113,7 +113,7 @@ pub struct Follower {
 impl Follower {
     /// Runs the loop. Never returns.
     pub async fn run(self) {
-        let mut trusted = false;
+        let mut is_trusted = false;
         let mut state = KeeperState::default();
         let mut backoff = Backoff::new(self.keeper.interval, Arc::clone(&self.keeper.metrics));
         let mut triggers = Triggers::default();
@@ -124,20 +124,20 @@ impl Follower {
         loop {
             // Until the API server trusts this replica's certificate, also do the keeper's work.
             let mut result = Ok(());
-            if !trusted {
+            if !is_trusted {
                 result = self.keeper.round(&mut state).await.map(drop);
             }
 
             // Load the certificate even after a failed write, because the bundle may already be in place.
-            result = self.load_certificate(&mut trusted).await.and(result);
+            result = self.load_certificate(&mut is_trusted).await.and(result);
             if let Err(error) = &result
-                && !trusted
+                && !is_trusted
             {
                 self.report_not_ready(error);
             }
 
             // Retry quickly until this replica is ready, because the operator's own rollout is waiting for it.
-            let max_wait = if trusted {
+            let max_wait = if is_trusted {
                 backoff.interval = self.keeper.interval;
                 LONGEST_REST
             } else {
@@ -153,9 +153,9 @@ impl Follower {
 
     /// Loads the current certificate and updates readiness.
     ///
-    /// `trusted` is set once `caBundle` is in place, and never cleared. If readiness were withdrawn whenever the bundle
-    /// changed, every replica would leave the Service at once.
-    async fn load_certificate(&self, trusted: &mut bool) -> Result<(), UpkeepError> {
+    /// `is_trusted` is set once `caBundle` is in place, and never cleared. If readiness were withdrawn whenever the
+    /// bundle changed, every replica would leave the Service at once.
+    async fn load_certificate(&self, is_trusted: &mut bool) -> Result<(), UpkeepError> {
         let Some(content) = self.keeper.source.read().await? else {
             if !self.serving.is_ready() {
                 self.readiness
@@ -170,8 +170,8 @@ impl Follower {
         }
         self.readiness.met(CERTIFICATE);
 
-        if !*trusted {
-            *trusted = self.check_ca_bundle(content.bundle.as_deref()).await?;
+        if !*is_trusted {
+            *is_trusted = self.check_ca_bundle(content.bundle.as_deref()).await?;
         }
         Ok(())
     }
@@ -252,6 +252,7 @@ struct KeeperState {
 /// The bundle that was last read back from the webhook configurations.
 struct TrustedBundle {
     pem: String,
+    /// A new CA signs only after every API server has had time to load the bundle. That wait starts at this time.
     first_seen_at: Timestamp,
 }
 

@@ -58,11 +58,11 @@ pub(crate) fn check(spec: &Json<'_>, config: &ValidatorConfig, verdict: &mut Ver
 }
 
 /// Warns if only one of `historyArchiveUrls` and `enableHistoryArchive` is set.
-pub(super) fn check_urls(config: &Json<'_>, verdict: &mut Verdict) {
-    let has_urls = config["historyArchiveUrls"]
+pub(super) fn check_urls(raw_config: &Json<'_>, verdict: &mut Verdict) {
+    let has_urls = raw_config["historyArchiveUrls"]
         .as_array()
         .is_some_and(|urls| !urls.is_empty());
-    let warning = match (config["enableHistoryArchive"] == true, has_urls) {
+    let warning = match (raw_config["enableHistoryArchive"] == true, has_urls) {
         (true, false) => {
             "history archives are enabled but none is named: list their URLs, or set enableHistoryArchive: false"
         }
@@ -94,6 +94,7 @@ fn check_commands(history: &HistoryConfig, mounts: &[&str], verdict: &mut Verdic
         (Some(commands), Publish::Commands) => commands,
     };
 
+    // `get` and `put` take a source and a destination. `mkdir` takes only a directory.
     for (name, text, placeholder_count) in [
         ("get", Some(&commands.get), 2),
         ("put", Some(&commands.put), 2),
@@ -125,7 +126,8 @@ fn warn_of_redirects(config: &ValidatorConfig, verdict: &mut Verdict) {
         ("history.commands.get", commands.map(|commands| &commands.get)),
     ] {
         let lines = text.into_iter().flat_map(|text| text.lines());
-        if let Some(fix) = lines.filter(|line| line.contains("{0}")).find_map(redirect_fix) {
+        let mut command_lines = lines.filter(|line| line.contains("{0}"));
+        if let Some(fix) = command_lines.find_map(redirect_fix) {
             verdict.warn(format!(
                 "spec.validatorConfig.{field}: a download command follows redirects, so an archive could redirect it \
                  to stellar-core's command port: {fix}"
@@ -182,9 +184,9 @@ fn check_credentials(history: &HistoryConfig, verdict: &mut Verdict) {
     }
 }
 
-fn check_pruning(config: &Json<'_>, history: &HistoryConfig, verdict: &mut Verdict) {
+fn check_pruning(raw_config: &Json<'_>, history: &HistoryConfig, verdict: &mut Verdict) {
     let field = "spec.validatorConfig.history.keepLedgers";
-    let keep_ledgers = &config["history"]["keepLedgers"];
+    let keep_ledgers = &raw_config["history"]["keepLedgers"];
     let allowed = i64::from(MIN_KEPT_LEDGERS)..=i64::from(i32::MAX);
     if keep_ledgers.is_null() {
         return;
@@ -204,7 +206,7 @@ fn check_pruning(config: &Json<'_>, history: &HistoryConfig, verdict: &mut Verdi
             allowed.end()
         );
         verdict.error(FieldError::invalid(field, message));
-    } else if config["catchupComplete"] == true {
+    } else if raw_config["catchupComplete"] == true {
         verdict.warn(format!(
             "{field}: with catchupComplete, a validator with an empty volume replays all history, so another archive \
              must keep the pruned ledgers: remove keepLedgers or catchupComplete"

@@ -138,7 +138,8 @@ fn check_value(schema: &JSONSchemaProps, value: &Value, path: &str, errors: &mut
         Value::Null | Value::Bool(_) => {}
     }
 
-    if errors.len() == errors_before
+    let is_valid_so_far = errors.len() == errors_before;
+    if is_valid_so_far
         && let Some(format) = &schema.format
         && let Some(expected) = formats::describe_mismatch(format, value)
     {
@@ -153,8 +154,11 @@ fn check_fields(schema: &JSONSchemaProps, fields: &Map<String, Value>, path: &st
     for name in schema.required.iter().flatten() {
         if !fields.contains_key(name) {
             let description = field_schema(schema, name).and_then(|field| field.description.as_deref());
-            let description = description.and_then(|text| text.split(". ").next()).unwrap_or_default();
-            let message = format!("this required field is missing. {}", description.trim_end_matches('.'));
+            let first_sentence = description.and_then(|text| text.split(". ").next()).unwrap_or_default();
+            let message = format!(
+                "this required field is missing. {}",
+                first_sentence.trim_end_matches('.')
+            );
             errors.push(FieldError::required(child_path(path, name), message.trim_end()));
         }
     }
@@ -239,6 +243,7 @@ fn check_range(schema: &JSONSchemaProps, number: Option<f64>, value: &Value, pat
 
 fn check_length(schema: &JSONSchemaProps, text: &str, path: &str, errors: &mut Vec<FieldError>) {
     let length = i64::try_from(text.chars().count()).unwrap_or(i64::MAX);
+    // The only minimum length in the schema is 1.
     if schema.min_length.is_some_and(|min| length < min) {
         errors.push(FieldError::invalid(path, "the string is empty: set a value"));
     }

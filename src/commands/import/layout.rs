@@ -88,10 +88,13 @@ fn manifests(node: &ImportedNode, base: Option<&Value>) -> Result<Vec<(String, S
     }
 
     let mut files = Vec::new();
-    for other in &node.objects {
+    for extra_object in &node.objects {
         files.push((
-            format!("{}.yaml", other["kind"].as_str().unwrap_or_default().to_lowercase()),
-            to_yaml(other)?,
+            format!(
+                "{}.yaml",
+                extra_object["kind"].as_str().unwrap_or_default().to_lowercase()
+            ),
+            to_yaml(extra_object)?,
         ));
     }
     if has_load_balancer(node) {
@@ -102,26 +105,26 @@ fn manifests(node: &ImportedNode, base: Option<&Value>) -> Result<Vec<(String, S
         Some(_) => format!("../{BASE_DIR}"),
         None => NODE_FILE.to_owned(),
     };
-    let mut fields = json!({ "namespace": node.namespace });
-    fields["resources"] = [node_resource]
+    let mut kustomization_fields = json!({ "namespace": node.namespace });
+    kustomization_fields["resources"] = [node_resource]
         .into_iter()
         .chain(files.iter().map(|(path, _)| path.clone()))
         .collect();
     if let Some(base) = base {
         organisation::remove_common(&mut object["spec"], base);
-        fields["patches"] =
+        kustomization_fields["patches"] =
             json!([{ "path": NODE_FILE, "target": { "kind": labels::KIND }, "options": { "allowNameChange": true } }]);
     }
     files.push((NODE_FILE.to_owned(), to_yaml(&object)?));
 
     if !node.secrets.is_empty() {
-        fields["generatorOptions"] = json!({ "disableNameSuffixHash": true });
-        fields["secretGenerator"] = add_secret_files(node, &mut files);
+        kustomization_fields["generatorOptions"] = json!({ "disableNameSuffixHash": true });
+        kustomization_fields["secretGenerator"] = add_secret_files(node, &mut files);
     }
 
     files.push((
         "kustomization.yaml".to_owned(),
-        kustomization("Apply it to one cluster only: kubectl apply -k .", fields)?,
+        kustomization("Apply it to one cluster only: kubectl apply -k .", kustomization_fields)?,
     ));
     Ok(files)
 }
@@ -155,7 +158,7 @@ fn add_secret_files(node: &ImportedNode, files: &mut Vec<(String, String)>) -> V
     Value::Array(generators)
 }
 
-/// Returns `true` if the node needs a new public address, because peers on the internet dialled the old machine.
+/// Returns `true` if the node needs a new public address, because peers on the internet dialled its old host.
 pub(super) fn has_load_balancer(node: &ImportedNode) -> bool {
     node.is_outside_kubernetes() && !node.network().is_private()
 }

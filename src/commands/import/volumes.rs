@@ -55,15 +55,15 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
         .iter()
         .filter(|(_, new_name)| new_name == BUCKETS || new_name == DATABASE);
     let is_ledger_on_pvcs = ledger_paths.all(|(old, _)| volumes.locate(old).is_ok());
-    let mut located = Vec::new();
+    let mut paths_to_move = Vec::new();
     for (old, new_name) in &node.paths {
         if is_ledger_on_pvcs && let Ok(location) = volumes.locate(old) {
-            located.push((location, new_name.as_str()));
+            paths_to_move.push((location, new_name.as_str()));
         }
     }
 
-    let reused_pvc = choose_reused_pvc(&volumes.pvcs, &new_pvc_name, &located);
-    let mut transfer = Transfer::new(reused_pvc, located);
+    let reused_pvc = choose_reused_pvc(&volumes.pvcs, &new_pvc_name, &paths_to_move);
+    let mut transfer = Transfer::new(reused_pvc, paths_to_move);
 
     for (old, reason) in paths_left_behind(volumes, &node.paths, is_ledger_on_pvcs) {
         node.notes.push(format!("{old} {reason}"));
@@ -75,6 +75,7 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
             .extend(transfer.describe_leftover_pvc(&pvc.name, &new_pvc_name));
     }
     if !is_ledger_on_pvcs {
+        // Nothing moves, so a PVC is reused only if it already has the name that the new pod mounts.
         node.notes.push(match reused_pvc {
             Some(_) => format!(
                 "the new pod mounts the existing PVC {new_pvc_name} with its current contents. The pod will not start \
@@ -118,13 +119,18 @@ fn paths_left_behind(
 }
 
 /// Returns the old PVC whose volume the new pod takes over, or `None` if the pod needs a new volume.
-fn choose_reused_pvc<'a>(pvcs: &'a [Pvc], new_pvc_name: &str, located: &[(Location<'a>, &str)]) -> Option<&'a Pvc> {
+fn choose_reused_pvc<'a>(
+    pvcs: &'a [Pvc],
+    new_pvc_name: &str,
+    paths_to_move: &[(Location<'a>, &str)],
+) -> Option<&'a Pvc> {
     // The new pod mounts its PVC by name, so it gets an existing PVC of that name regardless of the content.
     if let Some(pvc) = pvcs.iter().find(|pvc| pvc.name == new_pvc_name) {
         return Some(pvc);
     }
 
-    let (buckets, _) = located.iter().find(|(_, new_name)| *new_name == BUCKETS)?;
+    let (buckets, _) = paths_to_move.iter().find(|(_, new_name)| *new_name == BUCKETS)?;
+    // Other pods may still need a shared PVC, so its files are copied instead.
     if buckets.pvc.is_shared {
         return None;
     }
@@ -148,8 +154,8 @@ fn storage_spec(reused_pvc: Option<&Pvc>) -> (Value, Option<String>) {
 }
 
 impl Transfer {
-    /// Plans the moves to `reused_pvc`, or to a new volume. `located` pairs each old location with its new name.
-    fn new(reused_pvc: Option<&Pvc>, mut located: Vec<(Location<'_>, &str)>) -> Self {
+    /// Plans the moves to `reused_pvc`, or to a new volume. `paths_to_move` pairs old locations with new names.
+    fn new(reused_pvc: Option<&Pvc>, mut paths_to_move: Vec<(Location<'_>, &str)>) -> Self {
         let mut transfer = Self {
             reused_pvc: reused_pvc.map(|pvc| pvc.name.clone()),
             ..Self::default()
@@ -158,13 +164,13 @@ impl Transfer {
         // A file that already has its new name normally needs no move. But if, say, the buckets are at the root of the
         // reused volume, everything left at the root ends up in `buckets/`. A move from `stellar.db` to `stellar.db`
         // takes the database to the staging directory before that happens.
-        let moves_root = located
+        let is_volume_root_a_source = paths_to_move
             .iter()
             .any(|(location, _)| transfer.reuses(location.pvc) && location.path.is_empty());
 
         // In reverse order, a path moves before the directory that contains it.
-        located.sort_by(|(left, _), (right, _)| right.path.cmp(&left.path));
-        for (location, new_name) in located {
+        paths_to_move.sort_by(|(left, _), (right, _)| right.path.cmp(&left.path));
+        for (location, new_name) in paths_to_move {
             let path = if location.path.is_empty() { "." } else { &location.path };
             if !transfer.reuses(location.pvc) {
                 transfer.moves.push((
@@ -172,7 +178,7 @@ impl Transfer {
                     new_name.to_owned(),
                 ));
                 transfer.source_pvcs.insert(location.pvc.name.clone());
-            } else if path != new_name || moves_root {
+            } else if path != new_name || is_volume_root_a_source {
                 transfer.moves.push((path.to_owned(), new_name.to_owned()));
             }
         }

@@ -44,7 +44,7 @@ pub(super) struct Trust {
     pub(super) config: Table,
     /// The addresses from `KNOWN_PEERS` and `PREFERRED_PEERS`.
     pub(super) peers: Vec<String>,
-    /// Whether each file was a stellar.toml.
+    /// Whether every file was a stellar.toml.
     pub(super) only_stellar_tomls: bool,
     /// Messages for the user about what was changed or ignored.
     pub(super) notes: Vec<String>,
@@ -144,6 +144,7 @@ impl Trust {
     /// Adds a domain's default quality and returns a note about it, unless an earlier file has assigned a quality.
     ///
     /// A stellar.toml has no qualities, so `entry` is a `HOME_DOMAINS` entry that was generated when the file was read.
+    /// Such an entry always has a domain and a quality.
     fn add_default_quality(&mut self, entry: &Value) -> Option<String> {
         let domain = domain_of(entry).filter(|domain| !self.has_quality_for(domain))?;
         add_entry(&mut self.config, "HOME_DOMAINS", entry.clone());
@@ -227,7 +228,8 @@ fn entry_problem(entry: &Value, network: &Network, home_domain: &str) -> Option<
                 .to_owned(),
         );
     }
-    if let Some(problem) = pitfalls::command_warning("get", command, &[]) {
+    let persistent_mounts = [];
+    if let Some(problem) = pitfalls::command_warning("get", command, &persistent_mounts) {
         return Some(format!("HISTORY: {problem}"));
     }
 

@@ -166,7 +166,7 @@ impl PeersArgs {
         let plans = view.plans().await;
 
         if self.dry_run {
-            warn_about_unread_slots(&plans);
+            warn_about_slots_elsewhere(&plans);
             out.write_all(dry_run::render(&plans).as_bytes())?;
             Ok(ExitCode::SUCCESS)
         } else if self.output == Output::Dot {
@@ -180,7 +180,7 @@ impl PeersArgs {
     fn warns_if_forbidden(&self, kind: OptionalKind) -> bool {
         match kind {
             OptionalKind::Budgets => self.dry_run,
-            // Without these flags, slots matter only if a restart is pending. `show_rows` warns in that case.
+            // `show_rows` also warns about slots, but only if a restart is pending.
             OptionalKind::Slots => self.dry_run || self.source.operator_namespace.is_some(),
             // Namespaces can pause restarts, and `Refusals` are the Events that explain why a pod cannot start.
             OptionalKind::Namespaces | OptionalKind::Refusals => true,
@@ -216,8 +216,8 @@ impl PeersArgs {
         }
 
         if rows.iter().any(|row| row.pending_restart.is_some()) {
-            warn_about_unread_slots(plans);
-            // With `--operator-namespace`, this warning was already printed at start-up.
+            warn_about_slots_elsewhere(plans);
+            // With `--operator-namespace`, the missing permission was already reported at start-up.
             if !view.can_list_slots && self.source.operator_namespace.is_none() {
                 let warning = access::skipped_kind_warning(OptionalKind::Slots, &view.slots_namespace);
                 tracing::warn!("{warning}");
@@ -343,7 +343,7 @@ fn unparsable_nodes(plans: &[(OperatorState, Plan)]) -> impl Iterator<Item = &No
 }
 
 /// Warns about each operator that keeps its restart slots outside the one namespace from which slots were read.
-fn warn_about_unread_slots(plans: &[(OperatorState, Plan)]) {
+fn warn_about_slots_elsewhere(plans: &[(OperatorState, Plan)]) {
     for (operator, _) in plans {
         if let Some(namespace) = &operator.unread_slots_namespace {
             tracing::warn!("{}", access::unread_slots_warning(namespace));

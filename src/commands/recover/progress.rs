@@ -136,7 +136,8 @@ fn describe_restore(restore: RestoreStatus, damage: Option<Problem>) -> Option<S
         return Some(damage.message);
     }
 
-    let megabytes = restore.fetched_bytes? as f64 / 1e6;
+    let fetched_bytes = restore.fetched_bytes?;
+    let megabytes = fetched_bytes as f64 / 1e6;
     Some(format!("fetched {megabytes:.1} MB of the backup"))
 }
 
@@ -229,11 +230,11 @@ pub(super) fn show(rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
 /// is being replaced briefly passes through states whose advice would mislead the user.
 #[derive(Debug, Default)]
 pub(super) struct ChangePrinter {
-    by_validator: BTreeMap<String, StateHistory>,
+    by_validator: BTreeMap<String, StateTracker>,
 }
 
 #[derive(Debug, Default)]
-struct StateHistory {
+struct StateTracker {
     last_printed: String,
     current: String,
     /// The number of consecutive polls that have seen `current`.
@@ -244,24 +245,24 @@ impl ChangePrinter {
     /// Records the result of one poll, and prints the states that are due.
     pub(super) fn show(&mut self, rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
         for row in rows.iter().filter(|row| !row.is_suspended) {
-            let history = self.by_validator.entry(row.name.clone()).or_default();
+            let tracker = self.by_validator.entry(row.name.clone()).or_default();
             let state = row.describe_state();
-            if history.current != state {
-                history.current = state.to_owned();
-                history.polls = 0;
+            if tracker.current != state {
+                tracker.current = state.to_owned();
+                tracker.polls = 0;
             }
-            history.polls += 1;
+            tracker.polls += 1;
 
             let is_recovery_step = match row.status.phase {
                 Some(phase) => matches!(phase, RecoveryPhase::Recovering | RecoveryPhase::Following),
                 // The last step is voting again. It counts only if the validator was asked to recover and an earlier
                 // state was printed, because otherwise the validator may never have stopped.
-                None => row.is_voting && row.request.is_some() && !history.last_printed.is_empty(),
+                None => row.is_voting && row.request.is_some() && !tracker.last_printed.is_empty(),
             };
-            let is_due = is_recovery_step || row.restore_message.is_some() || history.polls >= POLLS_BEFORE_PRINTING;
+            let is_due = is_recovery_step || row.restore_message.is_some() || tracker.polls >= POLLS_BEFORE_PRINTING;
 
-            if is_due && history.last_printed != state {
-                history.last_printed = state.to_owned();
+            if is_due && tracker.last_printed != state {
+                tracker.last_printed = state.to_owned();
                 show(std::slice::from_ref(row), out)?;
             }
         }

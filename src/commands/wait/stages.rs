@@ -88,8 +88,8 @@ impl Namespace {
 }
 
 fn as_friendbot(deployment: &Deployment) -> Option<Component> {
-    let pod = deployment.spec.as_ref()?.template.metadata.as_ref()?;
-    Component::from_friendbot(&deployment.name_any(), pod.labels.as_ref()?)
+    let pod_metadata = deployment.spec.as_ref()?.template.metadata.as_ref()?;
+    Component::from_friendbot(&deployment.name_any(), pod_metadata.labels.as_ref()?)
 }
 
 /// Returns the network's stages in start-up order. The network is usable when no stage is blocked.

@@ -86,9 +86,9 @@ enum Cause {
 fn find_cause(plan: &Plan, id: &NodeId) -> Option<Cause> {
     let findings = plan.reports.get(id)?.conditions.iter().map(Condition::from);
     let problems = plan.problems.get(id).into_iter().flatten().map(Condition::from);
-    let ledger = plan.recovery.conditions.get(id).map(Condition::from);
+    let ledger_condition = plan.recovery.conditions.get(id).map(Condition::from);
 
-    let conditions = findings.chain(problems).chain(ledger);
+    let conditions = findings.chain(problems).chain(ledger_condition);
     let condition = diagnosis::diagnose(conditions.filter(diagnosis::explains_unready_pod))?;
     let message = condition.message.to_owned();
     if diagnosis::is_node_failure(&condition) {
@@ -126,6 +126,7 @@ fn core_response(observed: &Observed, validator: &Validator, reports_startup_ste
     let is_peer_port_open = pod.ready;
     let should_respond = is_peer_port_open && !pod.deleting;
     let was_ledger_polled = details.polled.progress.is_some();
+    // Each polled pod has an entry, which is `None` if its sidecar did not respond.
     let is_sidecar_reachable = matches!(observed.diagnostics.get(&pod.uid), Some(Some(_)));
     if should_respond && was_ledger_polled && is_sidecar_reachable {
         CoreResponse::Missing
@@ -149,15 +150,17 @@ fn voting_condition<'a>(plan: &'a mut Plan, id: &NodeId) -> Option<&'a mut Findi
 
 /// Rewrites the `Voting` condition of a validator that is not voting, to show the cause and the current startup step.
 fn explain_voting(voting: &mut Finding, cause: Option<&Cause>, response: CoreResponse, startup_step: Option<&String>) {
+    let is_voting = false;
+
     // `CatchingUp` was inferred from the pod's readiness alone. Withdraw that claim if the sidecar does not confirm it.
     let is_unconfirmed = matches!(response, CoreResponse::Missing | CoreResponse::Unknown);
     if voting.reason == Voting::CatchingUp.into() && is_unconfirmed {
-        *voting = Finding::new(Voting::PodNotReady, false, ONLY_PORT_IS_OPEN);
+        *voting = Finding::new(Voting::PodNotReady, is_voting, ONLY_PORT_IS_OPEN);
     }
 
     match cause {
         Some(Cause::Failure(message)) => {
-            *voting = Finding::new(Voting::PodNotReady, false, message.clone());
+            *voting = Finding::new(Voting::PodNotReady, is_voting, message.clone());
             return;
         }
         Some(Cause::Other(message)) => voting.message = message.clone().into(),
@@ -181,7 +184,7 @@ fn explain_halts(observed: &Observed, failures: &Failures<'_>, plan: &mut Plan) 
             continue;
         };
 
-        // Older releases of `recover` rely on the layout of a message that presents a plan.
+        // Older releases of `recover` parse a message that presents a plan, so that message must not get a prefix.
         let status = plan.recovery.statuses.get(&validator.id);
         let presents_plan = status.is_some_and(|status| status.plan.is_some());
         if let Some(condition) = plan.recovery.conditions.get_mut(&validator.id)

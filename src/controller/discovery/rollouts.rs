@@ -84,22 +84,22 @@ impl RolloutPlanner<'_, '_> {
         keys
     }
 
-    /// Returns a write for each pod whose veto is outdated.
+    /// Returns a write for each pod whose stored veto differs from the gate's decision.
     fn veto_updates(&self, plan: &Plan) -> Vec<VetoWrite> {
         let roster = &self.observed.roster;
-        let listed = self
+        let in_snapshot = self
             .snapshot
             .validators
             .iter()
             .map(|validator| (validator, roster.get(&validator.id)));
         // User-managed watchers, and nodes whose network is still unknown, are not in the snapshot.
-        let unlisted = roster
+        let outside_snapshot = roster
             .unlisted
             .iter()
             .map(|record| (&record.validator, &*record.details));
 
         let mut writes = Vec::new();
-        for (validator, details) in listed.chain(unlisted) {
+        for (validator, details) in in_snapshot.chain(outside_snapshot) {
             let hold = plan.rollout.holds.get(&validator.id);
             let veto = hold.and_then(|hold| hold.veto.as_ref());
             // A hold that lasts only seconds is not the gate's final decision, so it leaves the stored veto unchanged.
@@ -142,13 +142,13 @@ impl RolloutPlanner<'_, '_> {
         };
 
         // Groups with user-managed nodes get their budgets from `drains`, and the remaining groups from `budgets`.
-        let drains = drains::plan(
+        let drain_plan = drains::plan(
             self.snapshot,
             self.options,
             &self.gate.user_managed,
             &mut allowed_evictions,
         );
-        let has_user_managed = |list: &ListId| drains.budgets.contains_key(list);
+        let has_user_managed = |list: &ListId| drain_plan.budgets.contains_key(list);
         (plan.budgets, plan.strict_budgets) = budgets::plan_with(
             self.snapshot,
             self.options,
@@ -158,9 +158,9 @@ impl RolloutPlanner<'_, '_> {
             has_user_managed,
             &mut allowed_evictions,
         );
-        plan.budgets.extend(drains.steps(self.observed));
+        plan.budgets.extend(drain_plan.steps(self.observed));
 
-        drains
+        drain_plan
     }
 
     /// If a veto blocks a group's evictions, explains that in each of the group's `PeersReady=True` conditions.

@@ -45,7 +45,7 @@ pub fn find(
         return shared_keys;
     }
 
-    let owners: HashMap<String, String> = stateful_sets
+    let node_uids_by_set: HashMap<String, String> = stateful_sets
         .iter()
         .filter_map(|set| seeds::uid_and_owner(set))
         .collect();
@@ -55,16 +55,16 @@ pub fn find(
         .filter_map(|node| Some((node.uid()?, NodeId::new(node.namespace()?, node.name_any()))))
         .collect();
 
-    for (key, mut pods) in duplicates {
-        pods.sort_by_key(|pod| qualified_name(pod));
-        let networks: Vec<_> = pods
+    for (key, mut pods_with_key) in duplicates {
+        pods_with_key.sort_by_key(|pod| qualified_name(pod));
+        let networks: Vec<_> = pods_with_key
             .iter()
-            .map(|pod| seeds::network_hash(&pod.metadata, node_uid(pod, &owners), nodes))
+            .map(|pod| seeds::network_hash(&pod.metadata, node_uid(pod, &node_uids_by_set), nodes))
             .collect();
         let examples = ExamplePods::new(&networks);
 
-        for (index, (pod, network)) in pods.iter().zip(&networks).enumerate() {
-            let Some(id) = node_uid(pod, &owners).and_then(|uid| ids_by_uid.get(uid)) else {
+        for (index, (pod, network)) in pods_with_key.iter().zip(&networks).enumerate() {
+            let Some(id) = node_uid(pod, &node_uids_by_set).and_then(|uid| ids_by_uid.get(uid)) else {
                 continue;
             };
 
@@ -73,7 +73,7 @@ pub fn find(
                 .into_iter()
                 .filter(|other_index| *other_index != index)
                 .take(MAX_NAMED_PODS)
-                .map(|other_index| qualified_name(pods[other_index]))
+                .map(|other_index| qualified_name(pods_with_key[other_index]))
                 .collect();
             if !other_pods.is_empty() {
                 let shared = SharedKey {

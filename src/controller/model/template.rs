@@ -38,6 +38,7 @@ pub fn of_node(node: &StellarNode, spec_hash: &str) -> String {
 
 /// Returns the identity of the StatefulSet's current template.
 pub fn of_stored(stored: &impl StoredStatefulSet) -> Option<String> {
+    // On a template, the annotation already holds the digest of the user's request.
     let restart = stored
         .template()?
         .annotations

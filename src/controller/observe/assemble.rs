@@ -80,8 +80,8 @@ impl Objects {
         for (id, instance) in cache.instances.iter() {
             match (&instance.derived, &instance.node) {
                 (Some(converted), _) => {
-                    // The roster keeps only the details. The validator is copy-on-write, so the changes below reach
-                    // this snapshot but not the cache.
+                    // The roster keeps the record's details and returns its validator, which is copy-on-write. The
+                    // changes below therefore reach this snapshot but not the cache.
                     let mut validator = roster.insert(converted.record.clone());
                     let Sources { workload, pod, .. } = &converted.sources;
                     add_event_details(&mut validator, workload.as_deref(), pod.as_deref(), &events);
@@ -121,6 +121,7 @@ impl Objects {
             keys_without_node,
             lists,
             budgets: self.published_budgets(&validators),
+            // Namespaces are polled separately, so the caches fill this in afterwards.
             paused_namespaces: BTreeSet::new(),
             validators,
         };
@@ -234,9 +235,9 @@ pub(super) fn add_event_details(
     }
 
     if let Some(failure) = pod.and_then(|pod| mount_failure(pod, events))
-        && let Some(pod) = &mut validator.pod
+        && let Some(snapshot_pod) = &mut validator.pod
     {
-        pod.blocked.get_or_insert(failure);
+        snapshot_pod.blocked.get_or_insert(failure);
     }
 }
 

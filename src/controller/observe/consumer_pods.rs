@@ -92,7 +92,8 @@ pub(crate) fn stored_fault(node: &StellarNode) -> Option<(Condition<'_>, Timesta
             && ConditionType::owner_of(condition.r#type, node_type) != Some(Owner::Controller)
     });
     let (fault, stored) = faults.min_by_key(|(condition, _)| diagnosis::rank(condition))?;
-    Some((fault, stored.last_transition_time.as_ref()?.0))
+    let began_at = stored.last_transition_time.as_ref()?;
+    Some((fault, began_at.0))
 }
 
 pub(super) fn has_consumer_labels(pod: &Pod) -> bool {

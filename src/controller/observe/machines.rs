@@ -4,7 +4,7 @@
 //! is dead, that never happens, and the user has to step in. The operator is not allowed to read Node objects, but the
 //! pod shows two symptoms:
 //!
-//! - The node controller marks the pod as not Ready, and leaves the rest of its status untouched. A pod that was
+//! - The control plane marks the pod as not Ready, and leaves the rest of its status untouched. A pod that was
 //!   already unready does not change.
 //! - Kubernetes later evicts the pod, which then outlives its termination grace period.
 
@@ -125,7 +125,7 @@ fn is_suspect(pod: &Pod) -> bool {
     (pod.metadata.deletion_timestamp.is_some() || was_marked_unready(pod)) && !pod.has_ended()
 }
 
-/// Returns `true` if the node controller, and not the kubelet, set the pod's `Ready` condition to `False`.
+/// Returns `true` if the control plane, and not the kubelet, set the pod's `Ready` condition to `False`.
 ///
 /// While all containers are ready, the kubelet does that only for a readiness gate.
 fn was_marked_unready(pod: &Pod) -> bool {

@@ -94,12 +94,16 @@ pub(super) struct Digests {
 
 impl Digests {
     /// Records a watch event and returns the nodes to reconcile. An object that has no digest triggers nothing.
-    pub(super) fn update<K: kube::Resource>(&mut self, event: &Event<K>, digest: fn(&K) -> Option<u64>) -> Vec<NodeId> {
+    pub(super) fn update<K: kube::Resource>(
+        &mut self,
+        event: &Event<K>,
+        compute_digest: fn(&K) -> Option<u64>,
+    ) -> Vec<NodeId> {
         let mut triggered = Vec::new();
 
         match event {
             Event::Apply(object) => {
-                if let Some(new_digest) = digest(object) {
+                if let Some(new_digest) = compute_digest(object) {
                     let old_digest = self.current.insert(node_id(object), new_digest);
                     if old_digest != Some(new_digest) {
                         triggered.push(node_id(object));
@@ -110,13 +114,13 @@ impl Digests {
             }
             Event::Delete(object) => {
                 self.current.remove(&node_id(object));
-                if digest(object).is_some() {
+                if compute_digest(object).is_some() {
                     triggered.push(node_id(object));
                 }
             }
             Event::Init => self.relisted.clear(),
             Event::InitApply(object) => {
-                if let Some(new_digest) = digest(object) {
+                if let Some(new_digest) = compute_digest(object) {
                     self.relisted.insert(node_id(object), new_digest);
                 }
             }
@@ -178,7 +182,7 @@ pub(super) fn stateful_set_digest(set: &StatefulSet) -> Option<u64> {
         .collect();
 
     // For the annotation that records the validator's group membership, a reconcile only needs to know that it exists.
-    // Its value changes twice whenever the pod gets a new address.
+    // Its value changes whenever the pod gets a new address, which would trigger needless reconciles.
     let annotations: Vec<_> = set
         .annotations()
         .iter()

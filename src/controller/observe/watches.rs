@@ -137,7 +137,8 @@ impl Watches {
                 drop(packed_store);
 
                 triggers.send(nodes_to_reconcile);
-                // A packed object matters only if discovery requested it by name for its latest decision.
+                // A packed object matters only if discovery's latest cycle looked it up, as a ConfigMap with the name
+                // of a peer list or an object with the instance label of a StellarNode.
                 if change_filter.is_relevant(&store_event, &known_nodes)
                     || routed.changed_requested_object
                     || previous.is_some_and(|previous| previous.concerns(&known_nodes))
@@ -241,7 +242,8 @@ impl Outage {
     /// An expired resource version (410 Gone) is routine, and is never logged as an error.
     fn log(&mut self, kind: &str, error: &watcher::Error) {
         let expired = matches!(error, watcher::Error::WatchError(status) if status.code == 410);
-        if !expired && self.record_failure(Instant::now()) {
+        let begins_outage = !expired && self.record_failure(Instant::now());
+        if begins_outage {
             tracing::error!(kind, %error, "a watch failed; retrying, and using the cached objects in the meantime");
         } else {
             tracing::debug!(kind, %error, "a watch failed; retrying");

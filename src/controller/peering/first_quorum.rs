@@ -3,7 +3,7 @@
 //! The network may be older than its StellarNodes, because restoring or recreating them loses their status. A set made
 //! of whichever validators appear first could then resume from an old ledger, or begin a second history. The operator
 //! therefore reuses the set that is recorded on the PVCs. If there is none, and a pod or PVC from an earlier network is
-//! unaccounted for, it waits for the user's approval.
+//! unaccounted for, it waits until the user copies an *approval hash* of the set and its risk into an annotation.
 //!
 //! Below, a *staying* validator is neither suspended nor being deleted. The *quiet period* (`--quiet`) follows the
 //! creation of a validator, and gives the others time to appear before the set is chosen.
@@ -133,8 +133,8 @@ fn initial_members<'a>(staying: &[&'a Validator]) -> Vec<&'a Validator> {
 /// Returns the PVCs that may contain a ledger of the group with these `validators`.
 ///
 /// The operator records the network and peer list on a PVC when its validator votes. A PVC without such a record may
-/// still hold a ledger, for example if it was restored from a snapshot. It counts as empty only if it was created for a
-/// StellarNode that still exists.
+/// still hold a ledger, for example if it was restored from a VolumeSnapshot. It counts as empty only if it was created
+/// for a StellarNode that still exists.
 pub(crate) fn volumes_with_history<'a>(
     snapshot: &Snapshot,
     list: &ListId,

@@ -44,8 +44,9 @@ pub(crate) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, predicate
     set.validators.iter().filter(|key| keys.contains(key)).count() >= threshold(set)
 }
 
-/// Returns `true` if the validator `is_configured_with` the set, and its pod does not use another set, as a follower
-/// does.
+/// Returns `true` if the validator `is_configured_with` the set, and its pod uses no other set.
+///
+/// This excludes a follower, which temporarily trusts only its source.
 pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
     let has_generated_set = validator.made_quorum.is_some();
     let runs_with_other_set = has_generated_set
@@ -61,10 +62,12 @@ pub(super) fn awaits_only_spec_change(validator: &Validator, set: &QuorumStatus)
         return false;
     };
 
-    let pod_matches_template = workload.observed && !pod.deleting && !workload.is_outdated(pod);
+    let is_workload_status_current = workload.observed;
+    let pod_matches_template = is_workload_status_current && !pod.deleting && !workload.is_outdated(pod);
     let pod_has_set = recorded_set(validator) == Some(set) && !pod.has_older_quorum_set;
-    let has_valid_change = validator.spec_hash.is_some() && validator.spec_hash != workload.spec_hash;
-    pod_matches_template && pod_has_set && has_valid_change
+    let is_spec_valid = validator.spec_hash.is_some();
+    let needs_new_template = is_spec_valid && validator.spec_hash != workload.spec_hash;
+    pod_matches_template && pod_has_set && needs_new_template
 }
 
 /// Returns `true` if the validator's status, pod template and pod have all been updated to `set`, or need no update.

@@ -52,6 +52,7 @@ fn has_empty_volume(participant: &Participant<'_>) -> bool {
 
 /// Returns `true` if nothing suggests that the validator has, or once had, a ledger after genesis.
 fn has_no_history(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
+    // A pod counts as waiting only once it has reported on its volume, but that report may lack a ledger.
     let has_reported = participant.is_waiting() || participant.startup_ledger().is_some();
 
     // Ephemeral data is meant to disappear with its pod, so only the current pod matters.

@@ -95,12 +95,13 @@ pub(super) fn find_blocker(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>) -> Op
     }
 
     // A kubectl command covers one namespace, so the message names only the StatefulSets in the first.
-    let mut running = nodes(group)
+    let mut active = nodes(group)
         .filter(|(_, node)| node.is_active)
         .map(|(participant, _)| participant.validator)
         .peekable();
-    let namespace = &running.peek()?.id.namespace;
-    let names: BTreeSet<&str> = running
+    let first_active = *active.peek()?;
+    let namespace = &first_active.id.namespace;
+    let names: BTreeSet<&str> = active
         .filter(|validator| validator.id.namespace == *namespace)
         .map(Validator::stateful_set)
         .collect();

@@ -53,7 +53,7 @@ pub(crate) struct RolloutPlan {
     pub(crate) poll_targets: BTreeMap<ListId, Vec<PollTarget>>,
     /// The restarted pods whose ledgers the next planning cycle needs.
     pub(crate) holders_to_poll: Vec<PollTarget>,
-    /// The quorum observers' objections, to be stored on pods for programs that do not poll.
+    /// The quorum observers' objections, to be stored on pods for commands such as `peers`, which poll no observer.
     pub(crate) vetoes: Vec<VetoWrite>,
 }
 

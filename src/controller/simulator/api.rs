@@ -1,6 +1,7 @@
 //! Simulates the Kubernetes API server, storing objects as JSON and enforcing `resourceVersion` preconditions.
 //!
-//! The search clones the cluster at every branch, so clones share all objects and top-level fields that are unchanged.
+//! Tests clone the cluster to try different events from one state. To keep that cheap, clones share all objects and
+//! top-level fields that are unchanged.
 
 use std::collections::BTreeMap;
 use std::ops::Index;
@@ -25,12 +26,12 @@ use crate::peers::NodeId;
 
 /// The next `metadata.generation`.
 ///
-/// All clones of the cluster share the cache in [`SHARED`], so two different specs must never get the same generation.
+/// All clones of the cluster share the cache in [`CACHE_OWNER`], so different specs must get different generations.
 static GENERATION: AtomicU64 = AtomicU64::new(1);
 
 thread_local! {
     /// Owns the cache (`known`) in which the operator keeps what it has derived from each object.
-    static SHARED: Objects = Objects::default();
+    static CACHE_OWNER: Objects = Objects::default();
 }
 
 /// One immutable version of a stored object, which the operator's cache would hold as a `K`.
@@ -250,7 +251,7 @@ impl Api {
             lists: self.lists.cached(),
             budgets: self.budgets.cached(),
             leases: self.leases.cached(),
-            known: SHARED.with(|shared| Arc::clone(&shared.known)),
+            known: CACHE_OWNER.with(|shared| Arc::clone(&shared.known)),
             ..Objects::default()
         };
         Observed::from_objects(&objects, &nodes, now)

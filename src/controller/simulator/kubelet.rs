@@ -55,7 +55,7 @@ impl Program {
         serde_json::from_str(metadata["annotations"][PROGRAM].as_str().unwrap()).unwrap()
     }
 
-    /// Returns the key of the pod with this ordinal. A `Watcher` keeps the validator's key only if its number is 0.
+    /// Returns the key of the pod with this ordinal. `Watcher(0)` keeps the validator's key; other watchers do not.
     pub(super) fn key(&self, ordinal: u8) -> Key {
         match self.version {
             Version::OtherKey | Version::Watcher(1..) => Keys::replacement_for(self.seed + ordinal),
@@ -123,7 +123,7 @@ pub(super) struct Process {
     pub(super) follows: bool,
     /// The last ledger that stellar-core has closed.
     pub(super) ledger: u32,
-    /// The keys that had voted recently when that ledger closed. In a halted network, no key goes missing.
+    /// The keys that had voted recently when that ledger closed. A halt therefore freezes this set.
     pub(super) heard: Keys,
     /// The time until which the sidecar keeps reporting that stellar-core is in sync.
     pub(super) in_sync_until: Option<Millis>,
@@ -323,11 +323,11 @@ impl World {
     /// Simulates the `render-config` init container, which waits until the base config exists.
     fn render_config(&mut self, name: &NodeId) {
         let process = &self.processes[name];
-        let config = NodeId::new(&name.namespace, labels::config_map_name(&process.set.name));
-        let Some(config) = self.api.configs.get(&config) else {
+        let config_map_id = NodeId::new(&name.namespace, labels::config_map_name(&process.set.name));
+        let Some(config_map) = self.api.configs.get(&config_map_id) else {
             return;
         };
-        let config = config["data"][labels::BASE_CONFIG_KEY].as_str().unwrap();
+        let config = config_map["data"][labels::BASE_CONFIG_KEY].as_str().unwrap();
 
         let list = self.mounted_list(process, process.created_at + RENDER_DELAY);
         let report = match &list {

@@ -263,12 +263,13 @@ impl World {
             return;
         }
         let changes_only_peers_or_quorum_set = process.is_stellar_node && process.program == *next;
-        let unawaited = if changes_only_peers_or_quorum_set {
+        let keys_allowed_down = if changes_only_peers_or_quorum_set {
             self.unawaited_keys(&process, slot.cause)
         } else {
             Keys::default()
         };
-        self.check_spared(pod, &process, unawaited, 0);
+        let allowed_lag = 0;
+        self.check_spared(pod, &process, keys_allowed_down, allowed_lag);
 
         self.record_held_version(pod, &process, next.version);
     }
@@ -301,10 +302,11 @@ impl World {
     /// For example, the quorum set needs three of four validators, and the user has deleted one. The other three may
     /// restart for their peers, but a new version is *held back*, because a bad version would make the halt permanent.
     fn record_held_version(&mut self, pod: &NodeId, process: &Process, next: Version) {
-        let set = process.quorum_set.as_ref().unwrap();
-        let others = set.keys().without(Keys::single(process.key));
+        let quorum_set = process.quorum_set.as_ref().unwrap();
+        let others = quorum_set.keys().without(Keys::single(process.key));
         let removed: Keys = others.iter().filter(|key| self.is_removed(*key)).collect();
-        let is_needed_because_of_removal = set.is_met_by(others) && !set.is_met_by(others.without(removed));
+        let is_needed_because_of_removal =
+            quorum_set.is_met_by(others) && !quorum_set.is_met_by(others.without(removed));
         if is_needed_because_of_removal
             && let Some(release) = self.find_release(process.key)
             && release.version != next
@@ -333,7 +335,9 @@ impl World {
         if was_leaderless_recently {
             self.tally.excused.insert(Excuse::NoLeader);
         } else if process.votes() {
-            self.check_spared(pod, &process, Keys::default(), self.timing.step);
+            let keys_allowed_down = Keys::default();
+            let allowed_lag = self.timing.step;
+            self.check_spared(pod, &process, keys_allowed_down, allowed_lag);
         }
     }
 }

@@ -102,23 +102,23 @@ impl Events {
                 condition.warns && condition.find(stored).is_none_or(|old| old.reason != condition.reason);
             if is_new_warning {
                 let Condition {
-                    r#type,
+                    r#type: action,
                     reason,
                     message,
                     ..
                 } = condition;
                 tracing::warn!(validator = %id, reason, "{message}");
-                self.report(&id, EventType::Warning, reason, r#type, message);
+                self.report(&id, EventType::Warning, reason, action, message);
             }
         }
     }
 
     /// Queues an Event about the StellarNode `id`, or else about the user-managed node of that name. Never blocks.
     pub fn report(&self, id: &NodeId, kind: EventType, reason: &str, action: &str, note: impl Into<String>) {
-        let Some(guarded) = self.caches.guarded(id) else {
+        let Some(parse_result) = self.caches.guarded(id) else {
             return self.report_on_user_managed(id, kind, reason, action, &note.into());
         };
-        if let Ok(node) = &guarded.0 {
+        if let Ok(node) = &parse_result.0 {
             self.queue(node.object_ref(&()), kind, reason, action, &note.into());
         }
     }

@@ -31,18 +31,20 @@ pub(super) fn condition(
     pause: Option<&Wait>,
     halt_suffix: &str,
 ) -> Finding {
-    let Some(need) = needs.iter().find(|need| need.cause == Cause::SpecChanged) else {
+    let spec_change = needs.iter().find(|need| need.cause == Cause::SpecChanged);
+    let is_pending = spec_change.is_some();
+    let Some(need) = spec_change else {
         if let Some(pause) = pause {
             let message = format!("no update is pending; {}", pause.reason());
-            return Finding::new(UpdatePending::Paused, false, message);
+            return Finding::new(UpdatePending::Paused, is_pending, message);
         }
-        return Finding::new(UpdatePending::UpToDate, false, "the pod template matches the spec");
+        return Finding::new(UpdatePending::UpToDate, is_pending, "the pod template matches the spec");
     };
 
     if slot.is_retrying_write {
         let message = "the update was not applied and will be retried; check the StellarNode's Events for the API \
                        error";
-        return Finding::new(UpdatePending::NotWritten, true, message);
+        return Finding::new(UpdatePending::NotWritten, is_pending, message);
     }
 
     // A template has drifted if someone other than the operator has edited it.
@@ -50,7 +52,7 @@ pub(super) fn condition(
     let has_drifted = workload.is_some_and(|workload| workload.drift.is_some());
     if slot.is_held && !slot.is_for_peers && !has_drifted {
         let message = format!("the new pod template is being rolled out{halt_suffix}");
-        return Finding::new(UpdatePending::Rolling, true, message);
+        return Finding::new(UpdatePending::Rolling, is_pending, message);
     }
 
     let wait = match &need.wait {
@@ -63,7 +65,7 @@ pub(super) fn condition(
     let cause_of_update = template::reason(validator);
     let message = format!("{cause_of_update}; {wait}");
     if has_drifted {
-        return Finding::new(UpdatePending::Drifted, true, message).warning();
+        return Finding::new(UpdatePending::Drifted, is_pending, message).warning();
     }
 
     let reason = match need.wait {
@@ -71,5 +73,5 @@ pub(super) fn condition(
         Some(Wait::ForPerson(_)) => UpdatePending::WaitsForPerson,
         _ => UpdatePending::WaitsForTurn,
     };
-    Finding::new(reason, true, message)
+    Finding::new(reason, is_pending, message)
 }

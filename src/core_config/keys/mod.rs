@@ -151,7 +151,10 @@ pub(super) fn warning(key: &str, value: &Value, version: Keys) -> Option<String>
         KeySupport::ProvisionallyRemovedIn(release) => Some(format!(
             "{key} was removed in a development version of stellar-core {release}: {advice}"
         )),
-        KeySupport::Known(rows) => known_key_warning(key, value, rows.last()?, version),
+        KeySupport::Known(rows) => {
+            let newest_row = rows.last()?;
+            known_key_warning(key, value, newest_row, version)
+        }
         KeySupport::Unknown | KeySupport::TestsOnly | KeySupport::AddedIn(_) | KeySupport::RemovedIn(_) => None,
     }
 }

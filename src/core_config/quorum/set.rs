@@ -112,14 +112,14 @@ impl Parser<'_> {
 
         // A set derived from `[[VALIDATORS]]` has no threshold that the user could change.
         let has_explicit_set = self.document.contains_key("QUORUM_SET");
-        let add_validators = "list more VALIDATORS or home domains";
+        let advice_for_derived_set = "list more VALIDATORS or home domains";
 
         if failure_safety >= blocking {
             let tolerated = blocking.saturating_sub(1);
             let lower = if has_explicit_set {
                 "lower THRESHOLD_PERCENT (67 is usual)"
             } else {
-                add_validators
+                advice_for_derived_set
             };
             self.problems.push(format!(
                 "the quorum set stops when {blocking} of its validators fail, and FAILURE_SAFETY requires a tolerance \
@@ -139,7 +139,7 @@ impl Parser<'_> {
                 let raise = if has_explicit_set {
                     "raise THRESHOLD_PERCENT (67 is usual)"
                 } else {
-                    add_validators
+                    advice_for_derived_set
                 };
                 self.problems.push(format!(
                     "the quorum set needs {} of its {entries} entries to agree, but {safe_threshold} is the safe \

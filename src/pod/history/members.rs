@@ -89,6 +89,7 @@ async fn proxy_file(servers: Vec<Server>, method: Method, path: &str) -> Respons
 async fn has_checkpoint(group: GroupArgs) -> bool {
     let servers = read_servers(&group).await.unwrap_or_default();
     let newest = newest_archive(servers).await;
+    // A newly initialised archive is at ledger 0, and has no checkpoint.
     newest.is_some_and(|archive| archive.last_ledger > Some(0))
 }
 

@@ -193,6 +193,9 @@ fn next_action(facts: &Facts, archive: &Archive, network: &Network) -> Result<Ac
 }
 
 /// Runs `stellar-core new-hist`, and returns the archive's new root state, which is at ledger 0.
+///
+/// The `begun_marker` file stays on the volume until the archive is accepted, so a later start can detect an
+/// interruption.
 fn initialise(host: &Host, archive: &Archive) -> Observation<State> {
     let result = host
         .write(archive.begun_marker(), "")

@@ -67,8 +67,8 @@ struct Impact {
 /// Returns the worst impact of removing `node`, or `None` if every remaining validator can spare it.
 fn worst_impact(node: &Json<'_>, removal: Removal, context: &dyn Context) -> Option<Impact> {
     let spec = &node["spec"];
-    let is_running = spec["suspended"] != true && node["metadata"]["deletionTimestamp"].is_null();
-    if spec["nodeType"] != "Validator" || !is_running {
+    let was_active = spec["suspended"] != true && node["metadata"]["deletionTimestamp"].is_null();
+    if spec["nodeType"] != "Validator" || !was_active {
         return None;
     }
 
@@ -82,7 +82,7 @@ fn worst_impact(node: &Json<'_>, removal: Removal, context: &dyn Context) -> Opt
 
     let active_by_key = activity_before_removal(&departing, namespace, context);
 
-    // Evaluate each distinct quorum set among the validators that remain.
+    // Evaluate the first few distinct quorum sets of the validators that remain.
     let mut checked: Vec<ValidatorConfig> = Vec::new();
     let mut impacts = Vec::new();
     context.each_validator(namespace, &mut |other| {

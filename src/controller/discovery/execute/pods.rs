@@ -62,8 +62,8 @@ impl Execution<'_> {
         }
     }
 
-    /// Emits the `Recovering` Event right away. The condition ends as soon as the pods act on their permits, which can
-    /// happen before the status is next written.
+    /// Emits the `Recovering` Event right away. The `Ledger` condition has that reason only until the pods act on
+    /// their permits, which can happen before the status is next written.
     fn emit_recovering_event(&self, id: &NodeId) {
         if let Some(condition) = self.plan.recovery.conditions.get(id)
             && condition.reason == LedgerReason::Recovering

@@ -68,6 +68,7 @@ fn validator_target(
     }
 
     let pod = validator.pod.as_ref()?;
+    // A stopping pod is still polled, because this is the last chance to learn its final ledger.
     let is_stopping = pod.started.is_some() && (pod.deleting || !validator.is_wanted());
     let serves_peer_port = pod.ready;
     if !serves_peer_port && !is_stopping {
@@ -113,6 +114,8 @@ fn add_consumer_targets(consumer: &Consumer, groups: &BTreeMap<GroupKey, Waiting
             node_uid: consumer.uid.clone(),
             address: (ip.clone(), labels::CONSUMER_HEALTH_PORT),
             waiting_pods: Arc::clone(waiting_pods),
+            // Each consumer is a group of its own, so that its untrusted reports cannot influence which ledgers are
+            // requested from the validators.
             group: GroupKey {
                 scope: consumer.node.to_string(),
                 network: consumer.network.clone(),

@@ -73,8 +73,8 @@ pub(super) fn decide_with_foreign_pvc(
 
 /// Adds a validator's writes to `decision`. Stops with an error at the first object that belongs to somebody else.
 ///
-/// Adopting the StatefulSet takes a pass of its own. Otherwise, scaling down and the Service come first. The other
-/// objects are written only if no other validator contests the seed or database.
+/// Adopting the StatefulSet is the only write of its pass, and `again` requests the next pass. Otherwise, scaling down
+/// and the Service come first. The other objects are written only if no other validator uses the seed or database.
 fn add_validator_writes(
     node: &StellarNode,
     objects: &ValidatorObjects,
@@ -191,6 +191,7 @@ fn update_stateful_set(
     }
 }
 
+/// Applies the whole desired StatefulSet. Pass a `volume_name` to mark the volume as unverified.
 fn reapply_stateful_set(objects: &ValidatorObjects, existing: &StatefulSet, volume_name: Option<&str>) -> Write {
     let mut desired = objects.stateful_set.clone();
     resources::keep_what_never_changes(&mut desired, existing);
@@ -226,7 +227,8 @@ fn update_pvc(
     Ok(ledger_record.or(update))
 }
 
-/// Creates the StatefulSet. If an orphaned pod is still running, its template is reused so that it is not restarted.
+/// Creates the StatefulSet. If a pod has outlived an earlier StatefulSet, that pod's template is reused if known, so
+/// that Kubernetes does not replace the pod.
 fn create_stateful_set(
     node: &StellarNode,
     objects: &ValidatorObjects,
@@ -239,7 +241,8 @@ fn create_stateful_set(
     if stored.claim.is_none() {
         resources::request_defaults(&mut desired, &Network::parse(&node.spec.network));
     }
-    let volume_name = ledger::next_volume_name(node, stored.claim.as_ref(), None);
+    let existing_set = None;
+    let volume_name = ledger::next_volume_name(node, stored.claim.as_ref(), existing_set);
     resources::set_volume_name(&mut desired, &volume_name);
 
     let log = match &stored.orphan {
@@ -260,7 +263,7 @@ fn create_stateful_set(
         decision.writes.extend(config);
     }
 
-    let write = Write::apply::<StatefulSet>(desired, labels::MANAGER, None);
+    let write = Write::apply::<StatefulSet>(desired, labels::MANAGER, existing_set);
     decision.writes.push(write.with_log(log));
     Ok(())
 }
@@ -277,7 +280,10 @@ fn spec_replicas(stateful_set: &StatefulSet) -> Option<i32> {
 ///
 /// A suspension is still honoured, so that the user can stop a validator whose spec a newer operator rejects.
 pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Stored) -> Decision {
-    let without_pods = || Decision::report(invalid(error, 0, 0));
+    let without_pods = || {
+        let (replicas, ready_replicas) = (0, 0);
+        Decision::report(invalid(error, replicas, ready_replicas))
+    };
     let Some(stateful_set) = stored.managed_stateful_set() else {
         return without_pods();
     };

@@ -32,7 +32,10 @@ impl<'a> Participant<'a> {
         let stored = self.stored_status().and_then(|status| status.request.as_ref());
         let digest = match self.annotated_request() {
             Some(request) => &request.digest,
-            None if Clause::RequestLasts.applies() => &stored?.digest,
+            None if Clause::RequestLasts.applies() => {
+                let remembered = stored?;
+                &remembered.digest
+            }
             None => return None,
         };
 

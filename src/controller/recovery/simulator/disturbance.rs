@@ -13,7 +13,7 @@ use super::oracle::{GENESIS, Unseen};
 use super::user::Task;
 use super::world::{Data, Instance, Kind, Node, Operator, Pvc, World};
 
-/// The largest clock error, in seconds, that still counts as normal.
+/// How many seconds `SkewClock` sets the operator's clock ahead: the largest error that still counts as normal.
 const SKEW: i64 = 60;
 
 /// The amount added to a key's number for a new seed. A world has at most eight instances, so keys never collide.
@@ -195,6 +195,7 @@ impl World {
         match disturbance {
             D::LosePods(who) => self.for_selected(who, Self::lose_pod),
             D::PowerCutInALedger(who) => {
+                // Without a quorum, no ledger is decided and the power stays on.
                 if let Some(index) = Bits(self.select(who)).next()
                     && self.close_only_on(index)
                 {
@@ -365,6 +366,7 @@ impl World {
         }
     }
 
+    /// Changes the spec, so that the operator restarts the validator.
     pub(super) fn restart(&mut self, index: usize) {
         self.edit(index, |node| node.version += 1);
     }
@@ -406,7 +408,7 @@ impl World {
         let tip = instance.snapshot.as_ref().map_or(GENESIS, |snapshot| snapshot.data.tip);
 
         // The operator can detect the rollback if the user declares it, or if the status records a later ledger.
-        let is_visible = instance.node.as_ref().is_some_and(|node| {
+        let is_detectable = instance.node.as_ref().is_some_and(|node| {
             let recorded = node.recovery.as_ref().and_then(|status| status.last_reported.as_ref());
             is_declared || recorded.is_some_and(|ledger| ledger.number > self.oracle.number(tip))
         });
@@ -419,7 +421,7 @@ impl World {
                 tip,
                 marker: data.marker.take(),
                 is_rolled_back: true,
-                unseen: if is_visible { None } else { Some(Unseen::RolledBack) },
+                unseen: if is_detectable { None } else { Some(Unseen::RolledBack) },
                 ..Data::default()
             };
         }

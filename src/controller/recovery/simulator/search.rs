@@ -42,7 +42,7 @@ pub(super) struct Outcome {
 struct Branch {
     trace: Rc<Trace>,
     /// How much of [`Bounds::midway`] the sequence has used, including the disturbance that will be tried here.
-    midway: usize,
+    midway_count: usize,
 }
 
 /// The result of running one trace.
@@ -73,12 +73,12 @@ pub(super) fn search(world: World, disturbances: &[Disturbance], bounds: Bounds)
         outcome: Outcome::default(),
     };
     // The undisturbed trace provides the first branches.
-    let (midway, at_max_depth) = (0, false);
-    search.explore(Trace::new(world), midway, at_max_depth);
+    let (midway_count, at_max_depth) = (0, false);
+    search.explore(Trace::new(world), midway_count, at_max_depth);
 
     'search: for depth in 1..=bounds.depth {
         let mut branches = std::mem::take(&mut search.branches);
-        branches.sort_by_key(|branch| branch.midway);
+        branches.sort_by_key(|branch| branch.midway_count);
 
         for branch in branches {
             for disturbance in disturbances {
@@ -89,7 +89,7 @@ pub(super) fn search(world: World, disturbances: &[Disturbance], bounds: Bounds)
                 let mut trace = Trace::clone(&branch.trace);
                 trace.disturb(*disturbance);
                 if trace.fingerprint != branch.trace.fingerprint {
-                    search.explore(trace, branch.midway, depth == bounds.depth);
+                    search.explore(trace, branch.midway_count, depth == bounds.depth);
                 }
             }
         }
@@ -100,25 +100,25 @@ pub(super) fn search(world: World, disturbances: &[Disturbance], bounds: Bounds)
 }
 
 impl Search {
-    fn add_branch(&mut self, trace: &Trace, midway: usize) {
-        let is_new = self
+    fn add_branch(&mut self, trace: &Trace, midway_count: usize) {
+        let is_new_or_cheaper = self
             .branched
             .get(&trace.fingerprint)
-            .is_none_or(|previous| midway < *previous);
-        if is_new && midway <= self.bounds.midway {
-            self.branched.insert(trace.fingerprint, midway);
+            .is_none_or(|previous| midway_count < *previous);
+        if is_new_or_cheaper && midway_count <= self.bounds.midway {
+            self.branched.insert(trace.fingerprint, midway_count);
             self.branches.push(Branch {
                 trace: Rc::new(trace.clone()),
-                midway,
+                midway_count,
             });
         }
     }
 
-    /// Runs a trace and records its result. `midway` is the number of midway disturbances that led to it.
+    /// Runs a trace and records its result. `midway_count` is the number of midway disturbances that led to it.
     ///
     /// A trace `at_max_depth` has had all of its disturbances, and so adds no branches.
-    fn explore(&mut self, trace: Trace, midway: usize, at_max_depth: bool) {
-        let RunResult { states, violation } = self.run(trace, midway, at_max_depth);
+    fn explore(&mut self, trace: Trace, midway_count: usize, at_max_depth: bool) {
+        let RunResult { states, violation } = self.run(trace, midway_count, at_max_depth);
         if violation.is_some() {
             self.outcome.violation = violation;
         }
@@ -127,28 +127,29 @@ impl Search {
         }
 
         // Mark the states only now. Otherwise, a trace that loops forever would end early at one of its own states.
-        self.explored.extend(states.into_iter().map(|state| (state, midway)));
+        self.explored
+            .extend(states.into_iter().map(|state| (state, midway_count)));
     }
 
     /// Returns `true` if the state is new, or if exploring it again can add branches.
-    fn is_worth_exploring(&self, fingerprint: u64, midway: usize, at_max_depth: bool) -> bool {
-        let Some(&earlier_midway) = self.explored.get(&fingerprint) else {
+    fn is_worth_exploring(&self, fingerprint: u64, midway_count: usize, at_max_depth: bool) -> bool {
+        let Some(&earlier_count) = self.explored.get(&fingerprint) else {
             return true;
         };
 
         // A trace that has used fewer midway disturbances can branch where the earlier trace had none left.
-        !at_max_depth && midway < earlier_midway
+        !at_max_depth && midway_count < earlier_count
     }
 
     /// Runs a trace until it ends, breaks a rule or reaches an explored state.
-    fn run(&mut self, mut trace: Trace, midway: usize, at_max_depth: bool) -> RunResult {
+    fn run(&mut self, mut trace: Trace, midway_count: usize, at_max_depth: bool) -> RunResult {
         let mut states = Vec::new();
         let mut last_step = None;
 
         let violation = loop {
             if !at_max_depth {
                 let is_midway = last_step == Some(Progress::Changed);
-                self.add_branch(&trace, midway + usize::from(is_midway));
+                self.add_branch(&trace, midway_count + usize::from(is_midway));
             }
 
             if last_step == Some(Progress::AtRest) {
@@ -160,7 +161,7 @@ impl Search {
                 }
             }
 
-            if !self.is_worth_exploring(trace.fingerprint, midway, at_max_depth) {
+            if !self.is_worth_exploring(trace.fingerprint, midway_count, at_max_depth) {
                 break None;
             }
             states.push(trace.fingerprint);

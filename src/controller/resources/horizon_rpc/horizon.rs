@@ -61,7 +61,7 @@ fn bool_text(value: bool) -> &'static str {
 /// The script makes three allowances:
 ///
 /// - Once an offer request has succeeded, the pod checks only `/health`. All replicas share the ledger state, so losing
-///   it would make them all unready at once, although they can still serve history.
+///   that state would make them all unready at once, although they can still serve history.
 /// - For the same reason, it accepts the 500 that Horizon's `StateMiddleware` returns for an invalid state.
 /// - It accepts 429, because the clients of a port-forward share the probe's address and can exhaust its rate limit.
 pub(super) fn readiness(config: &HorizonConfig) -> Value {

@@ -20,29 +20,29 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    let entries: Vec<_> = record::changed_validators(stop.gate)
+    let group_changes: Vec<_> = record::changed_validators(stop.gate)
         .filter(|changed| stop.list.includes(&changed.group))
         .collect();
     // Skip the validators that still hold the slot in which they were changed. They are expected to be down, and the
     // limit on concurrent restarts (rule R3) covers them.
-    let mut others: Vec<_> = entries
+    let mut others: Vec<_> = group_changes
         .iter()
         .filter(|changed| changed.node != stop.validator.id && !record::was_changed_in(changed, stop.slots))
         .collect();
 
     // If this validator has itself been changed already, its new template may be a revert or a fix.
-    if let Some(entry) = entries.iter().find(|changed| changed.node == stop.validator.id) {
-        if is_revert(stop, entry) {
+    if let Some(own_change) = group_changes.iter().find(|changed| changed.node == stop.validator.id) {
+        if is_revert(stop, own_change) {
             return None;
         }
-        if record::outcome(stop.gate, entry) != Outcome::Voting {
+        if record::outcome(stop.gate, own_change) != Outcome::Voting {
             // The validator's restart has not ended, so its template may be corrected within the same slot.
-            if still_holds_slot(stop, entry) {
+            if still_holds_slot(stop, own_change) {
                 return None;
             }
             // Suppose that A and then B were changed, and neither votes. A does not block B, whose new template may be
             // the fix. B does block A, which may be healthy and have lost its quorum only because B broke.
-            others.retain(|other| other.since > entry.since);
+            others.retain(|other| other.since > own_change.since);
         }
     }
 
@@ -64,7 +64,7 @@ fn gets_a_changed_template(stop: &Stop<'_, '_>) -> bool {
         // for a user-managed node, because a StellarNode's change reaches the StatefulSet only within a slot.
         None => stop.user_managed.is_some() && stop.validator.is_outdated(),
         Some(Change::Peers | Change::GeneratedQuorumSet) => false,
-        // Exempt unless the validator is voting: a halted group may need the new set everywhere before it can vote.
+        // A validator that is not voting is exempt, because a halted group may need the new set everywhere to resume.
         Some(Change::WrittenQuorumSet) => stop.validator.is_voting(),
         Some(Change::QuorumSetOrMore | Change::Template) => true,
     }

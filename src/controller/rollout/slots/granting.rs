@@ -17,8 +17,8 @@ impl<'a> Planner<'a, '_> {
             if slots.iter().any(|slot| slot.uid == validator.uid) {
                 continue;
             }
-            let others: Vec<&Slot> = slots.iter().collect();
-            if let Some(need) = self.first_allowed_need(validator, &others) {
+            let granted_slots: Vec<&Slot> = slots.iter().collect();
+            if let Some(need) = self.first_allowed_need(validator, &granted_slots) {
                 self.move_to_back_of_queue(&validator.id);
                 slots.push(self.new_slot(validator, validator.list.clone(), need));
             }
@@ -27,18 +27,19 @@ impl<'a> Planner<'a, '_> {
 
     /// Returns the validator's first need that may go ahead now. If there is none, records why the validator is
     /// waiting.
-    fn first_allowed_need(&mut self, validator: &Validator, others: &[&Slot]) -> Option<&'a Need> {
+    fn first_allowed_need(&mut self, validator: &Validator, granted_slots: &[&Slot]) -> Option<&'a Need> {
         let mut first_wait = None;
         let mut first_hold: Option<Hold> = None;
 
-        for need in self.needs.get(&validator.id)? {
+        let needs = self.needs.get(&validator.id)?;
+        for need in needs {
             if let Some(wait) = &need.wait {
                 self.wake_for(wait);
                 first_wait.get_or_insert(wait);
                 continue;
             }
 
-            let Some(hold) = self.gate.check_restart(validator, need, self.network, others) else {
+            let Some(hold) = self.gate.check_restart(validator, need, self.network, granted_slots) else {
                 return Some(need);
             };
             self.wake_for(&hold.wait);
@@ -68,6 +69,7 @@ impl<'a> Planner<'a, '_> {
     fn candidates(&self) -> Vec<&'a Validator> {
         let mut candidates = self.user_managed_candidates();
         for group in self.groups {
+            // A validator may name the peer list of another network's group, but still needs a slot in its own network.
             for &validator in group.validators.iter().chain(&group.other_network) {
                 let needs_slot =
                     validator.network.short_hash() == self.network && self.needs.contains_key(&validator.id);

@@ -96,6 +96,7 @@ pub(super) fn describe_core_state(
         return (ConnectedCondition::new(NeedsUser, reason, &message), None);
     }
 
+    // The kubelet takes a while to deliver the peer list, so the advice to check the log would be premature.
     let condition = if status.state == State::Undelivered {
         ConnectedCondition::new(Waiting, "Starting", "waiting for the peer list to reach the pod")
     } else {

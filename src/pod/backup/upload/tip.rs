@@ -2,7 +2,7 @@
 //!
 //! All validators write to the same backup (`remote`). A writer first *claims* a checkpoint by writing its ledger
 //! headers conditionally, so that only one side of a fork can succeed. A checkpoint is *safe* once every file needed to
-//! restore it has been checked in the backup. `progress.ledger` reports the newest safe ledger.
+//! restore it has been checked in the backup. `progress.ledger` reports the newest safe ledger, or 0 for none.
 //!
 //! A checkpoint that is damaged on the volume becomes a *hole*: only its headers, transactions and results are
 //! uploaded, which keeps the hash chain intact. Another validator can complete it later.
@@ -44,7 +44,8 @@ impl TipUploader<'_> {
 
         // After an error, `self.safe` stays `None`, so that the next round checks the backup again.
         let already_safe = self.safe.take();
-        let Some(volume_end) = self.backup.volume.newest_state(u32::MAX).await? else {
+        let no_limit = u32::MAX;
+        let Some(volume_end) = self.backup.volume.newest_state(no_limit).await? else {
             self.safe = already_safe;
             return Ok(());
         };
@@ -70,6 +71,8 @@ impl TipUploader<'_> {
         }
         let Some(backup_end) = backup_end else { return Ok(None) };
 
+        // From here on, `tip` is the newest checkpoint that both archives have. It is below `backup_end` if other
+        // validators are ahead of this volume.
         let common = self.backup.last_common_checkpoint(volume_end, backup_end).await;
         let mut tip = common.inspect_err(|error| self.reset_safe_ledger_if_damaged(error))?;
         self.progress
@@ -163,10 +166,10 @@ impl TipUploader<'_> {
     /// Checks and repairs everything that a restore of `tip` would download, then reports the checkpoint as safe.
     async fn make_safe(&self, tip: &Headers, volume_end: u32) -> Result<(), BackupError> {
         let required_result = self.backup.repair_required_checkpoints(tip).await;
-        let previous = required_result.inspect_err(|error| self.reset_safe_ledger_if_damaged(error))?;
+        let ledger_before_required = required_result.inspect_err(|error| self.reset_safe_ledger_if_damaged(error))?;
 
-        // Only Stellar RPC needs the previous checkpoint, so `tip` is safe even if this repair fails.
-        let previous_result = self.backup.repair_if_present(previous).await;
+        // Only Stellar RPC needs the checkpoint that ends at that ledger, so `tip` is safe even if this repair fails.
+        let previous_result = self.backup.repair_if_present(ledger_before_required).await;
         self.report_safe(tip, volume_end);
         previous_result
     }

@@ -1,8 +1,8 @@
 //! Makes a stop wait until the other user-managed pods of the peer list are up (rule R17).
 //!
 //! These pods have no spec that shows their quorum sets, so any of them may be needed. A [`Stop`] is either a restart
-//! by the operator or an eviction by a drain. Refusing an eviction *closes* the peer list's PodDisruptionBudget (its
-//! *budget*), which then allows no eviction. `stop.user_managed` is the pod to stop, or `None` for a StellarNode.
+//! by the operator or an eviction by a drain. Evictions are refused through the peer list's PodDisruptionBudget (its
+//! *budget*). `stop.user_managed` is the pod to stop, or `None` for a StellarNode.
 //!
 //! A user-managed pod is *up* while it votes or, as a watcher, follows the ledger. If the previous pod had no sidecar,
 //! the new pod's key is *unconfirmed* until the user confirms that the key is unchanged. Until then the pod counts as
@@ -47,20 +47,31 @@ fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
         return Some(other.describe_absence());
     }
 
-    // A user-managed validator also waits for every group member. For other validators, `quorum_sets` decides that.
-    if !stop.user_managed?.node.is_expected_to_vote() {
+    // A user-managed validator also waits for every group member. For other validators, the `quorum_sets` check
+    // decides which members are needed.
+    let pod_to_stop = stop.user_managed?;
+    if !pod_to_stop.node.is_expected_to_vote() {
         return None;
     }
     let group = stop.list.group?;
-    members_not_voting(stop.gate.snapshot, stop.gate.options, group, stop.validator, &[]).pop()
+    let exempt_slots = [];
+    members_not_voting(
+        stop.gate.snapshot,
+        stop.gate.options,
+        group,
+        stop.validator,
+        &exempt_slots,
+    )
+    .pop()
 }
 
 /// Describes a validator that is down without Kubernetes subtracting it from the budget.
 ///
 /// Either the validator's pod is still Ready by the user's own probe, or the budget does not cover that pod.
 fn describe_eviction_blocker(list: &ListContext<'_, '_>) -> Option<String> {
-    let user_managed = list.user_managed.filter(|pods| pods.covered().next().is_some())?;
-    for pod in user_managed.covered() {
+    // This check applies only if the budget covers at least one user-managed pod.
+    let list_pods = list.user_managed.filter(|pods| pods.covered().next().is_some())?;
+    for pod in list_pods.covered() {
         let budget_counts_as_healthy = pod.node.budget_label.is_some() && pod.node.ready_since.is_some();
         if budget_counts_as_healthy && !pod.availability.is_up() {
             return Some(pod.describe_absence());
