@@ -111,8 +111,9 @@ impl BackupArgs {
                 let source = Archive::in_store(from, &settings)?;
                 let target = Archive::in_store(to, &settings)?;
                 let copy = Box::pin(target.extract(&source, *to_ledger));
+                let unknown_ledger = Cell::new(None);
 
-                match with_progress(copy, &source, &Cell::new(None), err).await {
+                match with_progress(copy, &source, &unknown_ledger, err).await {
                     Ok(extract) => show_next_steps(&extract, to, out)?,
                     Err(BackupError::Damaged(path)) => return Err(BackupCommandError::Damaged(path)),
                     Err(error) => return Err(error.into()),
@@ -183,7 +184,7 @@ fn parse_env_file(file: impl io::Read) -> io::Result<Settings> {
     Ok(Settings::new(variables))
 }
 
-/// Runs `work`, and periodically prints how much of `source` it has read, along with `current_ledger` if it sets that.
+/// Runs `work`, and periodically prints the amount read from `source`, along with `current_ledger` if known.
 async fn with_progress<T>(
     mut work: impl Future<Output = T> + Unpin,
     source: &Archive,

@@ -37,7 +37,7 @@ use crate::util::survive::survive;
 const PANIC_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// How many times one reconcile may read, decide and write. Another pass is needed after adopting a StatefulSet,
-/// releasing a PVC or changing a Deployment. Any remaining work is left to the next reconcile.
+/// removing a PVC's owner or changing a Deployment. Any remaining work is left to the next reconcile.
 const MAX_PASSES: usize = 3;
 
 /// An Event reason that is not in the public `EventReason` enum, because a new variant would be a breaking change.
@@ -108,14 +108,14 @@ async fn reconcile_cached(cached: &CachedNode, context: &Context) -> Result<Acti
 
 /// Reads, decides and writes for up to [`MAX_PASSES`] passes, and then reports the status.
 ///
-/// `complete` is the whole StellarNode. Most steps need only `complete.base`, the public type, which lacks the spec
+/// `complete_node` is the whole StellarNode. Most steps need only its `base`, the public type, which lacks the spec
 /// fields that were added after its release.
 async fn reconcile_node(
-    complete: Node<'_>,
+    complete_node: Node<'_>,
     is_stopped_by_recovery: bool,
     context: &Context,
 ) -> Result<Action, ApplyError> {
-    let node = complete.base;
+    let node = complete_node.base;
     let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
 
     // The upstream is the set of validators that the operator chooses for a Horizon or RPC node to follow.
@@ -123,9 +123,9 @@ async fn reconcile_node(
     let desired = match &upstream {
         Some(Ok(upstream)) => {
             let deployment = context.reader.deployment(node).await?;
-            Built::for_consumer(complete, upstream, deployment.as_ref(), &context.build)
+            Built::for_consumer(complete_node, upstream, deployment.as_ref(), &context.build)
         }
-        Some(Err(_)) | None => Built::new(complete, &context.build),
+        Some(Err(_)) | None => Built::new(complete_node, &context.build),
     };
 
     let mut pass = 1;
@@ -135,7 +135,7 @@ async fn reconcile_node(
         let mut decision = decide(node, &desired, &stored, &context.settings);
         if let Some(report) = &mut decision.report {
             if let Some(Err(cause)) = &upstream {
-                report_missing_upstream(complete, cause, &stored, report);
+                report_missing_upstream(complete_node, cause, &stored, report);
             }
             if is_stopped_by_recovery {
                 report_recovery_hold(report);
@@ -249,7 +249,8 @@ async fn retain_pvc(
     spec: &Value,
     context: &Context,
 ) -> Result<Option<StorageStatus>, ApplyError> {
-    let (Some(uid), Some(retention)) = (uid, Retention::asked(&id.name, spec)) else {
+    let requested_retention = Retention::asked(&id.name, spec);
+    let (Some(uid), Some(retention)) = (uid, requested_retention) else {
         return Ok(None);
     };
 

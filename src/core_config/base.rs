@@ -109,15 +109,16 @@ fn merge_and_check(
             network: network.display_name(),
         });
     };
-    let core = match &config.core_config {
+    let user_settings = match &config.core_config {
         Some(text) => document::parse_untrusted("coreConfig", text)?,
         None => Table::new(),
     };
 
     let mut problems = Problems::default();
-    merge(&mut base, core, &mut problems);
+    merge(&mut base, user_settings, &mut problems);
     merge(&mut base, archives::from_settings(config, network), &mut problems);
     merge(&mut base, quorum, &mut problems);
+    // These defaults help a restarted validator to catch up from its peers instead of waiting for an archive.
     archives::add_rejoin_defaults(&mut base, network, core_version);
 
     // Check the config as stellar-core will see it, with stand-ins for what the pod adds.

@@ -166,7 +166,8 @@ pub(crate) struct CorePort {
 
 /// Returns the peer port and the command port of a user-managed StatefulSet, in that order.
 pub(crate) fn ports(set: &Json<'_>, core: Container<'_>) -> [Result<CorePort, FieldError>; 2] {
-    let peer = PEER.find(set, core, None);
+    let no_port_taken = None;
+    let peer = PEER.find(set, core, no_port_taken);
     let command = COMMAND.find(set, core, peer.as_ref().ok().map(|port| port.number));
     [peer, command]
 }
@@ -201,7 +202,8 @@ impl PortHints {
     /// `taken` is a port number to ignore, so that the peer port is not also picked as the command port.
     fn find(&self, set: &Json<'_>, core: Container<'_>, taken: Option<u16>) -> Result<CorePort, FieldError> {
         if let Some((field, text)) = find_metadata_value(set, "annotations", self.annotation) {
-            return self.parse(field, text, None);
+            let warning = None;
+            return self.parse(field, text, warning);
         }
 
         let by_name = self

@@ -17,7 +17,7 @@ const MAX_KEYS: usize = 3;
 /// The contents of the marker file, which is stored as JSON.
 ///
 /// Pods from older releases (template formats 3 to 5) do not parse the JSON, but search it for the quoted volume name and
-/// the word `after`. That key must therefore be left out when it is unset.
+/// the word `after`. That field must therefore be left out when it is unset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Marker {
@@ -34,7 +34,8 @@ pub(crate) struct Marker {
     pub(crate) unfinished: bool,
     /// The public keys that have used this volume, most recent first. The current key may be repeated at the end.
     keys: Vec<String>,
-    /// The volume's default for `MAX_SLOTS_TO_REMEMBER`, as long as stellar-core has never run with a higher value.
+    /// The volume's default for `MAX_SLOTS_TO_REMEMBER`, the number of ledgers for which stellar-core saves its votes.
+    /// Cleared once stellar-core runs with a higher value, because lowering the value again would hide saved votes.
     #[serde(rename = "rememberedLedgers", skip_serializing_if = "Option::is_none")]
     remembered_ledgers: Option<u32>,
 }
@@ -102,7 +103,7 @@ impl Marker {
 
     /// Records the volume's default for `MAX_SLOTS_TO_REMEMBER`. Call this after [`Self::record_key`].
     ///
-    /// After a rollback, a pod of an older release runs with a higher value, so the record must not survive that pod.
+    /// If the operator is downgraded, the next pod runs with a higher value, so the record must not survive that pod.
     /// Older releases drop unknown fields when they save the marker, but save it only if they have changed it. Repeating
     /// the current key forces such a change, because they remove the duplicate.
     pub(crate) fn record_remembered_ledgers(&mut self, count: Option<u32>) {
@@ -116,6 +117,7 @@ impl Marker {
 
     /// Builds the report for a volume that needs a permit. The caller adds the state of the archives and the backup.
     pub(crate) fn report(marker: Option<&Self>, ledger: Option<Ledger>, key: &str) -> VolumeReport {
+        // Reporting the PVC's UID says that the validator ran there with its own quorum set, so it must have caught up.
         let verified_marker = marker.filter(|marker| marker.has_caught_up(ledger));
         VolumeReport {
             ledger,

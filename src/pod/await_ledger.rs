@@ -170,6 +170,7 @@ impl AwaitLedger {
 
     /// Lets a verified volume start at once. Otherwise, reports the volume or waits for a permit, as the step requires.
     pub(super) async fn run_step(&self) -> Result<ExitCode, AwaitError> {
+        // The flag file counts only once: `remove` returns whether the previous run left it.
         let has_reported = remove(&self.beside_config(HAS_REPORTED))?;
         let mut pod = self.read_pod_state()?;
         if self.step != Some(Step::Report) {
@@ -218,10 +219,11 @@ impl AwaitLedger {
 
     /// Replaces the default for `MAX_SLOTS_TO_REMEMBER` with the value that is recorded on the volume.
     ///
-    /// Lowering the setting for an existing database would hide saved votes. The config therefore has the old, higher
-    /// default, and only a volume that is still empty gets a record of the new default.
+    /// stellar-core reads back only that many ledgers' saved votes, so lowering the setting for an existing database
+    /// would hide votes. The config therefore has the higher default, `FOR_OLD_VOLUMES`, and only a volume that is
+    /// still empty gets a record of the lower default, `FOR_NEW_VOLUMES`.
     fn apply_remembered_ledgers(&self, pod: &mut PodState) -> Result<(), AwaitError> {
-        // If this container has restarted, its earlier run may already have written the new default.
+        // If this container has restarted, its earlier run may already have written `FOR_NEW_VOLUMES`.
         let has_default_value = matches!(
             pod.config.remembered_ledgers(),
             Some(remembered_ledgers::FOR_OLD_VOLUMES | remembered_ledgers::FOR_NEW_VOLUMES)

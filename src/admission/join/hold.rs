@@ -47,21 +47,22 @@ pub(crate) fn is_protection_requested(object: &Json<'_>) -> bool {
 
 /// Places, keeps or ends the hold, and returns the hold that the StatefulSet has afterwards.
 ///
-/// - `object` is the StatefulSet in the request, and `old` is the stored StatefulSet.
-/// - `set` and `old_stripped` are their copies without the additions. Changes to `set` become the webhook's patch.
+/// - `requested` is the StatefulSet in the request, and `stored` is the stored StatefulSet.
+/// - `requested_stripped` and `stored_stripped` are their copies without the additions. Changes to
+///   `requested_stripped` become the webhook's patch.
 /// - `desired` describes the additions to make. It is `None` without the join label, or if the settings are invalid.
 ///
 /// Fails if a StellarNode tries to adopt the StatefulSet before the hold can end.
 pub(super) fn update(
-    set: &mut Value,
-    object: &Json<'_>,
-    old: Option<&Json<'_>>,
-    old_stripped: Option<&Value>,
+    requested_stripped: &mut Value,
+    requested: &Json<'_>,
+    stored: Option<&Json<'_>>,
+    stored_stripped: Option<&Value>,
     desired: Option<&AdmissionRecord>,
 ) -> Result<Option<HoldRecord>, FieldError> {
-    let stored_hold = old.and_then(read_hold);
-    let must_keep_hold = stored_hold.is_some() && !can_release(object, old);
-    if must_keep_hold && is_operator_managed(object) {
+    let stored_hold = stored.and_then(read_hold);
+    let must_keep_hold = stored_hold.is_some() && !can_release(requested, stored);
+    if must_keep_hold && is_operator_managed(requested) {
         let message = format!(
             "the operator is still replacing this StatefulSet's pods because of {}: run `stellar-operator wait`, then \
              try again",
@@ -70,16 +71,16 @@ pub(super) fn update(
         return Err(FieldError::forbidden("spec.updateStrategy", message));
     }
 
-    let is_only_labelled = was_only_labelled(old, stored_hold.as_ref())
-        && old_stripped.is_some_and(|old_stripped| has_same_user_template(old_stripped, set));
+    let is_only_labelled = was_only_labelled(stored, stored_hold.as_ref())
+        && stored_stripped.is_some_and(|stored_stripped| has_same_user_template(stored_stripped, requested_stripped));
 
     // The API server may call the webhook twice for one request. The second call carries the hold from the first.
-    let previous_hold = read_hold(object).or(stored_hold);
-    let strategy = user_strategy(&set["spec"]["updateStrategy"], previous_hold.as_ref());
+    let previous_hold = read_hold(requested).or(stored_hold);
+    let strategy = user_strategy(&requested_stripped["spec"]["updateStrategy"], previous_hold.as_ref());
 
     // A hold records in `pods` which additions the pods have. Once the join label is removed, `desired` is `None` but
     // the running pods still have the additions, so the previous record is kept.
-    let additions_to_record = if must_keep_hold || is_protection_requested(object) {
+    let additions_to_record = if must_keep_hold || is_protection_requested(requested) {
         desired.or(previous_hold.as_ref().map(|hold| &hold.pods))
     } else {
         None
@@ -87,22 +88,23 @@ pub(super) fn update(
     let Some(additions) = additions_to_record else {
         // There is nothing to hold, so end any previous hold.
         if previous_hold.is_some() {
-            set["spec"]["updateStrategy"] = strategy;
+            requested_stripped["spec"]["updateStrategy"] = strategy;
         }
-        set_metadata(set, "annotations", labels::HELD, None);
+        set_metadata(requested_stripped, "annotations", labels::HELD, None);
         return Ok(None);
     };
 
     // The user may remove the annotation that names the ledger's volume together with the join label. The operator
     // still needs that name to replace the old pods safely, so the hold keeps a copy.
     let ledger_volume = if desired.is_none() {
-        old.and_then(last_ledger_volume)
+        stored.and_then(last_ledger_volume)
     } else {
         None
     };
     let hold = HoldRecord {
         strategy,
         pods: AdmissionRecord {
+            // Needed only to edit the template, and not to describe the pods.
             pull_secret: None,
             ..additions.clone()
         },
@@ -111,31 +113,32 @@ pub(super) fn update(
     };
 
     // Replace the whole strategy, because Kubernetes refuses `OnDelete` alongside the defaulted `rollingUpdate`.
-    set["spec"]["updateStrategy"] = json!({ "type": ON_DELETE });
-    set_metadata(set, "annotations", labels::HELD, Some(&to_text(&hold)));
+    requested_stripped["spec"]["updateStrategy"] = json!({ "type": ON_DELETE });
+    set_metadata(requested_stripped, "annotations", labels::HELD, Some(&to_text(&hold)));
     Ok(Some(hold))
 }
 
 /// Returns `true` if the request asks to end the hold, and doing so would replace no pod.
-fn can_release(object: &Json<'_>, old: Option<&Json<'_>>) -> bool {
+fn can_release(requested: &Json<'_>, stored: Option<&Json<'_>>) -> bool {
     // Adoption by a StellarNode counts as a release too.
-    let is_released = is_operator_managed(object) || object["metadata"]["annotations"][labels::HELD] == RELEASED;
-    is_released && old.is_some_and(|old| all_pods_are_current(object, old))
+    let asks_for_release =
+        is_operator_managed(requested) || requested["metadata"]["annotations"][labels::HELD] == RELEASED;
+    asks_for_release && stored.is_some_and(|stored| all_pods_are_current(requested, stored))
 }
 
 /// Returns `true` if the stored StatefulSet is only labelled, or has yet to get the join label.
-fn was_only_labelled(old: Option<&Json<'_>>, stored_hold: Option<&HoldRecord>) -> bool {
+fn was_only_labelled(stored: Option<&Json<'_>>, stored_hold: Option<&HoldRecord>) -> bool {
     match stored_hold {
         Some(hold) => hold.is_only_labelled,
-        None => old.is_some_and(|old| join_label(old).is_none()),
+        None => stored.is_some_and(|stored| join_label(stored).is_none()),
     }
 }
 
 /// Compares the pod templates of two StatefulSets, ignoring the operator's labels and annotations.
-fn has_same_user_template(old_stripped: &Value, new_set: &Value) -> bool {
-    let old = &old_stripped["spec"]["template"];
-    let new = &new_set["spec"]["template"];
-    old["spec"] == new["spec"] && user_metadata(old).eq(user_metadata(new))
+fn has_same_user_template(stored_stripped: &Value, requested_stripped: &Value) -> bool {
+    let stored = &stored_stripped["spec"]["template"];
+    let requested = &requested_stripped["spec"]["template"];
+    stored["spec"] == requested["spec"] && user_metadata(stored).eq(user_metadata(requested))
 }
 
 fn user_metadata(template: &Value) -> impl Iterator<Item = (&String, &Value)> {
@@ -172,20 +175,22 @@ fn user_strategy(requested: &Value, hold: Option<&HoldRecord>) -> Value {
 }
 
 /// Returns the name of the ledger's volume from the stored object's annotation, or else from its hold.
-fn last_ledger_volume(old: &Json<'_>) -> Option<String> {
-    let annotated = settings::ledger_volume(old).filter(|name| is_dns_label(name));
-    annotated.map(str::to_owned).or_else(|| read_hold(old)?.ledger_volume)
+fn last_ledger_volume(stored: &Json<'_>) -> Option<String> {
+    let annotated = settings::ledger_volume(stored).filter(|name| is_dns_label(name));
+    annotated
+        .map(str::to_owned)
+        .or_else(|| read_hold(stored)?.ledger_volume)
 }
 
 /// Returns `true` if every pod already has the request's template. The ValidatingAdmissionPolicy has the same test.
-fn all_pods_are_current(object: &Json<'_>, old: &Json<'_>) -> bool {
-    let status = &old["status"];
+fn all_pods_are_current(requested: &Json<'_>, stored: &Json<'_>) -> bool {
+    let status = &stored["status"];
     let observed_generation = status["observedGeneration"].as_i64().unwrap_or_default();
     let updated_replicas = status["updatedReplicas"].as_i64().unwrap_or_default();
     let replicas = status["replicas"].as_i64().unwrap_or_default();
 
-    object["spec"]["template"] == old["spec"]["template"]
-        && old["metadata"]["generation"].as_i64() == Some(observed_generation)
+    requested["spec"]["template"] == stored["spec"]["template"]
+        && stored["metadata"]["generation"].as_i64() == Some(observed_generation)
         && updated_replicas == replicas
 }
 

@@ -59,12 +59,13 @@ pub(super) fn runs_captive_core(spec: &Json<'_>) -> bool {
 ///
 /// The figures are from "Prerequisites" in SDF's guides for Horizon and RPC.
 fn check_mainnet_resources(spec: &Json<'_>, verdict: &mut Verdict) {
+    // `is_public` matches only mainnet, whose passphrase calls it the public network.
     let is_mainnet = raw::network(spec).is_public();
     if !is_mainnet {
         return;
     }
 
-    // Appending `B` gives the recommendation in prose, and appending `i` a Kubernetes quantity that is large enough.
+    // The warnings quote SDF's figure, such as `100GB`, and suggest the slightly larger quantity `100Gi`.
     let disk = if spec["nodeType"] == "Horizon" { "100G" } else { "350G" };
     if spec["storage"].is_object() && !storage::uses_empty_dir(spec) {
         let size = parse_quantity(&spec["storage"]["size"]).or_else(|| Quantity::parse(&StorageConfig::default().size));

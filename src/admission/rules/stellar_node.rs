@@ -23,7 +23,8 @@ use resources::check_resources;
 pub(super) use resources::check_unit;
 pub(crate) use resources::parse_quantity;
 
-/// The longest name with which a StatefulSet can create pods. Their revision label is limited to 63 characters.
+/// The longest name with which a StatefulSet can create pods. Their revision label adds up to 11 characters to the
+/// name, and is limited to 63.
 pub(crate) const MAX_NODE_NAME_LENGTH: usize = 52;
 
 /// The spec field that contains the settings for one node type.
@@ -79,9 +80,11 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     if spec["nodeType"] == "Validator" && spec["validatorConfig"].is_object() {
         check_validator(node, context, verdict);
     } else {
+        // The objects of a Horizon or RPC node must not take the names of a validator's objects.
         exclusivity::check_name(node, context, verdict);
     }
 
+    // Finally, make sure that the controller can deserialise the spec.
     readable::check(spec, verdict);
 }
 

@@ -131,7 +131,7 @@ impl<S: Servers> Tunnels<S> {
 
 /// Sends `OPTIONS *` (RFC 9110, 9.3.7), and returns the tunnel if the server responds with any status.
 ///
-/// Go's HTTP server responds to this request without calling a handler, so pings do not appear in the server's log.
+/// Horizon and RPC use Go's HTTP server, which responds without calling a handler, so they do not log pings.
 async fn ping(mut tunnel: Tunnel) -> Option<Tunnel> {
     let request = Request::options("*")
         .header(header::HOST, "localhost")

@@ -135,9 +135,10 @@ impl ImportArgs {
             let input = Input::from(read_at_most(path, MAX_FILE_BYTES).map_err(ImportError::Read)?);
             // Empty input usually means that an earlier command in a pipeline failed.
             if input.text.trim().is_empty() {
+                let line = None;
                 return Err(input
                     .error(
-                        None,
+                        line,
                         "the file is empty: pass a stellar-core.cfg or Kubernetes manifests",
                     )
                     .into());
@@ -172,7 +173,8 @@ impl ImportArgs {
         {
             let message = "the file is a stellar.toml, which has no seed and no quorum set: also pass the stellar-core.cfg of \
                  each validator";
-            return Err(stellar_toml.input.error(None, message).into());
+            let line = None;
+            return Err(stellar_toml.input.error(line, message).into());
         }
         Ok(nodes)
     }
@@ -208,8 +210,8 @@ impl ImportArgs {
 
     /// Converts the nodes in a manifest file.
     ///
-    /// `unpaired_configs` are the `stellar-core.cfg` files on the command line that no workload has taken yet. A sole
-    /// workload without a config takes its config out of that list.
+    /// `unpaired_configs` are the `stellar-core.cfg` files on the command line that no workload has taken yet. If the
+    /// manifests have one workload but not its config, the list must have exactly one file, which is then removed.
     fn import_manifests(
         &self,
         input: &Input,
@@ -269,13 +271,14 @@ fn convert_with_separate_config(
     workloads: &[Workload<'_>],
     configs: &[&ConfigFile],
 ) -> Result<ImportedNode, InputError> {
+    let line = None;
     match (workloads, configs) {
         ([workload], [config]) => chart::convert(input, workload, config.input.clone()),
-        ([workload, ..], _) => Err(input.error(None, workload.missing_config_advice())),
+        ([workload, ..], _) => Err(input.error(line, workload.missing_config_advice())),
         ([], _) => {
             let message = "the file has no StellarNode, and no StatefulSet with the ConfigMap of its \
                 stellar-core.cfg: pass the output of `helm get manifest` or of `kubectl get stellarnodes -o yaml`";
-            Err(input.error(None, message))
+            Err(input.error(line, message))
         }
     }
 }
@@ -288,7 +291,7 @@ fn validate(nodes: &mut [ImportedNode]) -> Result<(), InputError> {
         .iter()
         .map(|node| (node.input.name.clone(), node.to_manifest().to_string()))
         .collect();
-    let (reports, _) = check(&files);
+    let (reports, _parse_errors) = check(&files);
 
     for (node, report) in nodes.iter_mut().zip(reports) {
         let placeholder_errors = placeholders::errors(&node.to_manifest());

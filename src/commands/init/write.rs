@@ -22,7 +22,9 @@ pub(super) fn seed_file(seed: &Seed) -> String {
     format!("{}={}\n", labels::SEED_KEY, seed.expose())
 }
 
-/// Returns the path and content of each kustomization. For GitOps, the Secret generators get their own in `secrets/`.
+/// Returns the path and content of each kustomization. `objects` and `generators` are kustomization YAML.
+///
+/// For GitOps, the Secret generators go into a separate kustomization in `secrets/`, which git ignores.
 pub(super) fn kustomizations(objects: String, generators: String, is_gitops: bool) -> Vec<(String, String)> {
     let [name, ..] = KUSTOMIZATION_FILES;
     if is_gitops {

@@ -88,10 +88,8 @@ impl QuorumArgs {
     pub(crate) async fn run(&self, out: &mut dyn Write) -> Result<ExitCode, PeersCommandError> {
         // Missing optional permissions cause no warning, unless the user asked for a specific operator's restart slots.
         let warn_about_slots = self.source.operator_namespace.is_some();
-        let view = self
-            .source
-            .open(|kind| kind == OptionalKind::Slots && warn_about_slots)
-            .await?;
+        let should_warn = |kind: OptionalKind| kind == OptionalKind::Slots && warn_about_slots;
+        let view = self.source.open(should_warn).await?;
 
         let (rows, warnings) = analyse(&view.combined_state());
         for warning in warnings {
@@ -130,8 +128,9 @@ fn analyse(state: &OperatorState) -> (Vec<Row>, Vec<String>) {
             .filter_map(|validator| Some((validator.public_key.as_deref()?, validator.id.to_string())))
             .collect();
 
+        let restart_slots = [];
         // If the quorum sets cannot be analysed, this is `None` and the table shows `?`.
-        let quorums = Quorums::from_specs(snapshot, &state.options, &groups, network, &[]);
+        let quorums = Quorums::from_specs(snapshot, &state.options, &groups, network, &restart_slots);
         let health_by_uid: BTreeMap<&str, QuorumHealth<'_>> = quorums
             .iter()
             .flat_map(Quorums::health_by_validator)
@@ -243,7 +242,8 @@ fn render_table(rows: &[Row]) -> String {
         ]);
     }
 
-    align_columns(&lines, &mut Vec::new())
+    let mut column_widths = Vec::new();
+    align_columns(&lines, &mut column_widths)
 }
 
 /// Describes what would happen to the other validators if this validator went down.

@@ -244,6 +244,7 @@ impl Reset {
         self.wait_for(description, async || {
             let nodes = self.nodes().await?;
             let node = nodes.iter().find(|node| node.name_any() == name);
+            // Keep waiting if the node is missing or cannot be parsed.
             Ok(node.and_then(|node| describe_final_state(node.0.as_ref().ok()?)))
         })
         .await
@@ -374,9 +375,10 @@ where
 
 /// Describes the state of a node after its reset. Returns `None` while the node is still starting.
 fn describe_final_state(CompleteNode { base, added }: &CompleteNode) -> Option<&'static str> {
+    let is_recovery_over = added.status.recovery.is_none();
     if base.spec.suspended || base.spec.replicas == 0 {
         Some("stays stopped, because it is suspended or scaled to zero")
-    } else if is_condition_true(base, ConditionType::Ready) && added.status.recovery.is_none() {
+    } else if is_condition_true(base, ConditionType::Ready) && is_recovery_over {
         Some("serving requests")
     } else {
         None

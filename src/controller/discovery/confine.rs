@@ -44,9 +44,9 @@ pub(super) fn exclude_unsynced_namespaces(plan: &mut Plan, snapshot: &Snapshot, 
         wake: _,
     } = plan;
     let UpgradePlan {
-        parameters,
-        reminders,
-        statuses,
+        parameters: upgrade_parameters,
+        reminders: upgrade_reminders,
+        statuses: upgrade_statuses,
     } = upgrades;
 
     records.retain(|write| !excluded.contains(&write.node.namespace));
@@ -55,8 +55,8 @@ pub(super) fn exclude_unsynced_namespaces(plan: &mut Plan, snapshot: &Snapshot, 
     budgets.retain(|(BudgetStep::Write { id, .. } | BudgetStep::Remove { id, .. })| !excluded.contains(&id.namespace));
     reports.retain(|node, _| !excluded.contains(&node.namespace));
 
-    slots.retain(|network, slot_plan| {
-        nodes_sharing_slots(snapshot, network, slot_plan).all(|node| !excluded.contains(&node.namespace))
+    slots.retain(|network_hash, slot_plan| {
+        nodes_sharing_slots(snapshot, network_hash, slot_plan).all(|node| !excluded.contains(&node.namespace))
     });
     rollout.vetoes.retain(|write| !excluded.contains(&write.node.namespace));
 
@@ -77,23 +77,27 @@ pub(super) fn exclude_unsynced_namespaces(plan: &mut Plan, snapshot: &Snapshot, 
         .conditions
         .retain(|node, _| !excluded.contains(&node.namespace));
 
-    parameters.retain(|(node, _)| !excluded.contains(&node.namespace));
-    statuses.retain(|node, _| !excluded.contains(&node.namespace));
-    reminders.retain(|node| !excluded.contains(&node.namespace));
+    upgrade_parameters.retain(|(node, _)| !excluded.contains(&node.namespace));
+    upgrade_statuses.retain(|node, _| !excluded.contains(&node.namespace));
+    upgrade_reminders.retain(|node| !excluded.contains(&node.namespace));
 }
 
 /// Returns the validators of a network, and the current and planned holders of its slots.
 fn nodes_sharing_slots<'a>(
     snapshot: &'a Snapshot,
-    network: &'a str,
+    network_hash: &'a str,
     slot_plan: &'a SlotPlan,
 ) -> impl Iterator<Item = &'a NodeId> {
     let validators = snapshot
         .validators
         .iter()
-        .filter(move |validator| validator.network.short_hash() == network)
+        .filter(move |validator| validator.network.short_hash() == network_hash)
         .map(|validator| &validator.id);
-    let current_slots = snapshot.slots.get(network).into_iter().flat_map(|lease| &lease.slots);
+    let current_slots = snapshot
+        .slots
+        .get(network_hash)
+        .into_iter()
+        .flat_map(|lease| &lease.slots);
     let planned_slots = slot_plan.write.iter().flat_map(|write| &write.slots);
 
     validators.chain(current_slots.chain(planned_slots).map(|slot| &slot.node))

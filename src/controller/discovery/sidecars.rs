@@ -106,8 +106,8 @@ async fn run_rounds<P: Poller>(
         }
 
         let early_start = targets_rx.wait_for(|latest| needs_early_round::<P>(&targets, latest));
-        let is_closed = matches!(tokio::time::timeout_at(next_round, early_start).await, Ok(Err(_)));
-        if is_closed {
+        let is_scheduler_dropped = matches!(tokio::time::timeout_at(next_round, early_start).await, Ok(Err(_)));
+        if is_scheduler_dropped {
             return;
         }
 

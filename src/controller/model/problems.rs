@@ -1,10 +1,10 @@
 //! The conditions for problems with a node's machine, process, volume, release or backup, and their inputs.
 //!
-//! Each condition is `False` while there is a problem, and absent otherwise. They only inform the user, so a false
-//! report from a pod cannot cause a restart.
+//! Each condition is `False` while there is a problem, and absent otherwise. The conditions only inform the user, so
+//! a forged report from a pod cannot cause a restart.
 //!
-//! They are not part of [`super::conditions::Reason`], because adding a variant to that public enum would break
-//! programs that match on it exhaustively.
+//! Their reasons are not part of [`super::conditions::Reason`], because adding a variant to that public enum would
+//! break programs that match on it exhaustively.
 
 use std::collections::BTreeMap;
 
@@ -81,7 +81,7 @@ impl ProblemReason {
     }
 
     /// Returns the problem that a condition with this type and reason reports, if any.
-    pub(crate) fn parse(condition_type: &str, name: &str) -> Option<Self> {
+    pub(crate) fn parse(condition_type: &str, reason_name: &str) -> Option<Self> {
         if !CONDITIONS.contains(&condition_type) {
             return None;
         }
@@ -89,7 +89,7 @@ impl ProblemReason {
         Self::VARIANTS
             .iter()
             .copied()
-            .find(|reason| reason.condition_type() == condition_type && reason.as_str() == name)
+            .find(|reason| reason.condition_type() == condition_type && reason.as_str() == reason_name)
     }
 }
 

@@ -41,6 +41,7 @@ pub(crate) struct NodeVersion {
 /// The part of a status that concerns upgrades.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct UpgradeStatus {
+    /// The protocol version and pending upgrades that stellar-core last reported.
     pub(crate) ledger: Option<LedgerStatus>,
     pub(crate) condition: Option<UpgradedCondition>,
 }
@@ -50,6 +51,7 @@ pub(crate) struct UpgradeStatus {
 pub(crate) struct UpgradedCondition {
     pub(crate) reason: UpgradedReason,
     pub(crate) message: String,
+    /// The condition's `observedGeneration`.
     pub(crate) generation: Option<i64>,
 }
 

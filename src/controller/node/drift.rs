@@ -56,6 +56,7 @@ pub(super) fn record(existing: &StatefulSet, built: &Value, operator_image: &str
     }
 
     let metadata = json!({ "annotations": { labels::DRIFTED: annotation } });
+    // The main field manager is avoided, because `find_drift` takes its last write for a write of the template.
     Some(Write::metadata(metadata, labels::MANAGER_REPLICAS, existing))
 }
 
@@ -67,6 +68,7 @@ fn find_drift(existing: &StatefulSet, built_template: &Value, operator_image: &s
         return None;
     }
 
+    // Writes to the `status` and `scale` subresources cannot change the template.
     let entries = existing.metadata.managed_fields.iter().flatten();
     let (our_entries, their_entries): (Vec<_>, Vec<_>) = entries
         .filter(|entry| entry.subresource.as_deref().unwrap_or_default().is_empty())
@@ -98,7 +100,8 @@ fn find_drift(existing: &StatefulSet, built_template: &Value, operator_image: &s
         return None;
     }
 
-    // Only the main field manager applies whole templates.
+    // Discovery uses this time to tell whether the template was reapplied during the current restart slot. Only the
+    // main field manager applies whole templates.
     let last_applied = our_entries
         .iter()
         .filter(|entry| entry.manager.as_deref() == Some(labels::MANAGER))

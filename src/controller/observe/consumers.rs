@@ -74,6 +74,7 @@ fn to_consumer(cached: &CachedNode, pods_by_node: &mut PodsByNode) -> Option<Con
         uid: node.uid()?,
         network: network.short_hash().to_owned(),
         data: persistent_data(node),
+        // Both ledgers are filled in later, from the results of polling the pods.
         last_ledger: None,
         current_ledger: None,
         recovery_status: cached.added.status.recovery.clone(),
@@ -81,7 +82,7 @@ fn to_consumer(cached: &CachedNode, pods_by_node: &mut PodsByNode) -> Option<Con
     })
 }
 
-/// Classifies the data that survives the node's pods. Horizon always has a database, but an RPC node needs a PVC.
+/// Classifies the data that survives the node's pods. Horizon's database always does, but RPC data only on a PVC.
 fn persistent_data(node: &StellarNode) -> PersistentData {
     let has_pvc = node.spec.storage.as_ref().map(StorageConfig::mode) == Some(StorageMode::PersistentVolume);
 

@@ -30,8 +30,8 @@ pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<
         return false;
     }
 
-    // Restarts are always spaced on a public network, but on a private one only if a member runs elsewhere, such as in
-    // another cluster.
+    // On a public network, any member calls for spacing. On a private network, only a remote member does, such as a
+    // member in another cluster.
     let needs_spacing = org_members
         .iter()
         .any(|member| member.is_remote() || !validator.network.is_private());
@@ -46,17 +46,18 @@ pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<
 /// Returns the hash of the validator's spec, if that spec has yet to be applied and is not a repair.
 pub(super) fn waiting_spec<'a>(validator: &'a Validator, membership: &'a OrgMembership) -> Option<&'a str> {
     // `spec_hash_part` strips the suffix that a restart request adds to the hash, so only specs are compared here.
-    let recorded = membership.stored_status.waiting_spec.as_deref();
+    let already_waiting = membership.stored_status.waiting_spec.as_deref();
     let Some(desired) = validator.spec_hash.as_deref().map(spec_hash_part) else {
         // The spec is invalid, so it cannot be a repair. Keep the stored hash.
-        return recorded;
+        return already_waiting;
     };
 
     let applied = validator.workload.as_ref()?.spec_hash.as_deref().map(spec_hash_part);
     // The change is not a repair if the validator has not stopped, if the same spec was already waiting in an earlier
     // cycle, or if the user made the change before the stop.
-    let predates_stop = validator.is_voting() || recorded == Some(desired) || last_write_predates_stop(validator);
-    if applied == Some(desired) || !predates_stop {
+    let spec_predates_stop =
+        validator.is_voting() || already_waiting == Some(desired) || last_write_predates_stop(validator);
+    if applied == Some(desired) || !spec_predates_stop {
         return None;
     }
     Some(desired)
@@ -98,7 +99,7 @@ fn describe_lasting_problem(validator: &Validator, now: Timestamp) -> Option<Str
     None
 }
 
-/// Returns when the validator stopped voting, or `None` if it is voting or is only now stopping.
+/// Returns when the validator stopped voting, or `None` if it is voting or no such time has been recorded yet.
 fn stopped_at(validator: &Validator) -> Option<Timestamp> {
     let not_voting_since = validator.pod.as_ref().and_then(|pod| pod.silent_since);
     let pod_lost_at = validator.workload.as_ref()?.member.as_ref()?.lost;
@@ -107,10 +108,10 @@ fn stopped_at(validator: &Validator) -> Option<Timestamp> {
 
 /// Returns `true` if neither the StellarNode nor its generated quorum set changed after the validator stopped voting.
 fn last_write_predates_stop(validator: &Validator) -> bool {
-    let Some(written_at) = validator.asked() else {
+    let Some(change_requested_at) = validator.asked() else {
         return false;
     };
 
     // Kubernetes timestamps are in whole seconds.
-    stopped_at(validator).is_none_or(|stopped_at| written_at.as_second() < stopped_at.as_second())
+    stopped_at(validator).is_none_or(|stopped_at| change_requested_at.as_second() < stopped_at.as_second())
 }

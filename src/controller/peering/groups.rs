@@ -44,7 +44,7 @@ pub struct Group<'a> {
     pub(crate) nodes: Vec<&'a Validator>,
     /// The joined peer lists in other namespaces. Each has its own [`Group`] and ConfigMap.
     pub joined: BTreeSet<&'a ListId>,
-    /// The validators of the joined peer lists, whether or not they are members.
+    /// All validators of the joined peer lists. Despite the name, they need not be members.
     pub remote_members: Vec<&'a Validator>,
     /// Validators that name the same ConfigMap and are on another network. They are not part of the group.
     pub other_network: Vec<&'a Validator>,
@@ -157,8 +157,9 @@ pub fn abandoned(snapshot: &Snapshot) -> Vec<(&ListId, &PublishedList)> {
         .lists
         .iter()
         .filter(|(id, published)| {
+            let has_network_label = published.network.is_some();
             published.ours
-                && published.network.is_some()
+                && has_network_label
                 && !in_use.contains(id)
                 && !may_have_unreadable_member(snapshot, published)
         })
@@ -198,6 +199,8 @@ impl<'a> LocalGroup<'a> {
     ) -> Option<Self> {
         validators.sort_by(|a, b| a.id.cmp(&b.id));
 
+        // A list serves one network. If a member cannot be parsed, the list keeps its network so as not to drop that
+        // member. Otherwise, the network is chosen from those of the validators.
         let published = snapshot.list(id).filter(|published| published.ours);
         let network = published
             .and_then(|published| network_of_unreadable_member(snapshot, id, published))

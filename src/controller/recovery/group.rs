@@ -52,16 +52,16 @@ impl<'a> RecoveryGroup<'a> {
         input: Input<'a>,
         list: &'a ListId,
         network: &'a Network,
-        validators: &'a [&'a Validator],
+        local_nodes: &'a [&'a Validator],
         local_user_managed: &[&'a Validator],
         remote: &'a [&'a Validator],
     ) -> Self {
-        let mut participants = Vec::with_capacity(validators.len());
+        let mut participants = Vec::with_capacity(local_nodes.len());
         let mut user_managed = Vec::new();
         let mut pvcs_by_namespace: BTreeMap<&str, BTreeMap<&str, &Volume>> = BTreeMap::new();
 
-        let local = validators.iter().chain(local_user_managed).copied();
-        for validator in local.chain(trusted_remote_validators(validators, remote)) {
+        let local = local_nodes.iter().chain(local_user_managed).copied();
+        for validator in local.chain(trusted_remote_validators(local_nodes, remote)) {
             let mut participant = Participant::new(validator, input.roster);
             if input.roster.is_user_managed(validator) {
                 user_managed.push(participant);
@@ -89,7 +89,7 @@ impl<'a> RecoveryGroup<'a> {
             input,
             list,
             network,
-            validators,
+            validators: local_nodes,
             remote,
             participants,
             user_managed,
@@ -291,7 +291,7 @@ impl<'a> RecoveryGroup<'a> {
         }
     }
 
-    /// Returns all validators of joined namespaces, whether or not a local quorum set names them.
+    /// Returns all validators of joined namespaces, including those that `participants` leaves out as untrusted.
     pub(super) fn remote_participants(&self) -> impl Iterator<Item = Participant<'a>> {
         let remote = self.remote.iter();
         remote.map(|validator| Participant::new(validator, self.input.roster))
@@ -300,6 +300,7 @@ impl<'a> RecoveryGroup<'a> {
 
 /// Returns the remote validators that a local quorum set names. No others may influence a recovery (rule R10).
 fn trusted_remote_validators<'a>(local: &[&'a Validator], remote: &[&'a Validator]) -> Vec<&'a Validator> {
+    // In production, this is only a shortcut for a group without remote validators.
     if remote.is_empty() || !Clause::OwnKeysOnly.applies() {
         return remote.to_vec();
     }

@@ -63,9 +63,9 @@ pub(super) struct Plan<'a, 'b> {
 enum Coverage {
     /// Any number of ledgers may have closed after ledger 100, without leaving a trace on an intact volume.
     Unknown,
-    /// Only ledger 101 is at risk: its saved votes are dropped, or a quorum can do without them.
+    /// Ledger 100 is kept, but 101 is at risk: its saved votes are dropped, or a quorum can do without them.
     NewestLedger,
-    /// If ledger 101 was decided, the saved votes reproduce it.
+    /// Ledger 101 is kept too: if it was decided, the saved votes reproduce it.
     NextLedger,
 }
 
@@ -76,7 +76,8 @@ impl<'a, 'b> Plan<'a, 'b> {
     pub(super) fn new(group: &'b RecoveryGroup<'a>, volumes: &[&Volume]) -> Option<Self> {
         // First try a plan that uses only the volumes, and that keeps the saved votes if their quorum still exists.
         let drops_votes = has_lost_quorum(group);
-        let from_volumes = Self::build(group, volumes, drops_votes, None)?;
+        let no_backup = None;
+        let from_volumes = Self::build(group, volumes, drops_votes, no_backup)?;
         let backup = backup::restore_point(group).filter(|backup| backup.number >= from_volumes.newest.number);
         let backup_is_ahead = backup > Some(from_volumes.newest);
         if !from_volumes.needs_confirmation && !backup_is_ahead {
@@ -91,7 +92,7 @@ impl<'a, 'b> Plan<'a, 'b> {
         Some(plan)
     }
 
-    /// Builds a plan that resumes from `backup` if given, and otherwise from the newest ledger on a volume.
+    /// Builds a plan that resumes from the ledger `backup` if given, and otherwise from the newest ledger on a volume.
     ///
     /// The roles are chosen first. They determine the [`Coverage`] and the possible loss, and finally whether the user
     /// must confirm.
@@ -107,27 +108,32 @@ impl<'a, 'b> Plan<'a, 'b> {
         let source = choose_source(group, newest)?;
 
         let sets = group.quorum_sets();
-        // `active`, `continuing` and `intact` contain public keys.
-        let active = group.keys_where(Participant::is_active);
-        let continuing = group.keys_where(|participant| {
+        let active_keys = group.keys_where(Participant::is_active);
+        let continuing_keys = group.keys_where(|participant| {
             participant.is_active()
                 && (can_continue(participant, newest, drops_votes) || can_restore(participant, backup))
         });
-        let intact = current_and_earlier_keys(group, counts_as_intact);
+        let intact_keys = current_and_earlier_keys(group, counts_as_intact);
 
         // The history is complete if every closed ledger is on an intact volume, either applied or as a saved vote.
         // That cannot be assumed if all volumes are empty, or if the backup is ahead of them.
         let history_is_complete = !newest.is_genesis()
             && !from_backup
-            && sets.iter().all(|set| every_slice_has(set, |key| intact.contains(key)))
+            && sets
+                .iter()
+                .all(|set| every_slice_has(set, |key| intact_keys.contains(key)))
             && !has_edited_quorum_set(group);
         let uses_saved_votes = history_is_complete && !drops_votes;
-        let followers = choose_followers(&sets, &active, &continuing, uses_saved_votes);
+        let followers = choose_followers(&sets, &active_keys, &continuing_keys, uses_saved_votes);
 
-        let starting: BTreeSet<&str> = continuing.union(&followers).copied().collect();
+        let starting_keys: BTreeSet<&str> = continuing_keys.union(&followers).copied().collect();
         let coverage = if !history_is_complete {
             Coverage::Unknown
-        } else if drops_votes || sets.iter().any(|set| can_bypass_saved_votes(set, &starting, &intact)) {
+        } else if drops_votes
+            || sets
+                .iter()
+                .any(|set| can_bypass_saved_votes(set, &starting_keys, &intact_keys))
+        {
             Coverage::NewestLedger
         } else {
             Coverage::NextLedger
@@ -144,7 +150,7 @@ impl<'a, 'b> Plan<'a, 'b> {
             generated_set.is_some_and(|set| !tally::is_quorum(group.validators, set, tally::is_staying));
         let missing = match generated_set {
             Some(_) => BTreeSet::new(),
-            None => missing_validators(group, &sets, &active),
+            None => missing_validators(group, &sets, &active_keys),
         };
 
         // The operator changes whom validators trust without asking only if the quorum set is generated and automatic
@@ -160,6 +166,7 @@ impl<'a, 'b> Plan<'a, 'b> {
             source: source.id().to_string(),
             ledger: newest.number,
             from_backup,
+            // A placeholder, which `status_for` replaces.
             role: RecoveryRole::Continue,
             lossless: is_lossless,
             lost_up_to,
@@ -330,7 +337,7 @@ fn current_and_earlier_keys<'a>(
     group: &RecoveryGroup<'a>,
     predicate: impl Fn(&Participant<'a>) -> bool,
 ) -> BTreeSet<&'a str> {
-    let keys_in_use = group.keys_where(|_| true);
+    let keys_in_use = group.keys_where(|_any_participant| true);
 
     let mut keys = BTreeSet::new();
     for participant in group.active().filter(|participant| predicate(participant)) {

@@ -42,6 +42,7 @@ impl<'a> Voters<'a> {
             .keys_where(|participant| participant.validator.is_voting() && !participant.is_forced_stop_requested());
         ready.extend(user_managed::voting_keys(group));
 
+        // The proof works by elimination, so every Ready validator starts out as proven.
         let mut voters = Self {
             proven: ready.clone(),
             known: known_keys(group),
@@ -120,7 +121,7 @@ fn known_keys<'a>(group: &RecoveryGroup<'a>) -> Option<BTreeSet<&'a str>> {
         return None;
     }
 
-    let mut known = group.keys_where(|_| true);
+    let mut known = group.keys_where(|_any_participant| true);
     known.extend(group.user_managed.iter().filter_map(Participant::key));
     let earlier_keys = group.participants.iter().flat_map(Participant::earlier_keys);
     known.extend(earlier_keys.map(String::as_str));

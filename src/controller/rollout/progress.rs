@@ -93,6 +93,7 @@ pub(crate) fn serves_without_voting(slot: &Slot, validator: &Validator) -> bool 
 /// After a long outage, the holder may have to wait for the next archive checkpoint. The deadline is then extended,
 /// but by no more than one catch-up period, so that a crash loop cannot postpone it for ever.
 pub(crate) fn deadline(slot: &Slot, snapshot: &Snapshot, options: &Options) -> Timestamp {
+    // Unlike `since`, `began` stays the same if the holder restarts again within its slot.
     let deadline = later(slot.began(), options.rollout_deadline);
 
     if let Some(holder) = snapshot.validators.iter().find(|holder| holder.uid == slot.uid)
@@ -150,7 +151,7 @@ pub(crate) fn recently_returned_slot(validator: &Validator, now: Timestamp) -> O
     given_back.filter(|since| !is_past(*since, SLOT_HISTORY_PERIOD, now))
 }
 
-/// Filters the time of each namespace's last slot, dropping times that are old or implausibly far in the future.
+/// Returns when each namespace last received a slot, omitting times that are old or implausibly far in the future.
 pub(crate) fn recently_served(served: &BTreeMap<String, Timestamp>, now: Timestamp) -> BTreeMap<String, Timestamp> {
     served
         .iter()

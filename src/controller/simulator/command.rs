@@ -92,10 +92,11 @@ impl World {
                 annotation,
                 value,
             } => {
+                // `releases` are the manifests that the simulated user has applied.
                 let index = self
                     .releases
                     .iter()
-                    .position(|values| values.kind == *kind && values.id == *id)
+                    .position(|manifest| manifest.kind == *kind && manifest.id == *id)
                     .unwrap();
                 self.annotate(index, annotation, &json!(value));
                 self.tally.record_approval(id, annotation);

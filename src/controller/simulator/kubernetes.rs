@@ -34,7 +34,7 @@ pub(super) struct Controllers {
     /// When each StatefulSet got a spec that the controller has not observed yet.
     unobserved: BTreeMap<NodeId, Millis>,
     /// The API write count at the last run, or `None` to force another run.
-    idle_at: Option<u64>,
+    writes_at_last_run: Option<u64>,
     allocated_addresses: u32,
 }
 
@@ -87,16 +87,16 @@ impl World {
     pub(super) fn run_controllers(&mut self) {
         self.remove_terminated_pods();
 
-        let version = self.api.nodes.version + self.api.sets.version + self.api.pods.version;
-        if self.controllers.idle_at == Some(version) {
+        let write_count = self.api.nodes.version + self.api.sets.version + self.api.pods.version;
+        if self.controllers.writes_at_last_run == Some(write_count) {
             return;
         }
-        self.controllers.idle_at = Some(version);
+        self.controllers.writes_at_last_run = Some(write_count);
 
         self.collect_garbage();
         for (id, set) in self.api.sets.all.clone() {
             let Some(revision) = self.observe_spec(&id, &set) else {
-                self.controllers.idle_at = None;
+                self.controllers.writes_at_last_run = None;
                 continue;
             };
             self.create_or_adopt_pods(&id, &set, &revision);
@@ -143,7 +143,9 @@ impl World {
             let name = NodeId::new(&id.namespace, format!("{}-{ordinal}", id.name));
             match self.api.pods.get(&name) {
                 // The pod cannot be scheduled, so try again in the next step.
-                None if self.hosts.entry(name.clone()).or_default().no_machine => self.controllers.idle_at = None,
+                None if self.hosts.entry(name.clone()).or_default().no_machine => {
+                    self.controllers.writes_at_last_run = None;
+                }
                 None => {
                     let owners = owner_references(id, set);
                     let metadata = json!({ "ownerReferences": owners, "labels": { labels::REVISION: revision } });
@@ -273,6 +275,7 @@ impl World {
             if !self.budget_allows_eviction(&budget["spec"], &pod) {
                 return false;
             }
+            // Fail the test if the budget should not have allowed this eviction.
             self.check_eviction(name);
         }
 

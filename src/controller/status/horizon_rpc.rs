@@ -1,6 +1,8 @@
 //! Derives the status of a Horizon or RPC node from its Deployment.
 //!
 //! No message includes a value that changes by itself, such as an age, so an idle node causes no status writes.
+//!
+//! A `Finding` is a condition, built from its reason, its status as a boolean, and its message.
 
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentCondition, DeploymentStatus};
 

@@ -2,6 +2,8 @@
 //!
 //! No message includes a value that changes by itself, such as an age, so an idle validator causes no status writes.
 //! Peer discovery separately reports whether the validator is voting and what its restart is waiting for.
+//!
+//! A `Finding` is a condition, built from its reason, its status as a boolean, and its message.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt as _;

@@ -116,6 +116,7 @@ struct Table {
     rows: Vec<Row>,
     /// Sorted ascending.
     releases: Vec<Release>,
+    /// The release whose keys were read from a development version.
     provisional: Option<Release>,
 }
 
@@ -165,7 +166,8 @@ fn is_misspelling(key: &str, known: &str) -> bool {
     if key == known {
         return true;
     }
-    edit_distance(known, key, 2).is_some() && without_trailing_digits(known) != without_trailing_digits(key)
+    let max_edits = 2;
+    edit_distance(known, key, max_edits).is_some() && without_trailing_digits(known) != without_trailing_digits(key)
 }
 
 fn normalise(text: &str) -> String {
@@ -228,8 +230,8 @@ pub(in super::super) fn key_support(key: &str, version: Keys) -> KeySupport {
         None => {
             let removed_in = rows.iter().filter_map(|row| row.until).rfind(|until| *until <= release);
             match removed_in {
-                Some(release) if removed_in == provisional_release() => KeySupport::ProvisionallyRemovedIn(release),
-                Some(release) => KeySupport::RemovedIn(release),
+                Some(removal) if removed_in == provisional_release() => KeySupport::ProvisionallyRemovedIn(removal),
+                Some(removal) => KeySupport::RemovedIn(removal),
                 None => KeySupport::AddedIn(first.since),
             }
         }

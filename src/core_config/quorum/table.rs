@@ -132,19 +132,24 @@ impl QuorumSet {
     }
 
     /// Returns `true` if the failure of these validators blocks this set (`LocalNode::isVBlocking`).
-    pub fn is_blocked_by(&self, keys: &BTreeSet<&str>) -> bool {
+    pub fn is_blocked_by(&self, failed: &BTreeSet<&str>) -> bool {
         if self.threshold == 0 {
             return false;
         }
 
-        let failed_validators = self.validators.iter().filter(|key| keys.contains(key.as_str())).count();
-        let blocked_inner_sets = self.inner.iter().filter(|set| set.is_blocked_by(keys)).count();
+        let failed_validators = self
+            .validators
+            .iter()
+            .filter(|key| failed.contains(key.as_str()))
+            .count();
+        let blocked_inner_sets = self.inner.iter().filter(|set| set.is_blocked_by(failed)).count();
         failed_validators + blocked_inner_sets >= self.entries_to_block()
     }
 
     /// Returns each validator whose failure, in addition to `failed`, would block this set.
     ///
-    /// If the set is already blocked, all of its remaining validators are critical.
+    /// If the set is already blocked, all of its remaining validators are critical. This is unrelated to the quality
+    /// `CRITICAL`.
     pub(crate) fn critical_validators(&self, failed: &BTreeSet<&str>) -> BTreeSet<&str> {
         if self.is_blocked_by(failed) {
             return self.keys().into_iter().filter(|key| !failed.contains(*key)).collect();

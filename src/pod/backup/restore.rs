@@ -80,6 +80,7 @@ struct DamagedFile {
 impl Backup {
     /// Fails unless the backup still ends at `ledger`. Damaged headers are left for [`Self::restore`] to report.
     pub(crate) async fn ensure_ends_at(&self, ledger: Ledger) -> Result<(), BackupError> {
+        // `Some(false)` means a different hash, and `None` that the hash cannot be read.
         let is_unchanged = self.remote.newest_checkpoint().await? == Some(ledger.number)
             && self.remote.contains_ledger(ledger).await? != Some(false);
         if !is_unchanged {
@@ -122,6 +123,7 @@ impl Backup {
                 "the restore is waiting for you to repair the backup (docs/backup.md, \"A damaged file\"): {error}"
             );
             progress.send_modify(|progress| error.record_in(progress));
+            // Stores charge for traffic, so the delay grows with the size of the failed download.
             sleep(retry_delay(self.remote.bytes_read() - bytes_before)).await;
         }
     }
@@ -153,7 +155,7 @@ impl Backup {
 
     /// Makes one attempt at the download. Files left by an earlier attempt are checked and reused.
     ///
-    /// The state file, which marks the checkpoint as complete, is written only after everything needed to restore it.
+    /// `add_checkpoint` marks the checkpoint as complete, so it runs only after the files to replay have arrived.
     /// Suppose that a restore of checkpoint 191 fails, and the user resumes from 127 instead. If 191 looked complete on
     /// the volume, the `history` sidecar would upload it, although the network has abandoned those ledgers.
     pub(super) async fn fetch(&self, planned: Ledger, volume_ledger: Option<Ledger>) -> Result<(), BackupError> {

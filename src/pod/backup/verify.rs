@@ -4,6 +4,8 @@
 //! must form a hash chain, and the checkpoint's other files must match them: the transactions, the results, the buckets
 //! of ledger entries, and the *state* file that lists the buckets. The *root state* is a copy of the newest state file.
 //!
+//! A checkpoint's number is that of its last ledger.
+//!
 //! An intact checkpoint is a *candidate* until every checkpoint that its restore needs has passed. Normally a restore
 //! needs no other checkpoint. Below ledger 64, however, it replays from genesis: with 8 ledgers per checkpoint, 23 is
 //! restorable only if 15 and 7 are intact too.
@@ -62,29 +64,29 @@ impl Archive {
     /// Unless `check_all` is set, the walk stops one checkpoint after it has found a restorable ledger. That extra
     /// checkpoint is where Stellar RPC would start.
     pub(crate) async fn verify(&self, check_all: bool, on_checkpoint: impl Fn(u32)) -> Result<Verdict, BackupError> {
-        let end = self.newest_checkpoint().await?.ok_or(BackupError::Empty)?;
-        let mut oldest = self.oldest_state().await?.unwrap_or(end);
+        let newest = self.newest_checkpoint().await?.ok_or(BackupError::Empty)?;
+        let mut oldest_to_check = self.oldest_state().await?.unwrap_or(newest);
         if check_all {
-            oldest = Box::pin(self.oldest_expected_state(oldest)).await?;
+            oldest_to_check = Box::pin(self.oldest_expected_state(oldest_to_check)).await?;
         }
 
         let mut verdict = Verdict {
-            end,
+            end: newest,
             ..Verdict::default()
         };
         // The root state is written after the first checkpoint, so it must exist once there are two checkpoints.
-        let has_several_checkpoints = oldest < end;
+        let has_several_checkpoints = oldest_to_check < newest;
         if Box::pin(self.has_damaged_root_state(has_several_checkpoints)).await? {
             verdict.damaged_files.insert(ROOT_STATE.to_owned());
         }
 
-        let mut number = end;
+        let mut number = newest;
         let mut expected_ledger = None;
         let mut checkpoint_length = None;
         let mut candidate: Option<Headers> = None;
 
-        // A candidate takes the walk below `oldest`, so that a checkpoint which it needs is reported if it is missing.
-        while number > 0 && (number >= oldest || candidate.is_some()) {
+        // A candidate takes the walk below `oldest_to_check`, to report any missing checkpoint that it needs.
+        while number > 0 && (number >= oldest_to_check || candidate.is_some()) {
             on_checkpoint(number);
             let status = Box::pin(self.verify_checkpoint(number, expected_ledger, check_all, &mut verdict)).await?;
             verdict.oldest = number;
@@ -125,6 +127,7 @@ impl Archive {
 
         while let Some(headers) = self.headers(oldest).await?.valid() {
             let previous = headers.content.previous_ledger().number;
+            // The upload of `previous` is known to have finished only if the headers before it exist too.
             if !self.links_to_previous_headers(previous).await? {
                 break;
             }

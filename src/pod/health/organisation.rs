@@ -141,6 +141,7 @@ impl OrganisationReporter {
         agreed_at.is_some_and(|at| now.duration_since(*at) < MEMBERSHIP_TTL)
     }
 
+    /// Queries `/quorum` about this validator, or about another validator if `extra_query` is `&node=KEY`.
     async fn fetch_quorum(&self, extra_query: &str) -> Option<Value> {
         let body = self.core.command(&format!("/quorum?fullkeys=true{extra_query}")).await;
         serde_json::from_str(&body.ok()?).ok()
@@ -162,6 +163,7 @@ fn is_voting(quorum: &Value, key: &str) -> bool {
 ///
 /// stellar-core generates one inner set for each home domain (`Config::generateQuorumSetHelper`).
 fn find_organisation<'a>(quorum_set: &'a Value, key: &str) -> Option<BTreeSet<&'a str>> {
+    // `v` lists both public keys and inner sets.
     let entries = quorum_set["v"].as_array()?;
     let keys: BTreeSet<&str> = entries.iter().filter_map(Value::as_str).collect();
     if keys.contains(key) {

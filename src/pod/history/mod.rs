@@ -130,6 +130,7 @@ impl History {
 fn spawn_uploader(shared_backup: Arc<LazyBackup>, kept_ledgers: Option<u32>) -> MethodRouter {
     let (sender, progress) = tokio::sync::watch::channel(backup::Progress::default());
     let panic_sender = sender.clone();
+    // After a panic, `supervise` calls the second closure and later restarts the upload.
     tokio::spawn(task::supervise(
         "backup",
         move || upload::run(Arc::clone(&shared_backup), kept_ledgers, sender.clone()),

@@ -21,7 +21,7 @@ use crate::core_config::pod_paths::{CHILD_ENV_PREFIX, DATA_DIR, LOADER_ENV, STAR
 use crate::ledger::diagnostics::Step;
 use crate::pod::render_config::write_atomically;
 
-/// The size limit for reading a file into memory. It equals the size of the volume that holds the config.
+/// The size limit for reading a file into memory. It equals the capacity of the config directory.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 /// The hidden directory that receives files which would otherwise be deleted.
 const SET_ASIDE_DIR: &str = ".set-aside";
@@ -84,17 +84,16 @@ impl Host {
         Ok(())
     }
 
-    /// Resolves a path. As in stellar-core, a relative path starts at the top of the volume.
+    /// Resolves a path. As in stellar-core, a relative path starts at the top of the data volume.
     pub(super) fn path(&self, path: impl AsRef<Path>) -> PathBuf {
         let path = Path::new(DATA_DIR).join(path);
         self.root.join(path.strip_prefix("/").unwrap_or(&path))
     }
 
     pub(super) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        let data_dir = self.path("");
         let mut command = Command::new(program);
-        command
-            .current_dir(self.path(""))
-            .envs(self.environment.iter().cloned());
+        command.current_dir(data_dir).envs(self.environment.iter().cloned());
         command
     }
 

@@ -41,6 +41,7 @@ impl Pvc {
     /// Returns the PVC behind an entry of the pod's `volumes`, if there is one and its name is known.
     fn for_volume(volume: &Value, core: &Value, pod_name: Option<&str>, neighbours: &[&Value]) -> Option<Self> {
         if let Some(template) = volume["ephemeral"].get("volumeClaimTemplate") {
+            // An ephemeral PVC is named after its pod, and the name of a Deployment's pod is unknown.
             let name = format!("{}-{}", pod_name?, volume["name"].as_str()?);
             return Some(Self {
                 is_ephemeral: true,

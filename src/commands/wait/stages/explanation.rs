@@ -1,8 +1,8 @@
 //! Explains why the StellarNodes of a start-up stage are not voting or serving.
 //!
 //! `wait` shows one [`Blocker`] per stage, so each node is diagnosed and the most informative result wins. A blocker is
-//! *pending* if it is expected during a normal start, and a *fault* if it would outlast the earlier stages. `pods` are
-//! the pods of the whole namespace.
+//! *pending* if it is expected during a normal start, and a *fault* if waiting for the earlier stages would not
+//! clear it. `pods` are the pods of the whole namespace.
 
 use kube::ResourceExt as _;
 
@@ -87,8 +87,8 @@ fn diagnose_node(node: &CompleteNode, pods: &[Pod]) -> Blocker {
 fn most_relevant_condition(node: &CompleteNode) -> Option<Condition<'_>> {
     let conditions = Condition::stored(&node.base).map(|(condition, _)| condition);
 
-    // Skip waits that leave a node working, such as a pending restart. Also skip `Voting` if there is no pod: the
-    // caller then falls back to `Ready`, which says why there is none, for example because the seed is in use.
+    // Keep the conditions that need the user or can keep a node down. Without a pod, `Voting` is left out, so that the
+    // caller falls back to `Ready`, which says why there is no pod.
     diagnosis::diagnose(conditions.filter(|condition| {
         condition.severity == Severity::NeedsUser
             || condition.has_type(ConditionType::PodBlocked)
@@ -101,7 +101,8 @@ fn has_pod(node: &CompleteNode) -> bool {
     node.base.status.as_ref().and_then(|status| status.replicas) != Some(0)
 }
 
-pub(super) fn find_unready_container(object: &str, pod: &Pod) -> Option<Blocker> {
+/// Describes an unready container of the pod, in a message that starts with `owner_name`.
+pub(super) fn find_unready_container(owner_name: &str, pod: &Pod) -> Option<Blocker> {
     if pod.has_ended() {
         return None;
     }
@@ -121,6 +122,6 @@ pub(super) fn find_unready_container(object: &str, pod: &Pod) -> Option<Blocker>
     let pod_name = pod.name_any();
     Some(Blocker {
         logs_command: Some(format!("kubectl logs -n {namespace} {pod_name} -c {container}")),
-        ..Blocker::pending(object, &format!("container {container} is not ready yet"))
+        ..Blocker::pending(owner_name, &format!("container {container} is not ready yet"))
     })
 }

@@ -18,7 +18,7 @@ use crate::controller::rollout::plan::Step;
 use crate::controller::user_managed::UserManagedWrite;
 
 impl Execution<'_> {
-    /// Restarts the holder of `slot`, provided that a plan based on fresh pods and reports still contains `step`.
+    /// Restarts the holder of `slot`, provided that this restart (`step`) is still planned with fresh pods and reports.
     ///
     /// The caches alone are not enough: while a watch is broken, a validator that went down still appears to vote.
     pub(super) async fn take_down(&self, step: &Step, slot: &Slot) -> Result<(), ApplyError> {
@@ -90,7 +90,7 @@ impl Execution<'_> {
             client, caches, config, ..
         } = self.executor;
 
-        // If both a new generated quorum set and a spec change are waiting, the set gets a restart of its own first.
+        // A new generated quorum set is loaded in a separate restart, ahead of any pending spec change.
         if self.observed.roster.get(&slot.node).loads_only_quorum_set(slot.cause) {
             return Box::pin(quorum_set_restart::restart(
                 client,
@@ -100,10 +100,12 @@ impl Execution<'_> {
             ))
             .await;
         }
+        // The pod only has to reload its peer list.
         if slot.cause != Cause::SpecChanged {
             return apply::restart(client, &self.observed.snapshot, self.plan, slot).await;
         }
 
+        // The spec has changed. A user's StatefulSet is patched, whereas a StellarNode's is rebuilt from the spec.
         if let Some((validator, user_managed)) = self.observed.find_user_managed(&slot.uid) {
             let write = UserManagedWrite::restart(validator, user_managed).ok_or(ApplyError::Outdated)?;
             return apply::patch_user_managed(client, &write).await;

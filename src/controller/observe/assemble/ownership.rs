@@ -57,7 +57,8 @@ pub(crate) fn select_pod(candidates: &[Arc<Pod>], set: Option<&StatefulSet>, nod
         .min_by_key(|pod| {
             let is_terminating = pod.metadata.deletion_timestamp.is_some();
             let name = pod.metadata.name.as_deref();
-            (is_terminating, name != Some(&first_pod_name), name)
+            let has_later_ordinal = name != Some(&first_pod_name);
+            (is_terminating, has_later_ordinal, name)
         })
         .cloned()
 }

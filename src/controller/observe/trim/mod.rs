@@ -96,7 +96,8 @@ pub(crate) trait Cached: Resource<DynamicType = ()> {
     }
 
     /// Decides how the cache keeps the trimmed object: in the reflector store, *packed* (compactly encoded until a node
-    /// or peer list needs it), or as a resource version only.
+    /// or peer list needs it), or as a resource version only. A packed object is filed under the name of that node or
+    /// list.
     fn placement(&self) -> Placement {
         Placement::Store
     }
@@ -144,7 +145,8 @@ fn drop_unused_metadata(metadata: &mut ObjectMeta) {
 
 /// Truncates annotations that are too long to be the operator's.
 ///
-/// Removing them could change their meaning. For example, any value but `false` in `pause-restarts` pauses restarts.
+/// An absent annotation can mean something else. Any value but `false` in `pause-restarts`, for example, pauses
+/// restarts.
 fn truncate_annotations(metadata: &mut ObjectMeta) {
     for value in metadata.annotations.iter_mut().flat_map(BTreeMap::values_mut) {
         if value.len() > MAX_ANNOTATION_LEN {
@@ -174,7 +176,8 @@ fn is_stellar_workload(object: &impl Resource, pod_spec: Option<&PodSpec>) -> bo
 }
 
 impl Cached for GuardedNode {
-    /// Keeps the whole spec, and the time of the last write to anything but the status.
+    /// Keeps the whole spec, and the time of the last write to anything but the status. That time shows whether the
+    /// node was edited after it stopped voting.
     fn trim(&mut self) {
         match &mut self.0 {
             // Copy the generated quorum set from the status into the spec, where the builders expect it.

@@ -19,7 +19,7 @@ use crate::ledger::backup::BackupContents;
 use crate::ledger::marker::Marker;
 use crate::ledger::start::Role;
 
-/// The wait, in seconds, after which the operator treats a waiting pod differently.
+/// Recovery's `PEER_TIMEOUT` in seconds: how long the operator waits for other pods to report or vote.
 const LONG_WAIT: i64 = 60;
 
 /// A hash under construction. Each `add_*` method mixes in one part of the world.
@@ -27,28 +27,28 @@ struct Fingerprint<'a> {
     world: &'a World,
     hash: u64,
     /// The sorted numbers of the genesis ledger, the network's newest ledger and the last ledger on each volume.
-    numbers: Vec<u32>,
+    ledger_numbers: Vec<u32>,
     /// When the newest generated quorum set was created.
-    newest_set: Option<jiff::Timestamp>,
+    newest_set_since: Option<jiff::Timestamp>,
 }
 
 impl World {
     pub(super) fn fingerprint(&self) -> u64 {
-        let mut numbers = vec![self.oracle.number(GENESIS), self.oracle.number(self.oracle.head)];
-        let mut newest_set = None;
+        let mut ledger_numbers = vec![self.oracle.number(GENESIS), self.oracle.number(self.oracle.head)];
+        let mut newest_set_since = None;
         for instance in &self.instances {
-            numbers.push(self.oracle.number(instance.tip()));
+            ledger_numbers.push(self.oracle.number(instance.tip()));
             let Some(node) = &instance.node else { continue };
-            newest_set = newest_set.max(node.quorum.as_ref().map(|set| set.since.0));
+            newest_set_since = newest_set_since.max(node.quorum.as_ref().map(|set| set.since.0));
         }
-        numbers.sort_unstable();
-        numbers.dedup();
+        ledger_numbers.sort_unstable();
+        ledger_numbers.dedup();
 
         let mut fingerprint = Fingerprint {
             world: self,
             hash: 0,
-            numbers,
-            newest_set,
+            ledger_numbers,
+            newest_set_since,
         };
         fingerprint.add_environment();
         fingerprint.add_slots();
@@ -83,11 +83,11 @@ impl Fingerprint<'_> {
         value
     }
 
-    /// Hashes the position of a ledger number among `self.numbers`: odd for an exact match, even for a gap.
+    /// Hashes the position of a ledger number among `ledger_numbers`: odd for an exact match, even for a gap.
     ///
     /// With the numbers 1 and 50, for example, 1 has rank 1, all of 2 to 49 have rank 2, and 50 has rank 3.
     fn add_number(&mut self, number: u32) {
-        let rank = match self.numbers.binary_search(&number) {
+        let rank = match self.ledger_numbers.binary_search(&number) {
             Ok(index) => 2 * index + 1,
             Err(index) => 2 * index,
         };
@@ -116,7 +116,7 @@ impl Fingerprint<'_> {
     fn add_generated_set(&mut self, set: Option<&QuorumStatus>) {
         let Some(set) = self.add_presence(set) else { return };
         self.add(Keys::parse(&set.validators).0);
-        let is_newest = Some(set.since.0) >= self.newest_set;
+        let is_newest = Some(set.since.0) >= self.newest_set_since;
         self.add(is_newest as u64);
     }
 
@@ -204,7 +204,8 @@ impl Fingerprint<'_> {
 
         // The marker file contains unique names, so hash its effect instead of its contents.
         let ledger = Some(self.world.oracle.ledger(data.tip));
-        let report = Marker::report(data.marker.as_ref(), ledger, "");
+        let no_current_key = "";
+        let report = Marker::report(data.marker.as_ref(), ledger, no_current_key);
         let template = node.and_then(|node| node.template.as_ref());
         let starts_without_permit = match (&data.marker, template) {
             (Some(marker), Some(template)) => marker.start_without_permit(&template.volume, ledger).is_some(),

@@ -99,7 +99,8 @@ pub fn endpoint(name: &str, namespace: &str) -> String {
 
 /// Returns the part of the Deployment that is always kept up to date: its labels, owner and replica count.
 ///
-/// This works even if the pod template cannot be built. It fails if the node does not come from an API server.
+/// This works even if the pod template cannot be built. It fails if the node lacks a namespace, a UID, or its
+/// Horizon or RPC settings.
 pub fn kept(node: &StellarNode) -> Result<Value, BuildError> {
     let consumer = ConsumerInput::new(Node::from_base(node))?;
     Ok(deployment::always_applied_fields(&consumer))
@@ -206,7 +207,7 @@ impl<'a> ConsumerInput<'a> {
         if self.spec.suspended { 0 } else { self.spec.replicas }
     }
 
-    /// Returns the storage settings if they ask for a persistent volume.
+    /// Returns the storage settings if their mode is `PersistentVolume`, whether or not the volume outlives the pod.
     fn storage(&self) -> Option<&StorageConfig> {
         let storage = self.spec.storage.as_ref();
         storage.filter(|storage| storage.mode() == StorageMode::PersistentVolume)

@@ -19,7 +19,9 @@ pub(super) fn quorum_set_first(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    let outdated = with_earlier_set(stop.gate, stop.validator_group()?).find(|validator| validator.is_voting())?;
+    // The pod may stop if the validator has no group, or no voter is outdated.
+    let group = stop.validator_group()?;
+    let outdated = validators_with_outdated_set(stop.gate, group).find(|validator| validator.is_voting())?;
     let message = format!("waiting for {} to load the group's new quorum set first", outdated.id);
     Some(Refusal::waiting(message, Remedy::Override))
 }
@@ -33,7 +35,8 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    // After a change has reached this validator, the next change may be a revert. Rule R18 decides that case.
+    // After a change has reached this validator, the next change may be a revert. The check for failed changes
+    // (rule R18) decides that case.
     if record::changed_validators(stop.gate).any(|changed| changed.node == stop.validator.id) {
         return None;
     }
@@ -44,13 +47,15 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
 }
 
 /// Returns `true` if the validator's pending change has to stay held should the validator stop voting.
+///
+/// Such a change is recorded in the network's Lease, where `check` later finds it through `was_held_while_voting`.
 pub(in crate::controller::rollout) fn applies(gate: &Gate<'_>, group: &Group<'_>, validator: &Validator) -> bool {
     if gate.classify_change(validator, Cause::SpecChanged) != Change::Template {
         return false;
     }
 
-    let is_set_changing =
-        validator.made_quorum.is_some() && with_earlier_set(gate, group).any(|other| other.uid != validator.uid);
+    let is_set_changing = validator.made_quorum.is_some()
+        && validators_with_outdated_set(gate, group).any(|other| other.uid != validator.uid);
     is_set_changing || is_needed_because_of_removal(gate, validator)
 }
 
@@ -66,7 +71,7 @@ fn is_heard(stop: &Stop<'_, '_>) -> bool {
 }
 
 /// Returns the group's active validators whose template does not have the current generated set yet.
-fn with_earlier_set<'a>(gate: &Gate<'_>, group: &Group<'a>) -> impl Iterator<Item = &'a Validator> {
+fn validators_with_outdated_set<'a>(gate: &Gate<'_>, group: &Group<'a>) -> impl Iterator<Item = &'a Validator> {
     group.nodes.iter().copied().filter(|validator| {
         let update = gate.details(validator).pending_update.as_ref();
         validator.is_wanted() && update.is_some_and(|update| update.changes_generated_set)
@@ -78,6 +83,7 @@ fn is_needed_because_of_removal(gate: &Gate<'_>, validator: &Validator) -> bool 
     let (Some(set), Some(key)) = (&validator.quorum_set, validator.public_key.as_deref()) else {
         return false;
     };
+    // `down` has the keys that are known not to vote. Such a key is *gone* if only the user can bring it back.
     let Some(observers) = gate
         .enforced_observers(&validator.list)
         .filter(|observers| !observers.down.is_empty())

@@ -178,6 +178,7 @@ impl<'s, 'a> Stop<'s, 'a> {
         let Some(started) = self.validator.pod.as_ref().and_then(|pod| pod.started) else {
             return false;
         };
+        // The Leases record each voter that got a new template during the current rollout.
         !pod.was_ever_up()
             && record::changed_validators(self.gate)
                 .any(|changed| self.list.includes(&changed.group) && changed.since > started)

@@ -3,8 +3,8 @@
 //! The slot's *holder* normally keeps the slot until its pod works, so a fix cannot wait for a new slot. The slot is
 //! *renewed* instead, to apply a changed template or to reconnect the pod.
 //!
-//! `Slot::voting` says whether the holder voted before its restart. A *ready* need has no wait of its own, but has yet
-//! to pass the gate.
+//! `Slot::voting` says whether the holder voted before its restart. A *ready* need is a pending restart that has only
+//! the gate left to pass.
 
 use super::Planner;
 use crate::controller::model::snapshot::{Cause, Slot, Validator, Workload};

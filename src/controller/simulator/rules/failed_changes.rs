@@ -20,6 +20,7 @@ impl World {
         // `Good(0)` is the version that every network starts with.
         let is_revert = next == trial.map_or(Version::Good(0), |trial| trial.earlier);
         let is_correction = !process.votes() && (trial.is_some() || !process.program.version.is_good());
+        // With `needs_majority`, the simulation ignores the quorum sets and lets any majority close ledgers.
         let rule_applies = self.operator.options.max_unavailable == 1 && !self.consensus.needs_majority;
         if rule_applies && !is_revert && !is_correction {
             self.check_other_trials(pod);
@@ -45,7 +46,8 @@ impl World {
         let mut excuses = Vec::new();
 
         for (other, trial) in &self.tally.trials {
-            if other == pod || self.consensus.outside.contains(trial.key) {
+            let runs_outside_cluster = self.consensus.outside.contains(trial.key);
+            if other == pod || runs_outside_cluster {
                 continue;
             }
 
@@ -89,7 +91,8 @@ impl World {
             .get(pod)
             .is_some_and(|new| new.reports_in_sync(self.now) && new.program.version != Version::FailsEarly);
         if is_unwatched || hides_failure {
-            return self.excuse_for_overlooking(key, 0);
+            let allowed_lag = 0;
+            return self.excuse_for_overlooking(key, allowed_lag);
         }
         None
     }

@@ -20,6 +20,7 @@ pub(super) fn check_stateful_set(validator: &Validator, node: &UserManagedNode) 
         return Some(condition);
     }
 
+    // `workload.replicas` counts only this node's pod, so it is 0 once the node's ordinal has been scaled away.
     if workload.replicas == 0 {
         // Ordinal 0 remains, to report that the StatefulSet is stopped. The other nodes disappear with their pods.
         if node.ordinal > 0 {
@@ -32,7 +33,7 @@ pub(super) fn check_stateful_set(validator: &Validator, node: &UserManagedNode) 
         ));
     }
 
-    // An unprotected pod from before the join label lacks the label that the operator watches, so `pod` is `None`.
+    // The operator does not watch an unprotected pod from before the StatefulSet joined, so `pod` is `None`.
     let is_updated_manually = workload.waits_for_person && !node.is_protected();
     if is_updated_manually && validator.pod.is_none() && validator.blocked().is_none() {
         let message = "the StatefulSet has no pod with the operator's sidecar, and its updateStrategy does not replace pods: \

@@ -124,9 +124,9 @@ pub(in crate::controller::recovery::simulator) struct Trace {
     events: Vec<(i64, Event)>,
     pub(super) fingerprint: u64,
     /// The number of remedies since the last disturbance.
-    remedies: usize,
+    remedy_count: usize,
     /// The number of steps since the last disturbance or remedy.
-    changes: usize,
+    step_count: usize,
 }
 
 /// The result of one step of a trace.
@@ -144,8 +144,8 @@ impl Trace {
             fingerprint: world.fingerprint(),
             world,
             events: Vec::new(),
-            remedies: 0,
-            changes: 0,
+            remedy_count: 0,
+            step_count: 0,
         }
     }
 
@@ -162,15 +162,15 @@ impl Trace {
         self.world.disturb(disturbance);
 
         self.fingerprint = self.world.fingerprint();
-        self.remedies = 0;
-        self.changes = 0;
+        self.remedy_count = 0;
+        self.step_count = 0;
     }
 
     /// Runs the world until its state changes or it is at rest, and checks the rules.
     pub(in crate::controller::recovery::simulator) fn step(&mut self) -> Result<Progress, Box<Violation>> {
         let new_fingerprint = self.world.run_until_change(self.fingerprint);
         self.fingerprint = new_fingerprint.unwrap_or(self.fingerprint);
-        self.changes += 1;
+        self.step_count += 1;
 
         if self.world.oracle.is_overwritten {
             return Err(self.violation(Failure::Overwritten));
@@ -178,7 +178,7 @@ impl Trace {
         match self.world.oracle.fork {
             Some(Fork::Violation) => Err(self.violation(Failure::Fork)),
             Some(_) => Ok(Progress::Excused),
-            None if self.changes > MAX_CHANGES => Err(self.violation(Failure::NoRest)),
+            None if self.step_count > MAX_CHANGES => Err(self.violation(Failure::NoRest)),
             None if new_fingerprint.is_some() => Ok(Progress::Changed),
             None => Ok(Progress::AtRest),
         }
@@ -200,7 +200,7 @@ impl Trace {
     /// Applies the remedy that the status suggests. The world must be at rest.
     pub(in crate::controller::recovery::simulator) fn remedy(&mut self) -> Result<Remedy, Box<Violation>> {
         let remedy = self.world.remedy().ok_or_else(|| self.violation(Failure::NoRemedy))?;
-        if self.remedies == MAX_REMEDIES {
+        if self.remedy_count == MAX_REMEDIES {
             return Err(self.violation(Failure::RemediesFail));
         }
 
@@ -208,8 +208,8 @@ impl Trace {
         self.world.apply_remedy(remedy);
 
         self.fingerprint = self.world.fingerprint();
-        self.remedies += 1;
-        self.changes = 0;
+        self.remedy_count += 1;
+        self.step_count = 0;
         Ok(remedy)
     }
 }
