@@ -204,7 +204,7 @@ pub(super) fn problems(config: &Table) -> Problems {
     for (name, archive) in archive_tables(config) {
         if !has_command(archive, "get") {
             problems.push(if has_command(archive, "put") {
-                format!("[HISTORY.{name}] has put and no get, which stellar-core refuses: add get")
+                format!("[HISTORY.{name}] has put and no get, which stellar-core refuses: add a get command")
             } else {
                 format!(
                     "[HISTORY.{name}] has neither get nor put, which stellar-core refuses: add get, or remove the \
@@ -240,7 +240,7 @@ pub(super) fn problems(config: &Table) -> Problems {
     let duplicates = validator_archive_names(config).filter(|name| table_names.contains(name));
     problems.extend(duplicates.map(|name| {
         format!(
-            "HISTORY.{name} has the name of a VALIDATORS entry that also defines an archive, which stellar-core \
+            "HISTORY.{name} has the same name as a VALIDATORS entry that also defines an archive, which stellar-core \
              refuses: rename the archive"
         )
     }));

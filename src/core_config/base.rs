@@ -196,8 +196,8 @@ fn merge(base: &mut Table, from: Table, problems: &mut Problems) {
                 for (name, archive) in new_archives {
                     if archives.contains_key(&name) {
                         problems.push(format!(
-                            "HISTORY.{name} in coreConfig has the name of an archive that the operator adds: rename \
-                             your archive"
+                            "HISTORY.{name} in coreConfig has the same name as an archive that the operator adds: \
+                             rename your archive"
                         ));
                     }
                     archives.insert(name, archive);

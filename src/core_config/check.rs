@@ -35,7 +35,7 @@ pub fn check_validator(config: &ValidatorConfig, version: CoreVersion) -> Vec<Pr
         let key = peers_key(config.peers_as());
         if key != labels::KNOWN_PEERS && parse_core_config(config).contains_key(key) {
             messages.push(format!(
-                "{key} is set by the operator because of peersAs: list your own peers in \
+                "{key} is set by the operator because peersAs is Preferred: list your own peers in \
                  spec.validatorConfig.knownPeers"
             ));
         }

@@ -114,8 +114,8 @@ pub(crate) fn network_mismatch(list: &PeerList, network: Option<&str>) -> Option
     let own_network = network?;
     let list_network = list.other_network(own_network)?;
     Some(format!(
-        "is the peer list of {}, but this validator is on {}, so only the user's own peers are used: set another \
-         validatorConfig.knownPeersRef.name for this validator",
+        "is the peer list of {}, but this validator is on {}, so only the peers that you configured are used: set \
+         another validatorConfig.knownPeersRef.name for this validator",
         Network::parse(list_network).display_name(),
         Network::parse(own_network).display_name(),
     ))

@@ -171,8 +171,8 @@ pub fn seed_dir(file: &str) -> Result<&str, String> {
     for other in RENDER_CONFIG_MOUNTS {
         if Path::new(dir).starts_with(other) || Path::new(other).starts_with(dir) {
             return Err(format!(
-                "the seed's volume cannot be mounted at {dir}, because the operator mounts {other}: use another path, \
-                 for example /mnt/secrets/seed"
+                "the seed's volume cannot be mounted at {dir}, because the operator mounts {other} and the two paths \
+                 overlap: use another path, for example /mnt/secrets/seed"
             ));
         }
     }

@@ -235,8 +235,8 @@ fn database_problem(database: &str) -> Option<String> {
     let backends = ["postgresql://", "sqlite3://"];
     if !backends.iter().any(|backend| database.starts_with(backend)) {
         return Some(
-            "the database's connection string names no database that stellar-core knows: set the Secret to a value \
-             such as postgresql://dbname=core host=db user=core password=…"
+            "the database's connection string does not start with postgresql:// or sqlite3://; set the Secret to a \
+             value such as postgresql://dbname=core host=db user=core password=…"
                 .to_owned(),
         );
     }

@@ -141,7 +141,8 @@ fn upgrade_warning(old: &str, new: &str, old_series: &Series, new_series: &Serie
 
     if old_series.schema.end() < new_series.schema.end() {
         return Some(format!(
-            "{new} upgrades the database, and {old} cannot open it again: take a snapshot of the volume first"
+            "{new} upgrades the database, and {old} cannot open it again: take a snapshot of the volume first, so that \
+             you can roll back"
         ));
     }
 
@@ -153,7 +154,7 @@ fn downgrade_warning(old: &str, new: &str, old_series: &Series, new_series: &Ser
     if new_series.schema.end() < old_series.schema.end() {
         return Some(format!(
             "{new} is older than {old}, and cannot open a database that {old} has upgraded: if {old} has run on this \
-             validator, keep that release, or restore a snapshot from before the upgrade"
+             validator, keep {old}, or restore a snapshot from before the upgrade"
         ));
     }
 
@@ -165,8 +166,8 @@ fn downgrade_warning(old: &str, new: &str, old_series: &Series, new_series: &Ser
 
     steps.reverse();
     Some(format!(
-        "{new} is older than {old}, and cannot connect to that release: if the other validators run {old}, go back \
-         through {}",
+        "{new} is older than {old}, and cannot connect to nodes that run {old}: if the other validators run {old}, go \
+         back through {}",
         steps.join(", and then ")
     ))
 }

@@ -69,8 +69,8 @@ impl Upgrades {
             let name = network.display_name();
             if self.protocol_version == Some(Protocol::Newest) {
                 let message = format!(
-                    "the validators of {name} agree on a protocol version in advance: use its \
-                     number instead of Newest"
+                    "the validators of {name} agree on a protocol version in advance: use that version's number \
+                     instead of Newest"
                 );
                 problems.push(("protocolVersion", message));
             }

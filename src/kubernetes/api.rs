@@ -19,7 +19,7 @@ pub enum ApiError {
     #[error("the API server refused: {} ({})", .0.message, .0.code)]
     Refused(Box<kube::core::Status>),
     /// A list request shared between several tasks failed. The task that sent it logs the cause.
-    #[error("a list request shared by several StellarNodes failed; see the operator's log for the cause")]
+    #[error("a Kubernetes LIST request shared by several StellarNodes failed; see the operator's log for the cause")]
     List,
     /// The API server is unreachable, or its response cannot be parsed.
     #[error("the call to the API server failed")]

@@ -234,7 +234,7 @@ impl PortHints {
         let mut warning = None;
         if is_ambiguous {
             warning = Some(format!(
-                "{field}: the name {name:?} suggests that stellar-core listens on {number}, but the default port \
+                "{field}: the port name {name:?} suggests that stellar-core listens on {number}, but the default port \
                  is {default}: set the correct port in the annotation {annotation}",
                 default = self.default,
                 annotation = self.annotation

@@ -106,7 +106,7 @@ struct CycleResult {
     slots: usize,
     /// The number of nodes with each condition. Like `pvcs`, it is computed only when a scrape needs it.
     nodes: Option<LazyCounts>,
-    /// The namespaces in which the leader writes nothing yet, because its caches are not up to date.
+    /// The namespaces in which the leading operator replica writes nothing yet, because its caches are not up to date.
     awaited: Vec<String>,
     /// The namespace and name of each StellarNode's PVC.
     pvcs: Option<LazyPvcs>,
@@ -117,7 +117,7 @@ impl Groups {
         let groups = Arc::new(Self::default());
         registry.register(
             "restarts",
-            "Validators of a group restarted by this replica, by cause",
+            "Validators of a group restarted by this operator replica, by cause",
             groups.restarts.clone(),
         );
         registry.register_collector(Box::new(Arc::clone(&groups)));

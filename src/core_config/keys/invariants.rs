@@ -172,7 +172,7 @@ pub(super) fn problems(entries: &[&str], version: Keys) -> Vec<String> {
         }
         if matches!(pattern, Pattern::Invalid) {
             problems.push(format!(
-                "{text:?} is not a regular expression that stellar-core reads: use the name of an invariant, such as \
+                "{text:?} is not a regular expression that stellar-core accepts: use the name of an invariant, such as \
                  ConservationOfLumens"
             ));
             continue;

@@ -164,7 +164,7 @@ fn known_key_warning(key: &str, value: &Value, newest_row: &Row, version: Keys) 
     let is_unrecognised_version = version == Keys::PerhapsMore;
     if is_unrecognised_version && let Some(release) = newest_row.until() {
         return Some(format!(
-            "{key} was removed in stellar-core {release}: {}, unless this version is older",
+            "{key} was removed in stellar-core {release}: {}, unless your image runs an older release",
             replacement_advice(key, version)
         ));
     }

@@ -122,7 +122,7 @@ impl Parser<'_> {
                 advice_for_derived_set
             };
             self.problems.push(format!(
-                "the quorum set stops when {blocking} of its validators fail, and FAILURE_SAFETY requires a tolerance \
+                "the quorum set stops when {blocking} of its validators fail, but FAILURE_SAFETY requires a tolerance \
                  of {failure_safety}: {lower}, or set FAILURE_SAFETY to {tolerated}"
             ));
         }

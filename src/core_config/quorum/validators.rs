@@ -164,8 +164,8 @@ impl Parser<'_> {
             if self.document.contains_key("VALIDATORS") {
                 self.problems.push_for_field(
                     "spec.validatorConfig.homeDomain",
-                    "VALIDATORS is given and the validator has no home domain: set spec.validatorConfig.homeDomain to \
-                     one of HOME_DOMAINS",
+                    "the validator has no home domain, which [[VALIDATORS]] requires: set \
+                     spec.validatorConfig.homeDomain to one of HOME_DOMAINS",
                 );
             } else {
                 self.problems
@@ -210,8 +210,8 @@ impl Parser<'_> {
             .collect();
         if !self.allows_unsafe_quorum() && set.is_some_and(|set| !set.is_blocked_by(&keys_with_archive)) {
             self.problems.push(
-                "a quorum can be reached without any validator that has an archive: add HISTORY to VALIDATORS, or set \
-                 UNSAFE_QUORUM=true"
+                "a quorum can be reached without any validator that has an archive, which stellar-core refuses: add \
+                 HISTORY to VALIDATORS, or set UNSAFE_QUORUM=true"
                     .to_owned(),
             );
         }
