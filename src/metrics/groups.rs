@@ -106,7 +106,7 @@ struct CycleResult {
     slots: usize,
     /// The number of nodes with each condition. Like `pvcs`, it is computed only when a scrape needs it.
     nodes: Option<LazyCounts>,
-    /// The namespaces in which the leading operator replica writes nothing yet, because its caches are not up to date.
+    /// The namespaces in which the leader writes nothing yet, because its caches are not up to date.
     awaited: Vec<String>,
     /// The namespace and name of each StellarNode's PVC.
     pvcs: Option<LazyPvcs>,
@@ -226,7 +226,7 @@ impl Collector for Groups {
         encode_gauge(&mut encoder, "nodes", help, series)?;
 
         let help =
-            "1 for each watched namespace in which the leader writes nothing, because its caches have not caught up.";
+            "1 for each watched namespace in which the operator writes nothing, because its caches have not caught up.";
         let series = awaited.iter().map(|name| ([("namespace", plain(name))], 1));
         encode_gauge(&mut encoder, "namespace_awaited", help, series)?;
 
