@@ -169,7 +169,7 @@ fn error_code<T>(result: Result<T, ApiError>) -> Option<u16> {
 pub(crate) fn unread_slots_warning(namespace: &str) -> String {
     format!(
         "some validators belong to the operator in namespace {namespace}, and the output does not show which of them \
-         are restarting: to see that, set --namespace to a namespace that this operator watches"
+         are restarting: to see that, set --namespace to a namespace that their operator watches"
     )
 }
 
@@ -189,7 +189,7 @@ pub(crate) fn skipped_kind_warning(kind: OptionalKind, slots_namespace: &str) ->
     match kind {
         OptionalKind::Slots => format!(
             "your account is not allowed to list leases in namespace {slots_namespace}, where the operator records \
-             which validators are restarting: restarts are shown as if none were in progress"
+             which validators are restarting: the output omits any restarts in progress"
         ),
         OptionalKind::Budgets => {
             "your account is not allowed to list poddisruptionbudgets, so the output assumes that no \

@@ -65,7 +65,7 @@ pub(crate) enum RecoverError {
     Connection(#[from] ConnectionError),
     #[error(transparent)]
     Network(#[from] SelectionError),
-    #[error("your account needs to list and patch stellarnodes, and to get pods")]
+    #[error("your account needs Kubernetes permissions to list and patch stellarnodes, and to get pods")]
     Forbidden(#[source] ApiError),
     #[error("a request to the API server failed: run the command again")]
     Api(#[source] ApiError),

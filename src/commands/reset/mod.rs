@@ -73,8 +73,8 @@ pub(crate) enum ResetError {
     )]
     InUse(String),
     #[error(
-        "StellarNode {0} cannot be read and may use the same database, so nothing was deleted: fix or delete that \
-         StellarNode, and run `stellar-operator reset` again"
+        "StellarNode {0} cannot be read and may share a database that the reset would empty, so nothing was deleted: \
+         fix or delete that StellarNode, and run `stellar-operator reset` again"
     )]
     UnreadableNode(String),
     #[error("--timeout expired while waiting for {0}")]
@@ -240,7 +240,7 @@ impl Reset {
     }
 
     async fn wait_for_final_state(&self, name: &str) -> Result<&'static str, ResetError> {
-        let description = format!("{name} to become ready: run `stellar-operator wait` to see why");
+        let description = format!("{name} to become ready: run `stellar-operator wait` to see why it is not ready");
         self.wait_for(description, async || {
             let nodes = self.nodes().await?;
             let node = nodes.iter().find(|node| node.name_any() == name);
@@ -276,7 +276,7 @@ impl Reset {
 
         let final_phase = self
             .wait_for(
-                format!("pod {name} to finish: run `kubectl describe` on the pod to see why"),
+                format!("pod {name} to finish: run `kubectl describe` on the pod to see why it has not finished"),
                 async || {
                     let phase = deadline(pods.get(&name)).await?.status.and_then(|status| status.phase);
                     Ok(phase.filter(|phase| phase == "Succeeded" || phase == "Failed"))

@@ -70,7 +70,7 @@ pub(crate) enum LimitsError {
     Connection(#[from] ConnectionError),
     #[error(transparent)]
     Network(#[from] SelectionError),
-    #[error("your account needs to list and patch stellarnodes, and to exec in pods")]
+    #[error("your account needs Kubernetes permissions to list and patch stellarnodes, and to exec in pods")]
     Forbidden(#[source] ApiError),
     #[error("a request to the API server failed: run the command again")]
     Api(#[source] ApiError),
@@ -106,13 +106,13 @@ pub(crate) enum LimitsError {
     )]
     NoProposal,
     #[error(
-        "the sequence number of account {0} is unknown: start a Horizon or Stellar RPC node, or use --seed-file with \
-         an existing account"
+        "the sequence number of Stellar account {0} is unknown: start a Horizon or Stellar RPC node, or use \
+         --seed-file with an existing account"
     )]
     Sequence(String),
     #[error(
-        "stellar-core rejected a transaction: {0}; if the account is locked or has no funds, use --seed-file with \
-         another account"
+        "stellar-core rejected a transaction: {0}; if the paying Stellar account is locked or has no funds, use \
+         --seed-file with another account"
     )]
     Refused(String),
     #[error(
@@ -175,7 +175,7 @@ impl SorobanLimitsArgs {
         };
         writeln!(
             out,
-            "Uploading the proposed settings from account {}, which takes four ledgers.",
+            "Uploading the proposed settings from Stellar account {}. This takes four ledgers.",
             seed.public_key()
         )?;
         let key = group.propose(&seed, &upgrade).await?;

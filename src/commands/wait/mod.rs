@@ -150,7 +150,7 @@ async fn joined_peer_lists(
             writeln!(
                 out,
                 "warning: your account is not allowed to list statefulsets in namespace {namespace}, so the command \
-                 will not wait for StatefulSets with the label {}: use an account with the role view",
+                 will not wait for StatefulSets with the label {}: use an account with the ClusterRole view",
                 labels::JOIN
             )?;
             Ok(BTreeSet::new())

@@ -77,7 +77,8 @@ pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem>
         }
         _ if !progress.is_stale => return None,
         Some(UploadError::Gap) => &format!(
-            "this validator's archive lacks the next checkpoint. If all validators report this, {NEW_PATH_HINT}"
+            "this validator's archive lacks the next checkpoint that the backup needs. If all validators report this, \
+             {NEW_PATH_HINT}"
         ),
         Some(UploadError::Failure) => "check the log of the `history` container for the cause",
         None => "if status.backup.ledger does not increase, check that stellar-core is closing and publishing ledgers",

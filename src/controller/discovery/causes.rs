@@ -192,7 +192,7 @@ fn explain_halts(observed: &Observed, failures: &Failures<'_>, plan: &mut Plan) 
             && !presents_plan
         {
             condition.message = format!(
-                "{broken} may have caused a halt, so start with that validator: {failure}. Meanwhile, {}",
+                "{broken} may have caused a halt, so fix that validator first: {failure}. Meanwhile, {}",
                 condition.message
             );
         }

@@ -77,7 +77,7 @@ fn describe_captive_core(observed: &Observed, target: &DiagnosticsTarget) -> Opt
     message += if progress.failed_downloads > 0 {
         ". Downloads from the history archives have failed: if this lasts, read the pod's log"
     } else {
-        ". Wait for the catch-up, which may need the network's next checkpoint"
+        ". Wait for the catch-up, which may last until the network's next checkpoint"
     };
     Some(LedgerCondition::new(LedgerReason::CatchingUp, &message))
 }

@@ -92,7 +92,7 @@ fn describe_wipe(observed: &Observed, validator: &Validator) -> String {
 
     let mut advice = "The network has the ledger, so you can wipe this volume".to_owned();
     if volume.has_external_archive {
-        advice += ", although unpublished checkpoints would leave a hole in this validator's archive";
+        advice += ", although losing any unpublished checkpoints would leave a hole in this validator's archive";
     } else if serves_archive {
         advice += ". That also deletes its archive, so check that another validator or the backup has the old history";
     }

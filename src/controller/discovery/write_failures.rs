@@ -56,8 +56,8 @@ pub(super) mod lines {
     pub(crate) const LIST: LogLines = LogLines {
         level: Level::ERROR,
         conflict: Some("conflict while writing the peer list; will retry"),
-        first_failure: "failed to write the peer list; will retry. Restarts for the new peers wait until the list is \
-                        written",
+        first_failure: "failed to write the peer list; will retry. Restarts to load the new peers wait until the list \
+                        is written",
         repeated_failure: "still failing to write the peer list",
     };
     pub(crate) const SETTINGS: LogLines = LogLines {
