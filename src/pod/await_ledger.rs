@@ -125,7 +125,7 @@ pub(crate) enum AwaitError {
          again, delete this pod"
     )]
     NoBackup,
-    #[error("the file in which init container new-db describes the volume is missing or damaged: delete this pod")]
+    #[error("init container new-db's report on the volume is missing or damaged: delete this pod")]
     NoHandover,
     #[error("failed to install the SIGTERM handler")]
     Signal(#[source] io::Error),

@@ -106,7 +106,7 @@ pub enum RenderError {
     },
     /// Another pod of the StatefulSet has the same seed.
     #[error(
-        "pod {0:?} is not the first of its StatefulSet, and two pods with the same seed would harm consensus: scale \
+        "pod {0:?} is an extra StatefulSet replica, and two pods with the same seed would harm consensus: scale \
          the StatefulSet to 1 replica"
     )]
     SecondPod(String),

@@ -66,7 +66,7 @@ async fn wait_for_sync(caches: &Caches, readiness: &Readiness) {
     {
         let incomplete = caches.incomplete().join(", ");
         let message = format!(
-            "the operator has not listed these objects yet: {incomplete}; see the operator's log for \
+            "the operator has not loaded these objects yet: {incomplete}; see the operator's log for \
             the API server's errors"
         );
         readiness.unmet(CACHES, message);

@@ -19,7 +19,7 @@ type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
 type Connector = BoxCloneSyncService<Uri, Stream, BoxError>;
 
 #[derive(Debug, thiserror::Error)]
-#[error("no connection through the proxy {proxy}: check the kubeconfig's proxy-url, or HTTPS_PROXY and NO_PROXY")]
+#[error("cannot connect through the proxy {proxy}: check the kubeconfig's proxy-url, or HTTPS_PROXY and NO_PROXY")]
 struct ProxyError {
     proxy: Uri,
     source: BoxError,

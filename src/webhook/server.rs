@@ -34,7 +34,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
     /// An address is in use or invalid.
-    #[error("check --webhook-listen and --probe-listen: cannot listen on {address}")]
+    #[error("cannot listen on {address}: check --webhook-listen and --probe-listen")]
     Listen {
         address: SocketAddr,
         #[source]

@@ -68,10 +68,7 @@ pub(crate) enum BackupError {
     Unreplayable(String),
     #[error("the backup contains a different ledger history than this volume")]
     Foreign,
-    #[error(
-        "this validator cannot continue the backup, because the history on its volume and the history in the backup \
-         have a gap between them"
-    )]
+    #[error("this validator cannot continue the backup: there is a gap between the backup's history and the volume's")]
     Gap,
     #[error(
         "the backup has changed since the restore was planned: stop whatever writes to the backup, and delete this \

@@ -148,7 +148,7 @@ pub(super) fn render(
         ),
         (
             "dialled",
-            "How often stellar-core was told to dial a peer since this container started",
+            "Number of times stellar-core was told to dial a peer since this container started",
             gauge_value(connections.dialled),
         ),
     ] {
@@ -160,7 +160,8 @@ pub(super) fn render(
     if let Some(file) = damaged_backup_file {
         let family = Family::<Labels, Gauge>::default();
         family.get_or_create(&vec![("file", file.into())]).set(1);
-        let help = "1 for a missing or damaged file of the backup that the validator cannot replace; the `file` label has its path";
+        let help = "1 for a missing or damaged backup file that the validator cannot replace; the `file` label has \
+                    its path";
         sidecar.register("backup_damaged", help, family);
     }
 
@@ -196,8 +197,8 @@ fn register_core_metrics(registry: &mut Registry, info: &Value) {
     if let Some(current_phase) = info["quorum"]["qset"]["phase"].as_str() {
         for phase in ["UNKNOWN", "PREPARE", "CONFIRM", "EXTERNALIZE"] {
             let name = format!("quorum_phase_{}", phase.to_lowercase());
-            let help = "1 while the latest consensus round is in the phase that this metric names, else 0";
-            register_gauge(registry, &labels, &name, help, i64::from(current_phase == phase));
+            let help = format!("1 while the latest consensus round is in the {phase} phase, else 0");
+            register_gauge(registry, &labels, &name, &help, i64::from(current_phase == phase));
         }
     }
 
@@ -212,12 +213,11 @@ fn register_core_metrics(registry: &mut Registry, info: &Value) {
     register_gauge(registry, &labels, "history_publish_queue", help, queued);
 
     // These repeat two of the gauges above, because SDF's exporter has them as counters.
-    for outcome in ["success", "failure"] {
+    for (outcome, adjective) in [("success", "Successful"), ("failure", "Failed")] {
         if let Some(count) = info["history"][format!("history.publish.{outcome}")]["count"].as_u64() {
             let family = Family::<Labels, Counter>::default();
             family.get_or_create(&labels).inc_by(count);
-            let help = "Attempts to publish a checkpoint since stellar-core started, with the outcome that this metric \
-                        names";
+            let help = format!("{adjective} attempts to publish a checkpoint since stellar-core started");
             registry.register(format!("history_publish_{outcome}"), help, family);
         }
     }

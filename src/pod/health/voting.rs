@@ -281,7 +281,7 @@ impl Process {
         }
         if !self.is_voting {
             return Some(format!(
-                "no ledger has closed yet at the network's normal pace, so stellar-core may still be catching up; the \
+                "stellar-core may still be catching up: no ledger has closed yet at the network's normal pace; the \
                  last ledger is {number}"
             ));
         }

@@ -35,7 +35,7 @@ pub(super) enum StartError {
          newest ledgers. {layout}"
     )]
     LogLeftBehind { found: String, layout: Layout },
-    #[error("the volume has its buckets in {found} and none directly in buckets/. {layout}")]
+    #[error("the volume has its buckets in {found}, but they must be directly in buckets/. {layout}")]
     BucketsElsewhere { found: String, layout: Layout },
     #[error("stellar-core cannot open {}, and {} is missing. {layout}", .layout.main, .layout.misc)]
     NoMisc { layout: Layout },

@@ -105,7 +105,7 @@ impl Host {
             Ok(value) => Observation::Present(value),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Observation::Absent,
             Err(error) => Observation::Unknown(format!(
-                "{} cannot be read, so check the volume and its permissions: {error}",
+                "{} cannot be read: {error}; check the volume and its permissions",
                 path.display()
             )),
         }
