@@ -147,7 +147,7 @@ impl StoredObjects {
         let mut header = header_comment(&self.id, config, public_key);
         if file.contains(remembered_ledgers::KEY) && !remembered_ledgers::is_user_supplied(config) {
             header.push_str(&format!(
-                "# {}, which the pod lowers to {} unless an older operator release created its volume\n",
+                "# {}, which the pod lowers to {} unless an older operator release created the node's volume\n",
                 remembered_ledgers::KEY,
                 remembered_ledgers::FOR_NEW_VOLUMES
             ));

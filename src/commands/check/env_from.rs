@@ -28,9 +28,9 @@ pub(super) fn warnings(stateful_set: &SourceObject<'_>, admitted: &Value, object
                 .find(|object| supplies_known_peers(env_from, object) && object.may_share_namespace(stateful_set));
             if let Some(provider) = provider {
                 warnings.push(format!(
-                    "container {} gets {KNOWN_PEERS} from {} {} through envFrom, but the webhook overrides it with the \
-                     peer list {peer_list}, which has one peer per line: to keep your value, set {KNOWN_PEERS} under \
-                     env; otherwise remove or rename the key",
+                    "container {} gets {KNOWN_PEERS} from {} {} through envFrom, but the webhook overrides the \
+                     variable with the peer list {peer_list}, which has one peer per line: to keep your value, set \
+                     {KNOWN_PEERS} under env; otherwise remove or rename the key in that envFrom source",
                     container["name"],
                     provider.kind(),
                     provider.name()

@@ -90,7 +90,7 @@ impl<'a> SecretIndex<'a> {
 
         if field == SEED_FIELD && self.should_contain_seed(node) {
             let message = format!(
-                "{} is missing from the input, which has this network's other Secrets: add that Secret to \
+                "{} is missing from the input, although this network's other Secrets are present: add that Secret to \
                  secretGenerator, or correct the name. If the Secret is managed elsewhere, also pass its manifest; \
                  the values are not needed",
                 describe_secret(name, node.namespace())

@@ -40,7 +40,8 @@ pub(super) fn public_key(
         None if has_key => {
             "the value cannot be decoded as text: put the seed under stringData, or in base64 under data".to_owned()
         }
-        None => "the key is absent: add it, or set seedSecretKey to the key that holds the seed".to_owned(),
+        None => "the key is absent: add that entry to the Secret, or set seedSecretKey to the key that holds the seed"
+            .to_owned(),
     };
 
     let message = format!("key {key} of Secret {}: {reason}", reference.name);

@@ -54,7 +54,8 @@ pub(crate) enum ForwardError {
     #[error(transparent)]
     Network(#[from] SelectionError),
     #[error(
-        "your account needs to list pods, and to get and create pods/portforward; with --group also to list stellarnodes"
+        "your Kubernetes user needs permission to list pods, and to get and create pods/portforward; with --group \
+         also to list stellarnodes"
     )]
     Forbidden(#[source] ApiError),
     #[error("failed to list the network's objects")]

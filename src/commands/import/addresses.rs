@@ -135,7 +135,7 @@ impl<'a> PodComparison<'a> {
             if self.is_peer_port(target) {
                 if is_kept && target.is_string() && target != labels::PEER_PORT_NAME {
                     problems.push(format!(
-                        "has the targetPort {target}, a name that the new pod lacks: change it to {}",
+                        "has the targetPort {target}, a port name that the new pod lacks: change the targetPort to {}",
                         self.peer_port
                     ));
                 }

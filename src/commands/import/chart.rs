@@ -122,7 +122,7 @@ impl Workload<'_> {
         {
             let reason = match name {
                 "core-init" => "the operator's containers prepare the database and the archives",
-                "history-proxy" => "the operator's sidecar serves an archive on the volume",
+                "history-proxy" => "the operator's sidecar serves any history archive stored on the volume",
                 _ => "add it to spec.sidecars if you need it",
             };
             node.record_dropped(format!("the container {name}"), reason);

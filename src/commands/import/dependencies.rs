@@ -220,7 +220,8 @@ pub(super) fn check_host(location: &str, name: &str, node: &mut ImportedNode) {
     let needs_local_dns = !name.contains(['.', ':']) || name.ends_with(".docker.internal");
     if is_local(name) {
         node.add_note(format!(
-            "{location} names {name}, which will be the new pod itself: use an address that is reachable from the pod"
+            "{location} names {name}, which will point to the new pod itself: use an address that is reachable from \
+             the pod"
         ));
     } else if needs_local_dns && node.is_outside_kubernetes() {
         node.add_note(format!(

@@ -62,7 +62,7 @@ pub(super) fn files(nodes: &[ImportedNode]) -> Result<Vec<(String, String)>, Err
             "metadata": { "name": "validator" },
             "spec": spec,
         });
-        let comment = "What the validators share. Apply an overlay, and never this directory.";
+        let comment = "Settings that the validators share. Apply an overlay, and never this directory.";
         files.push((
             format!("{BASE_DIR}/kustomization.yaml"),
             kustomization(comment, json!({ "resources": [NODE_FILE] }))?,

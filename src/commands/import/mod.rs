@@ -93,7 +93,7 @@ pub(crate) enum ImportError {
     #[error("nothing was written")]
     Input(#[from] InputError),
     #[error(
-        "{0} has no matching stellar-core.cfg among the input files: remove the flag. A node imported from \
+        "the flag {0} has no matching stellar-core.cfg among the input files: remove the flag. A node imported from \
          Kubernetes manifests keeps its name and version"
     )]
     UnusedFlag(&'static str),

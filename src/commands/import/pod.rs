@@ -55,7 +55,8 @@ fn mount_drop_reason(mount: &Value, kept_volumes: &Value) -> Option<&'static str
         .is_some()
     {
         return Some(
-            "the operator mounts that path; if stellar-core needs these files, use another path in spec.volumeMounts",
+            "the path overlaps one of the operator's mounts; if stellar-core needs these files, use another path in \
+             spec.volumeMounts",
         );
     }
     None

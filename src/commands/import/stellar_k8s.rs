@@ -202,7 +202,8 @@ fn convert_validator(node: &mut ImportedNode) -> Result<(), InputError> {
 
     if has_remote_quorum_set {
         node.add_note(format!(
-            "the quorum set came from vlSource: copy the current set from the ConfigMap {}-config",
+            "the quorum set came from vlSource, which this operator does not support: copy the current set from the \
+             ConfigMap {}-config",
             node.name
         ));
         node.set_validator_field("quorumSet", FILL_IN);

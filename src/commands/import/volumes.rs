@@ -147,7 +147,8 @@ fn storage_spec(reused_pvc: Option<&Pvc>) -> (Value, Option<String>) {
         None => (
             json!({ "size": FILL_IN, "storageClass": FILL_IN }),
             Some(format!(
-                "spec.storage needs the size and class of the PVC {name}, which the input lacks"
+                "spec.storage needs the size and class of the PVC {name}, which the input lacks: fill in both from \
+                 `kubectl get pvc`"
             )),
         ),
     }

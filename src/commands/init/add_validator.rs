@@ -92,7 +92,8 @@ pub(super) fn add(directory: &Path, display_path: &str) -> Result<String, InitEr
         "Added {name}, with the public key {}.\n\
          Its seed is only in {seed_file}, and git ignores it: keep a copy.\n\n\
          {}\n\
-         A generated quorum set includes {name} once it votes. If you wrote the quorum sets, add its key to them.\n",
+         A generated quorum set includes {name} once it votes. If you wrote the quorum sets, add the new public key to \
+         them.\n",
         seed.public_key(),
         addition.start_instructions(&quote_for_shell(display_path))
     ))

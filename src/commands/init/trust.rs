@@ -149,7 +149,7 @@ impl Trust {
         let domain = domain_of(entry).filter(|domain| !self.has_quality_for(domain))?;
         add_entry(&mut self.config, "HOME_DOMAINS", entry.clone());
         Some(format!(
-            "{domain} was assigned the quality {} in [[HOME_DOMAINS]]",
+            "{domain} was assigned the quality {} in [[HOME_DOMAINS]] by default",
             string_field(entry, "QUALITY")?
         ))
     }
@@ -224,7 +224,8 @@ fn entry_problem(entry: &Value, network: &Network, home_domain: &str) -> Option<
     let command = string_field(entry, "HISTORY").unwrap_or_default();
     if has_password(command) {
         return Some(
-            "HISTORY seems to hold a password, but is part of the public quorum set: use a command without a password"
+            "HISTORY seems to hold a password, which the public quorum set would expose: use a command without a \
+             password"
                 .to_owned(),
         );
     }
@@ -245,8 +246,9 @@ fn is_same_domain(domain: Option<&str>, home_domain: &str) -> bool {
 
 fn describe_existing_validators(home_domain: &str) -> String {
     format!(
-        "the file already has validators of {home_domain}, and init would add three with new keys: migrate the \
-             existing validators with `stellar-operator import DIRECTORY CONFIG...`, or remove them from this file"
+        "the file already has validators of {home_domain}, and init would add three more validators with new keys: \
+         migrate the existing validators with `stellar-operator import DIRECTORY CONFIG...`, or remove them from this \
+         file"
     )
 }
 

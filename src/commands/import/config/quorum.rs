@@ -58,7 +58,8 @@ pub(super) fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut I
             .unwrap_or_default();
         if let Some(problem) = problem {
             let message = format!(
-                "this node only watches the network, and its config is invalid for a validator: {problem}{change}"
+                "this node only watches the network, but import makes it a validator, and its config is invalid for a \
+                 validator: {problem}{change}"
             );
             return Err(file.error(quorum_key, None, message));
         }
