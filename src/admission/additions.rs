@@ -39,8 +39,8 @@ pub(super) fn known_peers_env(config_map: &str) -> Value {
 /// Returns the warning for a container that already sets `KNOWN_PEERS` to something else.
 pub(super) fn known_peers_override_warning(core: Container<'_>, config_map: &str) -> String {
     format!(
-        "container {:?} sets {} itself and was left alone: remove that variable to use the peers that the operator \
-         discovers, from ConfigMap {config_map:?}",
+        "container {:?} sets {} itself and was left alone: remove that variable to use the discovered peers in \
+         ConfigMap {config_map:?}",
         core.name(),
         labels::KNOWN_PEERS,
     )

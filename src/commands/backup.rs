@@ -277,7 +277,7 @@ fn show_next_steps(extract: &Extract, to: &BackupUrl, out: &mut dyn Write) -> io
     if let Some(cause) = &extract.previous_checkpoint_error {
         writeln!(
             out,
-            "Stellar RPC can start only at the next checkpoint, because {cause}."
+            "Stellar RPC can start only at the next checkpoint after this ledger, because {cause}."
         )?;
     }
 

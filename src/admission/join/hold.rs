@@ -64,8 +64,8 @@ pub(super) fn update(
     let must_keep_hold = stored_hold.is_some() && !can_release(requested, stored);
     if must_keep_hold && is_operator_managed(requested) {
         let message = format!(
-            "the operator is still replacing this StatefulSet's pods because of {}: run `stellar-operator wait`, then \
-             try again",
+            "the operator is still replacing this StatefulSet's pods because of the annotation {}: run \
+             `stellar-operator wait`, then try again",
             labels::PROTECT
         );
         return Err(FieldError::forbidden("spec.updateStrategy", message));

@@ -302,8 +302,8 @@ fn sidecar_reverted_warning() -> String {
 
 fn unprotected_warning() -> String {
     format!(
-        "{}: this change replaces the pod at once, whether or not the other validators vote. With the annotation {}: \
-         \"true\", the operator replaces one pod at a time",
+        "{}: this change replaces the pod at once, whether or not the other validators vote. Set the annotation {}: \
+         \"true\" so that the operator replaces one pod at a time",
         labels::JOIN,
         labels::PROTECT
     )
@@ -323,8 +323,8 @@ fn check_ledger_survives(object: &Json<'_>, old: &Json<'_>, container: &str) -> 
     let new_pvc_count = raw::items(&object["spec"]["volumeClaimTemplates"]).count();
     let old_pvc_count = raw::items(&old["spec"]["volumeClaimTemplates"]).count();
     if new_pvc_count > old_pvc_count {
-        let message = "the running pod has no PVC, and Kubernetes cannot add volumeClaimTemplates to an existing \
-            StatefulSet: copy the ledger out of the pod, then delete the StatefulSet and create it again";
+        let message = "the running pod has no PVC for its ledger, and Kubernetes cannot add volumeClaimTemplates to an \
+            existing StatefulSet: copy the ledger out of the pod, then delete the StatefulSet and create it again";
         return Err(FieldError::forbidden("spec.template", message));
     }
 
@@ -358,8 +358,8 @@ fn copy_relevant_fields(object: &Json<'_>) -> Result<Value, FieldError> {
         .sum();
     if value_count > MAX_COPIED_VALUES {
         let message = format!(
-            "the pod template and metadata have more than {MAX_COPIED_VALUES} values: shorten them, or remove the \
-             label {}",
+            "the pod template and metadata are too large, with more than {MAX_COPIED_VALUES} values: shorten them, or \
+             remove the label {}",
             labels::JOIN
         );
         return Err(FieldError::invalid("spec.template", message));

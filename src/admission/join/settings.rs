@@ -236,7 +236,9 @@ fn check_reserved_names(pod: &Json<'_>, verdict: &mut Verdict) {
         ("volumes", labels::JOIN_VOLUME),
     ] {
         if let Some(index) = raw::items(&pod[list]).position(|item| item["name"] == name) {
-            let message = format!("the operator needs the name {name:?} for its sidecar: rename yours, or remove it");
+            let message = format!(
+                "the operator needs the name {name:?} for its sidecar: rename your container or volume, or remove it"
+            );
             verdict.error(FieldError::duplicate(
                 format!("spec.template.spec.{list}[{index}].name"),
                 message,

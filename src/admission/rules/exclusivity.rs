@@ -132,8 +132,8 @@ pub(crate) fn check_name(node: &Json<'_>, context: &dyn Context, verdict: &mut V
         verdict.error(FieldError::invalid(
             "metadata.name",
             format!(
-                "{name:?} is the name of a peer list in this namespace, so this node's PodDisruptionBudget would \
-                 collide with that of the validators: use another name"
+                "{name:?} is the name of a peer list in this namespace, so this node's PodDisruptionBudget would have \
+                 the same name as the validators' budget: use another name"
             ),
         ));
     }
@@ -202,7 +202,7 @@ fn seed_in_use(seed: &SeedSource, other: &str) -> FieldError {
         format!("spec.validatorConfig.{field}"),
         format!(
             "{location} is already the seed of validator {other:?} on this network, and two nodes with one seed harm \
-             consensus: use another {alternative}, or suspend one of the two"
+             consensus: use another {alternative}, or suspend one of the two validators"
         ),
     )
 }

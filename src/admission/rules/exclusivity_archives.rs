@@ -129,8 +129,8 @@ fn archive_in_use(name: &str, config: &ValidatorConfig, other: &str) -> FieldErr
     FieldError::duplicate(
         format!("spec.validatorConfig.{field}"),
         format!(
-            "{put} writes to the archive of validator {other:?}, and two publishers can lose history: use a separate \
-             path in this validator's get and put commands, or suspend one of the two"
+            "{put} writes to the archive of validator {other:?}, and an archive with two publishers can lose history: \
+             use a separate path in this validator's get and put commands, or suspend one of the two validators"
         ),
     )
 }

@@ -129,8 +129,8 @@ fn warn_of_redirects(config: &ValidatorConfig, verdict: &mut Verdict) {
         let mut command_lines = lines.filter(|line| line.contains("{0}"));
         if let Some(fix) = command_lines.find_map(redirect_fix) {
             verdict.warn(format!(
-                "spec.validatorConfig.{field}: a download command follows redirects, so an archive could redirect it \
-                 to stellar-core's command port: {fix}"
+                "spec.validatorConfig.{field}: a download command follows redirects, so a malicious archive could send \
+                 requests to stellar-core's command port: {fix}"
             ));
         }
     }
@@ -208,8 +208,8 @@ fn check_pruning(raw_config: &Json<'_>, history: &HistoryConfig, verdict: &mut V
         verdict.error(FieldError::invalid(field, message));
     } else if raw_config["catchupComplete"] == true {
         verdict.warn(format!(
-            "{field}: with catchupComplete, a validator with an empty volume replays all history, so another archive \
-             must keep the pruned ledgers: remove keepLedgers or catchupComplete"
+            "{field}: with catchupComplete, a validator with an empty volume replays all history, which fails unless \
+             another archive has the pruned ledgers: remove keepLedgers or catchupComplete"
         ));
     }
 }

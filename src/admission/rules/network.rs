@@ -47,8 +47,8 @@ fn warn_of_unintended_passphrase(text: &str, spec: &Json<'_>, verdict: &mut Verd
         && let Some(passphrase) = spec["customNetworkPassphrase"].as_str()
     {
         verdict.warn(format!(
-            "spec.network: {text:?} itself would be the passphrase, because customNetworkPassphrase is ignored: set \
-             network: {passphrase:?}"
+            "spec.network: customNetworkPassphrase is ignored, so the word {text:?} itself would be the passphrase: \
+             set network: {passphrase:?}"
         ));
     } else if let Some(stray) = describe_stray_characters(text) {
         verdict.warn(format!(

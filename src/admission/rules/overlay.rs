@@ -53,7 +53,7 @@ pub(super) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     unreachable.truncate(MAX_NAMED_NODES);
     verdict.warn(format!(
         "spec.version: {version} cannot connect to {}, because their overlay protocols are incompatible: upgrade \
-         validators, Horizon and RPC together, one release at a time",
+         validators, Horizon and RPC one release at a time, so that no node falls behind",
         unreachable.join(", ")
     ));
 }

@@ -80,7 +80,7 @@ fn check_empty_dir(spec: &Json<'_>, verdict: &mut Verdict) {
     if spec["nodeType"] == "Validator" {
         verdict.warn(
             "spec.storage.mode: with EmptyDir a validator loses its ledger with every pod, catches up after each \
-             restart, and does not vote meanwhile: use PersistentVolume if that matters",
+             restart, and does not vote meanwhile: use PersistentVolume to keep the ledger",
         );
     }
 

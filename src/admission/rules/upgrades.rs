@@ -77,7 +77,7 @@ pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mu
         && supported < ledger
     {
         verdict.warn(format!(
-            "spec.version: {version} supports protocol {supported}, and the ledger of its network has protocol \
+            "spec.version: {version} supports only protocol {supported}, but the network already uses protocol \
              {ledger} or later, so this node cannot follow the network: use release {ledger} or later"
         ));
     }
@@ -282,7 +282,7 @@ mod tests {
                 let warnings = validate(&with(node, "/spec/network", &json!(network)), None, &context)
                     .warnings
                     .concat();
-                let words = "supports protocol 23, and the ledger of its network has protocol 27";
+                let words = "supports only protocol 23, but the network already uses protocol 27";
                 assert_eq!(
                     (warnings.contains(words), warnings.contains("cannot follow")),
                     (warned, warned),

@@ -29,8 +29,8 @@ pub(super) fn check_captive_core(spec: &Json<'_>, block: &str, verdict: &mut Ver
         let has_default = network.is_testnet() || network.is_private();
         if runs_captive_core(spec) && !has_default {
             verdict.warn(format!(
-                "spec.{block}.captiveCoreConfig: absent, and {} has no default, so this node will not start: name the \
-                 validators that its captive core trusts",
+                "spec.{block}.captiveCoreConfig: absent, and {} has no default quorum set, so this node will not \
+                 start: name the validators that its captive core trusts",
                 network.display_name()
             ));
         }
@@ -95,8 +95,8 @@ pub(super) fn check_validators_network(node: &Json<'_>, block: &str, context: &d
 
     if has_validators && !has_same_network {
         verdict.warn(format!(
-            "spec.network: no validator of this namespace is on {}, so this node will not start: use the validators' \
-             passphrase, or set {block}.captiveCoreConfig and historyArchiveUrls",
+            "spec.network: no validator of this namespace is on the network {}, so this node will not start: use the \
+             validators' passphrase, or set {block}.captiveCoreConfig and historyArchiveUrls",
             network.display_name()
         ));
     }

@@ -38,11 +38,11 @@ pub(super) fn check_core_url(node: &Json<'_>, block: &str, context: &dyn Context
     if let Some(validator) = validator_for_url(text, namespace, context) {
         verdict.warn(format!(
             "{field}: {text} is the HTTP port of validator {validator}, which is on localhost in its own pod and \
-             cannot be reached from outside: {advice}"
+             cannot be reached from other pods: {advice}"
         ));
     } else if let Some(consumer) = consumer_for_url(text, namespace, context) {
         verdict.warn(format!(
-            "{field}: the Service {consumer} has only the API at port {}, and no port {} for its captive core: \
+            "{field}: the Service {consumer} exposes only the API port {} and has no port {} for its captive core: \
              {advice}",
             labels::API_PORT,
             labels::HTTP_PORT

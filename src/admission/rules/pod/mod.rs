@@ -252,14 +252,15 @@ fn check_probe(spec: &Json<'_>, name: &str, verdict: &mut Verdict) {
 fn warn_of_validator_probe(probe: &Json<'_>, name: &str, handler: &str, field: &str, verdict: &mut Verdict) {
     if probe[handler]["port"] == i64::from(labels::HTTP_PORT) {
         verdict.warn(format!(
-            "{field}.{handler}.port: stellar-core's HTTP port is on localhost in its pod, so this probe always fails: \
+            "{field}.{handler}.port: stellar-core's HTTP port listens only on localhost, so this probe always fails: \
              use tcpSocket with port {}",
             labels::PEER_PORT_NAME
         ));
     } else if name == "readiness" {
         verdict.warn(format!(
-            "{field}: a failure of this probe affects the peer lists and the order of restarts: remove the probe \
-             unless you need it, since container {:?} already checks that the validator votes",
+            "{field}: while this probe fails, the validator counts as not voting, which affects the peer lists and the \
+             order of restarts: remove the probe unless you need it, since container {:?} already checks that the \
+             validator votes",
             labels::HEALTH_CONTAINER
         ));
     } else if name == "liveness" && handler != "tcpSocket" {
@@ -298,8 +299,8 @@ pub(crate) fn check_shape<T: DeserializeOwned + Serialize>(
         Ok(round_tripped) => {
             if let Some(unknown) = first_dropped_field(object, &round_tripped, field) {
                 verdict.warn(format!(
-                    "{unknown}: this field is not known to this version of the operator, and the pods are refused if \
-                     the API server does not know it either: check its spelling"
+                    "{unknown}: this field is not known to this version of the operator, and the API server will \
+                     refuse the pods unless it supports the field: check its spelling"
                 ));
             }
         }

@@ -77,7 +77,7 @@ fn check_toleration(toleration: &Json<'_>, field: &str, verdict: &mut Verdict) {
         let message = format!("unsupported value {operator:?}: use Equal or Exists");
         verdict.error(FieldError::invalid(format!("{field}.operator"), message));
     } else if key.is_empty() && operator != "Exists" {
-        let message = "a toleration without a key needs the operator Exists: use that operator, or set a key";
+        let message = "a toleration without a key needs `operator: Exists`: set operator to Exists, or set a key";
         verdict.error(FieldError::invalid(format!("{field}.operator"), message));
     }
 

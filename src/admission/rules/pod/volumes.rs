@@ -186,7 +186,8 @@ fn check_token(token: &Json<'_>, field: &str, verdict: &mut Verdict) {
     check_relative_path(&token["path"], &format!("{field}.path"), verdict);
     if token["audience"] != AWS_AUDIENCE {
         let message = format!(
-            "a token for any other audience could grant access to the API server: set the audience to {AWS_AUDIENCE}"
+            "this audience is not allowed, because the token could grant access to the API server: set the audience to \
+             {AWS_AUDIENCE}"
         );
         verdict.error(FieldError::forbidden(format!("{field}.audience"), message));
     }

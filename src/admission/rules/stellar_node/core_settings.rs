@@ -26,8 +26,8 @@ pub(super) fn check_core_settings(node: &Json<'_>, context: &dyn Context, verdic
         .any(|field| !spec["validatorConfig"][field].is_null());
     if !has_quorum && !network.is_testnet() {
         verdict.warn(format!(
-            "spec.validatorConfig.quorumSet: absent, and {} has no default, so this validator will not start: name the \
-             validators to trust",
+            "spec.validatorConfig.quorumSet: absent, and {} has no default quorum set, so this validator will not \
+             start: name the validators to trust",
             network.display_name()
         ));
     }
@@ -110,7 +110,7 @@ fn warn_of_core_config(
 ///   in the home domain are then tried too, and the resulting problems are only warnings.
 fn check_without_own_entry(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Context, verdict: &mut Verdict) {
     const FIELD: &str = "spec.validatorConfig.quorumSet";
-    const EXPLANATION: &str = "a validator that is listed in this quorum set starts without its own entry, and \
+    const EXPLANATION: &str = "a validator that is listed in this quorum set has its own entry removed at startup, and \
         stellar-core would refuse the remaining set";
 
     if config.quorum_set.is_none() {
