@@ -281,7 +281,7 @@ impl Process {
         }
         if !self.is_voting {
             return Some(format!(
-                "stellar-core may still be catching up: no ledger has closed yet at the network's normal pace; the \
+                "no ledger has closed yet at the network's normal pace, so stellar-core may still be catching up; the \
                  last ledger is {number}"
             ));
         }
