@@ -48,7 +48,7 @@ impl Writer {
                         kind = %write.resource.kind,
                         name = write.name,
                         error = status.message,
-                        "the API server rejected an object of the StellarNode; will retry later"
+                        "the API server rejected a write to one of the StellarNode's objects; will retry later"
                     );
                     rejections.refused = Some(status.message);
                     break;

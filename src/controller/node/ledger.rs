@@ -114,8 +114,8 @@ pub(super) fn describe_network_mismatch(node: &StellarNode, pvc: &PersistentVolu
 
     Some(format!(
         "PVC {name} holds the ledger of another network, so the operator neither uses nor deletes it: use another \
-         name for this StellarNode, set spec.network to that network's passphrase, or delete the PVC if that ledger \
-         is no longer needed",
+         name for this StellarNode, set spec.network to the other network's passphrase, or delete the PVC if that \
+         ledger is no longer needed",
         name = pvc.name_any()
     ))
 }

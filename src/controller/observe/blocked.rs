@@ -130,7 +130,7 @@ fn missing_ipv4(status: &PodStatus) -> Option<Blocked> {
         reason: PodBlocked::NoIpv4Address,
         message: format!(
             "the pod has the address {address} but no IPv4 address, which stellar-core requires: configure the \
-             cluster to assign both (dual stack)"
+             cluster to assign IPv4 addresses too (dual stack)"
         ),
         passes: false,
     })

@@ -161,7 +161,7 @@ impl Watches {
             tracing::error!(
                 kind,
                 panicked,
-                "a watch stopped permanently, so its cache is no longer updated"
+                "a Kubernetes watch stopped permanently, so the operator's cache of this kind is no longer updated"
             );
             broken.notify_one();
         });

@@ -218,7 +218,8 @@ fn describe_halt(group: &RecoveryGroup<'_>) -> String {
     if followers.is_empty() {
         return format!(
             "the network is halted because no quorum is voting. Check that the validators' pods are running and can \
-             reach each other. If so, resume from the newest ledger on their volumes by running: {command}"
+             reach each other. If the network stays halted, resume from the newest ledger on their volumes by \
+             running: {command}"
         );
     }
 

@@ -176,7 +176,9 @@ impl HungValidator<'_> {
             return Some(self.leave_to_user("the operator runs with --restart never"));
         }
         if self.group.member(self.validator).is_none() {
-            return Some(self.leave_to_user("the operator restarts only the members of a peer list"));
+            return Some(self.leave_to_user(
+                "the operator restarts only the members of a peer list, and this validator has not joined one",
+            ));
         }
 
         let manual_strategy = wait_if_manual_strategy(self.validator)?;
@@ -188,8 +190,8 @@ impl HungValidator<'_> {
         let end = last_restart.backoff_end(&self.pod.uid, self.observed.snapshot.now)?;
 
         let message = self.with_delete_command(&format!(
-            "a hang has happened before, so the next restart waits until {end:.0}. Check stellar-core's log, memory \
-             and volume for the cause"
+            "a hang has happened before on this validator, so the next restart waits until {end:.0}. Check \
+             stellar-core's log, memory and volume for the cause"
         ));
         Some(Wait::Until(end, message.into()))
     }
@@ -233,7 +235,7 @@ impl HungValidator<'_> {
     }
 
     fn to_hang(&self, wait: Option<&Wait>) -> Hang {
-        let next_step = wait.map_or("the operator restarts the validator when its turn comes", Wait::reason);
+        let next_step = wait.map_or("the validator is queued for an automatic restart", Wait::reason);
         let last_restart = self.details.hang_restart.as_deref();
 
         Hang {

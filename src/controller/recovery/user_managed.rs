@@ -108,9 +108,9 @@ pub(super) fn find_blocker(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>) -> Op
 
     Some(format!(
         "no quorum is voting, and this network's user-managed StatefulSets may have later ledgers than the \
-         StellarNodes. Run `stellar-operator peers` to see why they are not voting. To resume from ledger {ledger} \
-         and lose any later ledgers, stop those StatefulSets: kubectl scale statefulset {names} --namespace \
-         {namespace} --replicas 0. Then run: {recover_command}",
+         StellarNodes. Run `stellar-operator peers` to see why those StatefulSets are not voting. To resume from \
+         ledger {ledger} and lose any later ledgers, stop those StatefulSets: kubectl scale statefulset {names} \
+         --namespace {namespace} --replicas 0. Then run: {recover_command}",
         ledger = plan.newest.number,
         names = names.into_iter().take(MAX_NAMES).collect::<Vec<_>>().join(" "),
         recover_command = group.recover_command()

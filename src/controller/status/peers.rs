@@ -314,7 +314,11 @@ impl Reporter<'_> {
         } else if self.validator.suspended {
             Finding::new(Joined::Suspended, false, "the validator is suspended")
         } else {
-            Finding::new(Joined::NeverReady, false, "the validator's pod has not been ready yet")
+            Finding::new(
+                Joined::NeverReady,
+                false,
+                "the validator's pod has not been ready yet; the validator joins its group once the pod is Ready",
+            )
         }
     }
 
@@ -339,9 +343,9 @@ impl Reporter<'_> {
         }
 
         let message = format!(
-            "peer group {group_name} does not include these namespaces yet: {namespaces}. Each needs a validator on \
-             this network whose peerGroup has the same name and lists {local_namespace}. The operator must also watch \
-             those namespaces and run with --cross-namespace-groups",
+            "peer group {group_name} does not include these namespaces yet: {namespaces}. Each namespace needs a \
+             validator on this network whose peerGroup has the same name and lists {local_namespace}. The operator \
+             must also watch those namespaces and run with --cross-namespace-groups",
             namespaces = missing.join(", "),
             group_name = peer_group.name
         );

@@ -28,10 +28,11 @@ const MAX_QUOTED_TAG_LENGTH: usize = 40;
 
 // Clauses that follow a node's name in "protocol 23 waits for {node}, ...".
 const NOT_READY: &str = "which is not Ready: repair or suspend that node, or revert the version change";
-const OUTDATED: &str = "whose pods have yet to be replaced: if the rollout does not complete, fix or revert its spec";
+const OUTDATED: &str = "whose pods have yet to be replaced: if the rollout does not complete, fix or revert that \
+                        node's spec";
 const SLOTS_UNREADABLE: &str = "whose restart status is unknown because the operator cannot read the Lease that \
     records restarts: see that node's RolloutStalled condition";
-const RESTARTING: &str = "which is still restarting: if the restart does not complete, fix or revert its spec";
+const RESTARTING: &str = "which is still restarting: if the restart does not complete, fix or revert that node's spec";
 
 /// The protocols that the nodes of one network can run. Nodes are listed only if the network is private.
 #[derive(Debug)]
@@ -147,7 +148,7 @@ impl ProtocolSupport {
         match desired {
             Protocol::Number(pinned) if pinned < newest => Some(format!(
                 "the releases of all nodes support protocol {newest}: once the nodes are healthy, set \
-                 upgrades.protocolVersion to {newest} on each validator, which cannot be undone"
+                 upgrades.protocolVersion to {newest} on each validator. A protocol upgrade cannot be undone"
             )),
             Protocol::Number(_) | Protocol::Newest => None,
         }

@@ -149,8 +149,8 @@ impl Voter<'_> {
             return (UpgradedReason::Refused, error);
         }
         if self.lacks_sidecar {
-            let message =
-                "the pod is too old to vote for upgrades; the vote starts after the operator has restarted the pod";
+            let message = "the pod's template is too old to vote for upgrades; the vote starts after the operator \
+                           has restarted the pod";
             return (UpgradedReason::Waiting, message.to_owned());
         }
 

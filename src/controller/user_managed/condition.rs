@@ -164,8 +164,8 @@ fn relevant_findings<'a>(node: &UserManagedNode, report: Option<&'a PeersReport>
 fn check_shared_key(observed: &Observed, validator: &Validator) -> Option<ConnectedCondition> {
     let shared = observed.shared_keys.get(&validator.id)?;
     let message = format!(
-        "this node's key {} also runs in {}, which harms consensus: stop one of the pods immediately, and use a \
-         separate seed for each node",
+        "this node's public key {} is also used by {}, which harms consensus: stop one of the pods immediately, and \
+         use a separate seed for each node",
         shared.key,
         shared.pods.join(", ")
     );
@@ -260,8 +260,8 @@ fn check_peer_list(snapshot: &Snapshot, validator: &Validator) -> Option<Connect
     }
 
     let message = format!(
-        "ConfigMap {name} lists the peers of {}, but this pod's stellar-core is on {}: correct NETWORK_PASSPHRASE, or \
-         name another peer list in the label {label}",
+        "ConfigMap {name} lists the peers of the network {}, but this pod's stellar-core is on {}: correct \
+         NETWORK_PASSPHRASE, or name another peer list in the label {label}",
         Network::parse(list_network).display_name(),
         validator.network.display_name()
     );

@@ -96,7 +96,8 @@ impl<'a> KeyIndex<'a> {
                 && let Some(other) = lists.iter().find(|other| **other != list)
             {
                 return Some(format!(
-                    "the validator {key} is in this group's quorum set, but uses a different peer list, {peer_list}",
+                    "the validator {key} is in this group's quorum set, but uses a different peer list, {peer_list}, \
+                     so the quorum set cannot change",
                     peer_list = other.name
                 ));
             }

@@ -108,8 +108,9 @@ impl Reporter<'_> {
         // A StatefulSet that the operator did not build lacks the container that reports the loaded peers.
         if self.validator.has_foreign_pod() {
             let message = format!(
-                "the operator can neither restart this validator's pod nor update its peers. To keep this \
-                 StatefulSet, delete the StellarNode and label the StatefulSet {}={}",
+                "the operator can neither restart this validator's pod nor update its peers, because it did not \
+                 create the pod's template. To keep this StatefulSet, delete the StellarNode and label the \
+                 StatefulSet {}={}",
                 labels::JOIN,
                 self.group.id.name
             );

@@ -64,8 +64,8 @@ pub(super) fn describe_core_state(
             "PeerPortClosed",
             short_timeout,
             format!(
-                "stellar-core accepts no peers on port {port}: set PEER_PORT={port}, or set the actual port in the \
-                 annotation {annotation}",
+                "stellar-core accepts no peer connections on port {port}: set PEER_PORT={port}, or set the actual \
+                 port in the annotation {annotation}",
                 port = injected.peer_port,
                 annotation = labels::PEER_PORT
             ),

@@ -75,8 +75,8 @@ fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<
     let has_webhook_changes = stateful_set.is_admitted;
     if !has_webhook_changes {
         let message = format!(
-            "the StatefulSet was stored while the webhook was down, so its stellar.org label and annotations have no \
-             effect. To apply them, restart its pods, which can halt the network: \
+            "the StatefulSet was stored while the webhook was down, so the StatefulSet's stellar.org label and \
+             annotations have no effect. To apply them, restart its pods, which can halt the network: \
              kubectl rollout restart statefulset {name} --namespace {namespace}"
         );
         return Some(ConnectedCondition::new(NeedsUser, "NotAdmitted", &message));
@@ -85,8 +85,8 @@ fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<
     if stateful_set.replicas > 1 && !node.has_distinct_seeds() {
         let message = format!(
             "the StatefulSet has several replicas, and pods that share a seed harm consensus. Run: kubectl scale \
-             statefulset {name} --namespace {namespace} --replicas 1. If each pod has its own seed, add the annotation \
-             {}: \"true\"",
+             statefulset {name} --namespace {namespace} --replicas 1. If each pod has its own seed, instead add the \
+             annotation {}: \"true\"",
             labels::DISTINCT_SEEDS
         );
         return Some(ConnectedCondition::new(NeedsUser, "SecondPod", &message));
