@@ -1,8 +1,8 @@
 //! Carries out the plan of a discovery cycle, and reports the results in logs, metrics and Events.
 //!
 //! [`order`] sequences the writes and [`apply`] makes the API calls. A failed write is not retried here, because the
-//! next cycle plans it again. Restarts get an extra safety check: just before a validator is taken down, its group's
-//! pods are read from the API server and the plan is computed a second time.
+//! next cycle plans it again. The writes that take a validator down are in [`restarts`], which first reads the group's
+//! pods from the API server and computes the plan a second time.
 
 mod pods;
 mod restarts;
@@ -160,7 +160,9 @@ impl Execution<'_> {
         let succeeded = result.is_ok();
         if let Err(error) = result {
             let subject = Subject::ConfigMap(&config_map);
-            if write_failures::log(self.failures, &error, subject, &lines::LIST) != FailureKind::Conflict {
+            let failure = write_failures::log(self.failures, &error, subject, &lines::LIST);
+            // A conflict is routine, and does not count as a failed write.
+            if failure != FailureKind::Conflict {
                 metrics.list_written(succeeded);
             }
             return;

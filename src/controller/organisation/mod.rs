@@ -243,6 +243,7 @@ impl Organisation<'_> {
             .iter()
             .find(|member| member.is_in_consensus() == Some(false))?;
         let severity = match absent.location {
+            // This is a public network. On a private network, a suspended member would be retired.
             Location::Local(node) if node.suspended => Severity::NeedsUser,
             _ => Severity::Waiting,
         };

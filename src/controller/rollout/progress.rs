@@ -5,7 +5,8 @@
 //! *done* when the new pod works as well as the old pod did.
 //!
 //! A [`Workload`] is a StatefulSet. `Pod::ready` means only that the peer port is open, whereas `Pod::voting_since` is
-//! set while the pod votes. `Slot::voting` says whether the holder voted before its restart.
+//! set while the pod votes. `Slot::voting` says whether the holder voted before its restart. `Slot::since` is when
+//! the holder's latest restart in this slot began.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -129,6 +130,7 @@ fn works_as_before(slot: &Slot, pod: &Pod, now: Timestamp, options: &Options) ->
     has_voted_for(pod, options.min_ready, now)
 }
 
+/// Returns `true` if the pod has voted for `duration` by two clocks: that of this process, and that of the kubelet.
 pub(super) fn has_voted_for(pod: &Pod, duration: Duration, now: Timestamp) -> bool {
     let Some(since) = pod.voting_since else {
         return false;
@@ -136,8 +138,9 @@ pub(super) fn has_voted_for(pod: &Pod, duration: Duration, now: Timestamp) -> bo
 
     // `voted_for` is measured by this process, so a kubelet whose clock is behind cannot shorten the wait.
     let is_ready_by_local_clock = pod.voted_for.is_none_or(|measured| measured >= duration);
-    // `since` comes from the kubelet. A time far in the future is ignored, so that it cannot stall the slot.
-    is_ready_by_local_clock && (is_past(since, duration, now) || !is_credible(since, now))
+    // `since` comes from the kubelet. A time far in the future would stall the slot, so the local clock then decides.
+    let is_ready_by_kubelet_clock = is_past(since, duration, now) || !is_credible(since, now);
+    is_ready_by_local_clock && is_ready_by_kubelet_clock
 }
 
 /// Returns `true` if the validator recently returned a slot unused, for example because the API server refused a write.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use super::kubelet::Process;
 use super::world::{Millis, Version, World};
 use crate::peers::PeerList;
-pub(super) use keys::{Key, Keys, public_key};
+pub(super) use keys::{Key, KeySet, public_key};
 pub(super) use quorum_model::QuorumModel;
 
 /// How long stellar-core takes to report a validator as missing, with a ledger every 5 s.
@@ -32,7 +32,7 @@ fn dials(from: &Process, live_list: Option<&PeerList>, to: &Process) -> bool {
 #[derive(Clone, Default)]
 pub(super) struct Consensus {
     /// The running validators outside the cluster. Every pod can reach them.
-    pub(super) outside: Keys,
+    pub(super) outside: KeySet,
     /// A version that has stopped voting in all of its pods.
     pub(super) hung: Option<Version>,
     /// Whether pods know only the peers that they loaded at startup.
@@ -100,7 +100,7 @@ impl World {
     }
 
     /// Returns the largest quorum that these pods can form together with the validators outside the cluster.
-    pub(super) fn voters(&self, pods: &[&Process]) -> Keys {
+    pub(super) fn voters(&self, pods: &[&Process]) -> KeySet {
         let mut pods: Vec<&&Process> = pods.iter().filter(|pod| pod.can_vote()).collect();
         loop {
             let voters = self.consensus.outside.union(pods.iter().map(|pod| pod.key).collect());
@@ -186,7 +186,7 @@ impl World {
     }
 
     /// Returns the keys that have voted recently enough for stellar-core to count them as present.
-    pub(super) fn recent_voters(&self) -> Keys {
+    pub(super) fn recent_voters(&self) -> KeySet {
         let recent = self
             .consensus
             .last_votes

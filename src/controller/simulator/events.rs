@@ -6,7 +6,7 @@
 use serde_json::json;
 use strum::VariantArray;
 
-use super::consensus::Keys;
+use super::consensus::KeySet;
 use super::groups::in_two_namespaces;
 use super::user::{Kind, Quorum, Values};
 use super::world::{NEIGHBOUR, Version, World};
@@ -57,7 +57,7 @@ impl Layout {
             Self::Releases => World::new(&[1; 3], 0, 1, |_| {}),
             Self::Mixed => World::new(&[2], 2, 0, |_| {}),
             Self::Organisation => {
-                let members = release_keys(2).union(Keys::outside(1));
+                let members = release_keys(2).union(KeySet::outside(1));
                 World::new(&[], 2, 4, |values| join_testnet(values, members))
             }
             Self::Three => World::new(&[], 3, 0, |_| {}),
@@ -77,16 +77,16 @@ impl Layout {
 }
 
 /// Returns the keys of the first `count` releases.
-fn release_keys(count: usize) -> Keys {
-    (0..count).map(Keys::first_of_release).collect()
+fn release_keys(count: usize) -> KeySet {
+    (0..count).map(KeySet::first_of_release).collect()
 }
 
 /// Puts a release on a public network, as part of the organisation with these `members`.
-fn join_testnet(values: &mut Values, members: Keys) {
+fn join_testnet(values: &mut Values, members: KeySet) {
     values.network = "testnet";
     values.quorum = Quorum::Organisation {
         ours: members,
-        others: Keys::outside(4).without(members),
+        others: KeySet::outside(4).without(members),
     };
 }
 
@@ -204,7 +204,7 @@ impl Event {
             Self::AddLabel => is_user_managed && !first.joins,
             Self::Evict | Self::LoseLastMachine | Self::LastHangs | Self::LastLags => is_last_healthy,
             Self::Freeze => world.first_voting_stellar_node().is_some(),
-            Self::OutsiderStops => world.consensus.outside.intersection(Keys::outside(1)).count() > 0,
+            Self::OutsiderStops => world.consensus.outside.intersection(KeySet::outside(1)).count() > 0,
             Self::EarlierRelease => are_all_active && world.processes.values().all(|process| !process.has_old_sidecar),
             Self::BlockSidecars => !world.consensus.is_port_blocked,
         }
@@ -256,7 +256,7 @@ impl World {
             Event::LastHangs => self.host(last).broken = true,
             Event::Freeze => self.freeze(self.first_voting_stellar_node().unwrap()),
             Event::LastLags => self.host(last).lags_since = Some(self.now),
-            Event::OutsiderStops => self.consensus.outside = self.consensus.outside.without(Keys::outside(1)),
+            Event::OutsiderStops => self.consensus.outside = self.consensus.outside.without(KeySet::outside(1)),
             Event::NewLeader => self.lose_leader(FAILOVER_SECONDS),
             Event::EarlierRelease => self.simulate_older_operator(),
             Event::BlockSidecars => self.consensus.is_port_blocked = true,
@@ -341,13 +341,13 @@ impl World {
     }
 
     /// Like [`Self::clear_faults`], but also brings back the validators that the user has stopped or deleted.
-    pub(super) fn repair(&mut self, outside: Keys) {
+    pub(super) fn repair(&mut self, outside: KeySet) {
         self.clear_faults(outside);
         self.upgrade_all(bring_back);
     }
 
     /// Repairs all machines, starts the validators `outside` the cluster, and reverts a bad version.
-    pub(super) fn clear_faults(&mut self, outside: Keys) {
+    pub(super) fn clear_faults(&mut self, outside: KeySet) {
         self.consensus.outside = outside;
         self.consensus.is_port_blocked = false;
         self.operator.racing_eviction = None;

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::consensus::Keys;
+use super::consensus::KeySet;
 use super::events::{Event, Layout};
 use super::user::Quorum;
 use super::world::Version::{self, *};
@@ -123,10 +123,10 @@ fn a_removed_validator_votes_elsewhere_only_if_all_witnesses_hear_it() {
     world.settle();
     world.apply_event(Event::Delete);
     world.set_version(Good(1));
-    world.consensus.liar = Some(Keys::first_of_release(1));
+    world.consensus.liar = Some(KeySet::first_of_release(1));
     world.run(600);
     world.held_by("failed change");
-    world.consensus.outside = Keys::single(Keys::first_of_release(0));
+    world.consensus.outside = KeySet::single(KeySet::first_of_release(0));
     world.assert_finishes();
 }
 
@@ -174,7 +174,7 @@ fn a_version_that_comes_with_the_removal_of_the_label_and_fails_late_holds_the_o
 fn a_revert_passes_a_failed_change() {
     for mut world in [World::new(&[], 7, 0, |_| {}), World::new(&[1; 7], 0, 0, |_| {})] {
         world.upgrade_all(|values| {
-            values.version = if values.seed == Keys::first_of_release(1) {
+            values.version = if values.seed == KeySet::first_of_release(1) {
                 Mute
             } else {
                 Good(1)
@@ -210,7 +210,7 @@ fn a_dead_validator_outside_holds_restarts_and_drains_until_it_is_back() {
     world.apply_event(Event::NewLeader);
     world.held_by("witnesses");
     assert_eq!((world.restarts(), world.api.budgets.version), (0, budgets));
-    world.consensus.outside = Keys::outside(1);
+    world.consensus.outside = KeySet::outside(1);
     world.assert_finishes();
     assert!(world.evict(&world.pod(0)));
 }
@@ -279,7 +279,7 @@ fn a_fifth_joins_three_are_upgraded_and_a_dead_key_leaves_without_a_person() {
     let mut world = World::new(&[], 3, 1, |_| {});
     world.apply_event(Event::OutsiderStops);
     world.run(20);
-    world.upgrade_all(|values| values.quorum = Quorum::Written((0..3).map(Keys::first_of_release).collect(), 67));
+    world.upgrade_all(|values| values.quorum = Quorum::Written((0..3).map(KeySet::first_of_release).collect(), 67));
     world.assert_finishes();
     assert_eq!(world.restarts(), 3);
 }
@@ -467,7 +467,7 @@ fn a_pod_with_an_unconfirmed_key_stays_while_the_others_need_it() {
         world.set_version(Good(2));
         world.held_by(check);
         assert_eq!(world.restarts(), 1, "{event:?}");
-        world.repair(Keys::default());
+        world.repair(KeySet::default());
         super::search::finish(&mut world);
         assert_eq!(world.count(Good(2)), 4, "{event:?}");
     }
@@ -510,6 +510,6 @@ fn a_stellar_node_stays_for_labelled_pods_that_may_vote_unseen() {
     world.upgrade(1, |values| values.version = Good(1));
     world.held_by("quorum sets");
     assert_eq!(world.restarts(), 0);
-    world.repair(Keys::default());
+    world.repair(KeySet::default());
     world.assert_finishes();
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::api::Api;
-use super::consensus::Keys;
+use super::consensus::KeySet;
 use super::kubelet::{Crash, Program};
 use super::user::{Kind, Quorum, Values};
 use super::world::{Millis, Timing, Version, World};
@@ -79,7 +79,7 @@ impl World {
         // By default, the validator trusts a single validator outside the cluster.
         let threshold_percent = 100;
         self.releases.push(Values {
-            quorum: Quorum::Written(Keys::outside(1), threshold_percent),
+            quorum: Quorum::Written(KeySet::outside(1), threshold_percent),
             ..Values::new(Kind::StellarNode, index)
         });
         self.upgrade(index, edit);

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::api::Object;
-use super::consensus::{Key, Keys, QuorumModel, public_key};
+use super::consensus::{Key, KeySet, QuorumModel, public_key};
 use super::world::{Host, Millis, Version, World, whole_second};
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
@@ -58,7 +58,7 @@ impl Program {
     /// Returns the key of the pod with this ordinal. `Watcher(0)` keeps the validator's key; other watchers do not.
     pub(super) fn key(&self, ordinal: u8) -> Key {
         match self.version {
-            Version::OtherKey | Version::Watcher(1..) => Keys::replacement_for(self.seed + ordinal),
+            Version::OtherKey | Version::Watcher(1..) => KeySet::replacement_for(self.seed + ordinal),
             _ => self.seed + ordinal,
         }
     }
@@ -124,7 +124,7 @@ pub(super) struct Process {
     /// The last ledger that stellar-core has closed.
     pub(super) ledger: u32,
     /// The keys that had voted recently when that ledger closed. A halt therefore freezes this set.
-    pub(super) heard: Keys,
+    pub(super) heard: KeySet,
     /// The time until which the sidecar keeps reporting that stellar-core is in sync.
     pub(super) in_sync_until: Option<Millis>,
     last_status: Option<StatusInputs>,
@@ -166,7 +166,7 @@ impl Process {
             is_late: false,
             follows: false,
             ledger: 0,
-            heard: Keys::default(),
+            heard: KeySet::default(),
             in_sync_until: None,
             last_status: None,
             readiness_changed: now,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::api::Object;
-use super::consensus::Keys;
+use super::consensus::KeySet;
 use super::kubelet::Process;
 use super::world::{Millis, World, whole_second};
 use crate::kubernetes::watched::{Pod, StatefulSet};
@@ -243,7 +243,7 @@ impl World {
         let mut process = Process::new(&self.api.pods.all[name], set, ordinal, ip, self.now);
         if self.hosts[name].has_new_seed {
             process.earlier_key = Some(process.key);
-            process.key = Keys::replacement_for(process.key);
+            process.key = KeySet::replacement_for(process.key);
         }
         self.processes.insert(name.clone(), process);
     }

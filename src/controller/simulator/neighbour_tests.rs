@@ -1,20 +1,20 @@
 //! Tests: who may block a restart or a drain. Covers other namespaces, untrusted validators and outdated reports.
 
-use super::consensus::Keys;
+use super::consensus::KeySet;
 use super::events::{Event, Layout};
 use super::user::Quorum;
 use super::world::Version::*;
 use super::world::World;
 
-fn keys(releases: &[usize]) -> Keys {
-    releases.iter().copied().map(Keys::first_of_release).collect()
+fn keys(releases: &[usize]) -> KeySet {
+    releases.iter().copied().map(KeySet::first_of_release).collect()
 }
 
 #[test]
 fn a_stalled_neighbour_blocks_only_a_group_that_is_linked_to_it_by_trust() {
-    let neighbour = Keys::single(Keys::first_of_release(7) + 1);
+    let neighbour = KeySet::single(KeySet::first_of_release(7) + 1);
     // Two validators outside the cluster give each side a quorum.
-    let outside = Keys::outside(2);
+    let outside = KeySet::outside(2);
     let ours = outside.union(keys(&[0]));
     let theirs = outside.union(neighbour);
     let both = ours.union(theirs);
@@ -36,8 +36,8 @@ fn a_stalled_neighbour_blocks_only_a_group_that_is_linked_to_it_by_trust() {
 #[test]
 fn a_stalled_neighbour_blocks_a_group_with_the_same_home_domain_or_unknown_sets() {
     let organisation = Quorum::Organisation {
-        ours: Keys::default(),
-        others: Keys::outside(3),
+        ours: KeySet::default(),
+        others: KeySet::outside(3),
     };
     let same_domain = World::new(&[], 1, 3, |values| values.quorum = organisation);
     let user_managed = World::new(&[1], 0, 3, |_| {});
@@ -66,7 +66,7 @@ fn a_drain_across_namespaces_evicts_one_validator_at_a_time_and_finishes() {
 #[test]
 fn a_validator_that_nobody_trusts_does_not_veto_its_own_restart() {
     let mut world = World::new(&[], 4, 0, |_| {});
-    world.add(|values| values.quorum = Quorum::Written(keys(&[0, 1, 4]).union(Keys::outside(1)), 67));
+    world.add(|values| values.quorum = Quorum::Written(keys(&[0, 1, 4]).union(KeySet::outside(1)), 67));
     world.settle();
 
     world.upgrade(4, |values| values.version = Good(1));

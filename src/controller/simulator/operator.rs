@@ -17,7 +17,7 @@ use jiff::Timestamp;
 
 use super::api::Api;
 use super::command::Command;
-use super::consensus::Keys;
+use super::consensus::KeySet;
 use super::plan_checks;
 use super::world::{Millis, NEIGHBOUR, World, time};
 use crate::controller::discovery::decide::{Plan, make_plan};
@@ -70,7 +70,7 @@ struct Triggers {
     /// is lost: only the operator writes budgets, and a cycle follows each of its writes anyway.
     api_writes: u64,
     /// Each pod's state, and the keys of the validators whose votes it does not receive.
-    sidecar_responses: Vec<(State, Option<Keys>)>,
+    sidecar_responses: Vec<(State, Option<KeySet>)>,
     /// A counter that changes whenever an organisation's restart window, a range of ledgers, may open or close. `None`
     /// unless a restart is waiting for its window.
     window_phase: Option<u32>,
@@ -101,7 +101,7 @@ pub(super) struct Operator {
     quorum_reports: Shared<QuorumReports>,
     holder_ledgers: Shared<HolderLedgers>,
     /// The missing keys in each pod's last quorum report, by pod UID.
-    missed: BTreeMap<String, Option<Keys>>,
+    missed: BTreeMap<String, Option<KeySet>>,
     last_triggers: Option<Triggers>,
     /// When the next cycle runs if no trigger changes.
     wake: Timestamp,

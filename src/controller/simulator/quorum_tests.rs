@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::consensus::Keys;
+use super::consensus::KeySet;
 use super::groups::minutes;
 use super::kubelet::Process;
 use super::plan_checks::assert_converged;
@@ -17,7 +17,7 @@ use crate::controller::rollout::gate::Rule;
 /// A network of `count` validators at rest, each of which trusts the first `trusted` ones.
 fn network(count: usize, trusted: usize, percent: usize) -> World {
     let mut world = World::with_options(Options::default());
-    let trusted: Keys = (0..trusted).map(Keys::first_of_release).collect();
+    let trusted: KeySet = (0..trusted).map(KeySet::first_of_release).collect();
     (0..count).for_each(|_| world.join(|values| values.quorum = Quorum::Written(trusted, percent)));
     world.run(minutes(12));
     assert_eq!(world.voting(), count);
@@ -193,7 +193,7 @@ proptest! {
             prop_assert!(!waits_for_quorum || !votes || !world.can_spare(index), "validator-{index} waits, and the others can spare it\n{}", world.describe());
         }
         // Without a suspended one the others may have no quorum, and then nobody restarts for peers.
-        world.repair(Keys::default());
+        world.repair(KeySet::default());
         world.run(minutes(60));
         assert_converged(&world);
         prop_assert!(world.tally.max_down <= 1);

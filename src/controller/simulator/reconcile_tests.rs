@@ -4,7 +4,7 @@
 use proptest::prelude::*;
 use serde_json::json;
 
-use super::consensus::Keys;
+use super::consensus::KeySet;
 use super::groups::options;
 use super::kubelet::Process;
 use super::kubernetes::replicas;
@@ -55,7 +55,7 @@ impl Cluster {
     fn new() -> Self {
         let mut world = World::with_options(options(RestartMode::Changed));
         world.reconciler.is_manual = true;
-        let quorum = Quorum::Written(Keys::outside(1), 100);
+        let quorum = Quorum::Written(KeySet::outside(1), 100);
         for (index, seed) in SEEDS.into_iter().enumerate() {
             world.releases.push(Values {
                 seed,

@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use strum::{IntoStaticStr, VariantArray};
 
 use super::api::Object;
-use super::consensus::{Key, Keys};
+use super::consensus::{Key, KeySet};
 use super::kubelet::{Process, Program};
 use super::kubernetes::replicas;
 use super::plan_checks::assert_that_the_others_vote;
@@ -118,13 +118,13 @@ impl World {
     fn find_release(&self, key: Key) -> Option<&Values> {
         self.releases
             .iter()
-            .find(|values| (values.seed..values.seed + 7).contains(&Keys::original(key)))
+            .find(|values| (values.seed..values.seed + 7).contains(&KeySet::original(key)))
     }
 
     /// Returns `true` if the user has suspended, scaled away or deleted the validator with this key.
     fn is_removed(&self, key: Key) -> bool {
         self.find_release(key)
-            .is_some_and(|values| !values.exists || Keys::original(key) >= values.seed + values.replicas)
+            .is_some_and(|values| !values.exists || KeySet::original(key) >= values.seed + values.replicas)
     }
 
     /// Marks the trials that an older operator would have forgotten. It remembers a change only while its slot lasts.
@@ -266,7 +266,7 @@ impl World {
         let keys_allowed_down = if changes_only_peers_or_quorum_set {
             self.unawaited_keys(&process, slot.cause)
         } else {
-            Keys::default()
+            KeySet::default()
         };
         let allowed_lag = 0;
         self.check_spared(pod, &process, keys_allowed_down, allowed_lag);
@@ -303,8 +303,8 @@ impl World {
     /// restart for their peers, but a new version is *held back*, because a bad version would make the halt permanent.
     fn record_held_version(&mut self, pod: &NodeId, process: &Process, next: Version) {
         let quorum_set = process.quorum_set.as_ref().unwrap();
-        let others = quorum_set.keys().without(Keys::single(process.key));
-        let removed: Keys = others.iter().filter(|key| self.is_removed(*key)).collect();
+        let others = quorum_set.keys().without(KeySet::single(process.key));
+        let removed: KeySet = others.iter().filter(|key| self.is_removed(*key)).collect();
         let is_needed_because_of_removal =
             quorum_set.is_met_by(others) && !quorum_set.is_met_by(others.without(removed));
         if is_needed_because_of_removal
@@ -335,7 +335,7 @@ impl World {
         if was_leaderless_recently {
             self.tally.excused.insert(Excuse::NoLeader);
         } else if process.votes() {
-            let keys_allowed_down = Keys::default();
+            let keys_allowed_down = KeySet::default();
             let allowed_lag = self.timing.step;
             self.check_spared(pod, &process, keys_allowed_down, allowed_lag);
         }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::command::Command;
-use super::consensus::Keys;
+use super::consensus::KeySet;
 use super::events::{Event, Layout};
 use super::rules::Excuse;
 use super::world::{Version, World};
@@ -50,7 +50,7 @@ pub(super) struct Findings {
     /// How many runs relied on each [`Excuse`], which is a documented exception to an invariant.
     pub(super) excused: BTreeMap<Excuse, usize>,
     /// Each violation, as the sequence that caused it and the panic message.
-    pub(super) faults: Vec<(String, String)>,
+    pub(super) violations: Vec<(String, String)>,
 }
 
 /// The state of the search within one rollout.
@@ -58,7 +58,7 @@ struct Search<'a> {
     bounds: &'a Bounds<'a>,
     rollout: (Layout, Version),
     /// The validators outside the cluster that were running at the start.
-    outside: Keys,
+    outside: KeySet,
     /// The events that led to the current state.
     path: Vec<Event>,
     /// The [`fingerprint`] of each stuck state whose remedies have been checked.
@@ -111,7 +111,7 @@ impl Search<'_> {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| steps(&mut world))) {
             let message = panic.downcast_ref::<String>().cloned().unwrap_or_default();
             self.findings
-                .faults
+                .violations
                 .push((format!("{:?}, then {:?}", self.rollout, self.path), message));
             return None;
         }
@@ -157,6 +157,7 @@ impl Search<'_> {
     /// R2: each validator restarts once for the rollout, and once for each later change.
     fn allowed_restarts(&self) -> usize {
         let (layout, version) = self.rollout;
+        // Both layouts start without the join label.
         let adds_label = matches!(layout, Layout::Unlabelled | Layout::WithoutClaim);
         let for_rollout = usize::from(version != INITIAL_VERSION || adds_label);
         let for_events: usize = self.path.iter().map(|event| event.allowed_restarts()).sum();

@@ -1,4 +1,4 @@
-//! Tests: the search, and the faults that it finds without each check of the gate.
+//! Tests: the search, and the violations that it finds without each check of the gate.
 
 use strum::VariantArray as _;
 
@@ -10,11 +10,11 @@ use super::search::{self, Bounds, Pause};
 use super::world::Version::{self, *};
 
 fn assert_sound(rollouts: &[(Layout, Version)], events: &[Event], pauses: &[Pause]) {
-    assert_eq!(count_faults(rollouts, events, pauses), 0);
+    assert_eq!(count_violations(rollouts, events, pauses), 0);
 }
 
 /// Searches, and prints the bounds and all that it finds.
-fn count_faults(rollouts: &[(Layout, Version)], events: &[Event], pauses: &[Pause]) -> usize {
+fn count_violations(rollouts: &[(Layout, Version)], events: &[Event], pauses: &[Pause]) -> usize {
     let findings = search::run(&Bounds {
         rollouts,
         events,
@@ -32,10 +32,10 @@ fn count_faults(rollouts: &[(Layout, Version)], events: &[Event], pauses: &[Paus
     for (excuse, count) in &findings.excused {
         println!("  excused {count} times: {}", <&str>::from(excuse));
     }
-    for (sequence, message) in &findings.faults {
+    for (sequence, message) in &findings.violations {
         println!("FAULT {sequence}: {message}");
     }
-    findings.faults.len()
+    findings.violations.len()
 }
 
 /// A rollout of this version in each layout.
@@ -86,11 +86,11 @@ fn long_search_of_a_stalled_rollout() {
 /// Three of the likeliest events, and two of all, in each layout. It goes on after a fault, because its build is slow.
 fn long_search(version: Version, pauses_of_three: [Pause; 3]) {
     let rollouts = everywhere(version);
-    let mut faults = count_faults(&rollouts, &Event::LIKELIEST, &pauses_of_three);
+    let mut violations = count_violations(&rollouts, &Event::LIKELIEST, &pauses_of_three);
     for pauses in [[Short, Short], [Short, Long], [Long, Short]] {
-        faults += count_faults(&rollouts, &Event::ALL, &pauses);
+        violations += count_violations(&rollouts, &Event::ALL, &pauses);
     }
-    assert_eq!(faults, 0);
+    assert_eq!(violations, 0);
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
         (&["free slot"], (Layout::Three, Good(1)), Event::NewLeader, "R2"),
     ];
     for (checks, rollout, event, rule) in cases {
-        let faults = search::run_without_checks(
+        let violations = search::run_without_checks(
             checks,
             &Bounds {
                 rollouts: &[rollout],
@@ -193,10 +193,10 @@ fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
                 pauses: &[Short],
             },
         )
-        .faults;
+        .violations;
         assert!(
-            faults.iter().any(|(_, message)| message.starts_with(rule)),
-            "{checks:?}, {rollout:?}, {event:?}: {faults:?}"
+            violations.iter().any(|(_, message)| message.starts_with(rule)),
+            "{checks:?}, {rollout:?}, {event:?}: {violations:?}"
         );
     }
 }
@@ -237,10 +237,10 @@ fn the_search_finds_a_fault_without_each_rule_for_trials_and_memberships() {
         };
         assert_sound(bounds.rollouts, events, bounds.pauses);
 
-        let faults = search::run_without_checks(rules, &bounds).faults;
+        let violations = search::run_without_checks(rules, &bounds).violations;
         assert!(
-            faults.iter().any(|(_, message)| message.starts_with(violation)),
-            "{rules:?}: {faults:?}"
+            violations.iter().any(|(_, message)| message.starts_with(violation)),
+            "{rules:?}: {violations:?}"
         );
     }
 }

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use serde_json::{Value, json};
 
-use super::consensus::{Key, Keys, public_key};
+use super::consensus::{Key, KeySet, public_key};
 use super::kubelet::{CONFIG, PROGRAM, Program};
 use super::world::{PRIVATE, Version, World, whole_second};
 use crate::admission::context::NoContext;
@@ -28,11 +28,11 @@ pub(super) enum Kind {
 pub(super) enum Quorum {
     Generated,
     /// A flat set of keys, and its threshold in percent.
-    Written(Keys, usize),
+    Written(KeySet, usize),
     /// The keys in `ours` share [`HOME_DOMAIN`]. Each of the `others` has a home domain of its own.
     Organisation {
-        ours: Keys,
-        others: Keys,
+        ours: KeySet,
+        others: KeySet,
     },
 }
 
@@ -73,7 +73,7 @@ impl Values {
             id: NodeId::new("stellar", format!("{prefix}{index}")),
             exists: true,
             version: Version::Good(0),
-            seed: Keys::first_of_release(index),
+            seed: KeySet::first_of_release(index),
             replicas: 1,
             network: PRIVATE,
             list: labels::DEFAULT_PEERS_CONFIG_MAP,

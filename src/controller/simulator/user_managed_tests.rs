@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::consensus::Keys;
+use super::consensus::KeySet;
 use super::user::{Quorum, Values};
 use super::world::Version::*;
 use super::world::{PRIVATE, World};
@@ -186,7 +186,7 @@ fn a_public_network_keeps_the_spacing_and_watchers_go_one_at_a_time() {
     assert!(private < 60 && public > 60, "{private} {public}");
     let mut world = World::new(&[5, 2], 0, 0, |values| {
         values.version = if values.replicas == 2 { Watcher(0) } else { Good(0) };
-        values.quorum = Quorum::Written((0..5).collect::<Keys>(), 67);
+        values.quorum = Quorum::Written((0..5).collect::<KeySet>(), 67);
     });
     world.upgrade(1, |values| values.version = Watcher(1));
     world.ends_with(2);

@@ -13,7 +13,7 @@ use proptest::test_runner::RngSeed;
 use serde::{Deserialize, Serialize};
 
 use super::api::Api;
-use super::consensus::{Consensus, Keys};
+use super::consensus::{Consensus, KeySet};
 use super::kubelet::{Crash, Process};
 use super::kubernetes::Controllers;
 use super::operator::Operator;
@@ -190,7 +190,7 @@ impl World {
             controller_lag: 0,
         };
         let mut world = Self::empty(options, timing);
-        world.consensus.outside = Keys::outside(outside);
+        world.consensus.outside = KeySet::outside(outside);
 
         let user_managed = replica_counts.iter().map(|size| (Kind::UserManaged, *size));
         let stellar_nodes = (0..nodes).map(|_| (Kind::StellarNode, 1));

@@ -26,30 +26,14 @@ pub(super) fn quorum_set_first(stop: &Stop<'_, '_>) -> Option<Refusal> {
     Some(Refusal::waiting(message, Remedy::Override))
 }
 
-/// Keeps a spec change waiting although the validator has meanwhile stopped voting.
-///
-/// Such a validator normally gets its new spec at once, because the spec may be a fix. But a change that is older than
-/// the outage was not meant as a fix.
-pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    if !changes_spec(stop) || is_heard(stop) || !record::was_held_while_voting(stop.gate, stop.validator) {
-        return None;
-    }
-
-    // After a change has reached this validator, the next change may be a revert. The check for failed changes
-    // (rule R18) decides that case.
-    if record::changed_validators(stop.gate).any(|changed| changed.node == stop.validator.id) {
-        return None;
-    }
-
-    let message = "the change was already waiting when this validator stopped voting, and could halt the network if it \
-                   fails. The change keeps waiting until the network can spare this validator";
-    Some(Refusal::waiting(message.to_owned(), Remedy::Override))
-}
-
 /// Returns `true` if the validator's pending change has to stay held should the validator stop voting.
 ///
-/// Such a change is recorded in the network's Lease, where `check` later finds it through `was_held_while_voting`.
-pub(in crate::controller::rollout) fn applies(gate: &Gate<'_>, group: &Group<'_>, validator: &Validator) -> bool {
+/// Such a change is recorded in the network's Lease, where [`keep_holding`] later finds it.
+pub(in crate::controller::rollout) fn must_outlast_outage(
+    gate: &Gate<'_>,
+    group: &Group<'_>,
+    validator: &Validator,
+) -> bool {
     if gate.classify_change(validator, Cause::SpecChanged) != Change::Template {
         return false;
     }
@@ -57,6 +41,28 @@ pub(in crate::controller::rollout) fn applies(gate: &Gate<'_>, group: &Group<'_>
     let is_set_changing = validator.made_quorum.is_some()
         && validators_with_outdated_set(gate, group).any(|other| other.uid != validator.uid);
     is_set_changing || is_needed_because_of_removal(gate, validator)
+}
+
+/// Keeps a spec change waiting although the validator has meanwhile stopped voting.
+///
+/// Such a validator normally gets its new spec at once, because the spec may be a fix. But a change that is older than
+/// the outage was not meant as a fix.
+pub(super) fn keep_holding(stop: &Stop<'_, '_>) -> Option<Refusal> {
+    let looks_like_fix = changes_spec(stop) && !is_heard(stop);
+    let is_older_than_outage = looks_like_fix && record::was_held_while_voting(stop.gate, stop.validator);
+    if !is_older_than_outage {
+        return None;
+    }
+
+    // If the validator has recently received another change, that change may have caused the outage, and the waiting
+    // change may be its revert. The check for failed changes (rule R18) decides that case.
+    if record::changed_validators(stop.gate).any(|changed| changed.node == stop.validator.id) {
+        return None;
+    }
+
+    let message = "the change was already waiting when this validator stopped voting, and could halt the network if it \
+                   fails. The change keeps waiting until the network can spare this validator";
+    Some(Refusal::waiting(message.to_owned(), Remedy::Override))
 }
 
 /// Returns `true` if the restart applies an edit of a StellarNode that affects more than its peers and quorum set.
@@ -78,12 +84,14 @@ fn validators_with_outdated_set<'a>(gate: &Gate<'_>, group: &Group<'a>) -> impl 
     })
 }
 
-/// Returns `true` if the validator's quorum set could spare the validator, had others not been suspended or deleted.
+/// Returns `true` if the quorum needs this validator only because others were suspended or deleted.
+///
+/// For example, a set that needs three of four validators can spare any of them, but none once the fourth is deleted.
 fn is_needed_because_of_removal(gate: &Gate<'_>, validator: &Validator) -> bool {
     let (Some(set), Some(key)) = (&validator.quorum_set, validator.public_key.as_deref()) else {
         return false;
     };
-    // `down` has the keys that are known not to vote. Such a key is *gone* if only the user can bring it back.
+    // If the observers miss no validator, none has been removed.
     let Some(observers) = gate
         .enforced_observers(&validator.list)
         .filter(|observers| !observers.down.is_empty())
@@ -93,6 +101,7 @@ fn is_needed_because_of_removal(gate: &Gate<'_>, validator: &Validator) -> bool 
 
     let mut absent = BTreeSet::from([key]);
     let is_always_needed = set.is_blocked_by(&absent);
+    // A key is *gone* if only the user can bring its validator back.
     absent.extend(set.keys().into_iter().filter(|key| observers.is_gone(key)));
     !is_always_needed && set.is_blocked_by(&absent)
 }

@@ -61,7 +61,7 @@ pub(crate) const CHECKS: [Check; 17] = [
     Check::restarts("another voter",     Rule::OneAtATime,   one_at_a_time::another_voter),
     Check::all_stops("ledger",           Rule::Data,         ledger::check),
     Check::all_stops("failed change",    Rule::FailedChange, failed_change::check),
-    Check::restarts(HELD_CHANGE_CHECK,   Rule::Quorum,       held_change::check),
+    Check::restarts(HELD_CHANGE_CHECK,   Rule::Quorum,       held_change::keep_holding),
     Check::restarts("quorum set first",  Rule::Quorum,       held_change::quorum_set_first),
     Check::restarts("quorum sets",       Rule::Quorum,       quorum::quorum_sets),
     Check::all_stops("labelled pods",    Rule::Quorum,       quorum::user_managed_pods),

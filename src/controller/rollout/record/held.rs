@@ -1,7 +1,7 @@
 //! Remembers the spec changes that must keep waiting even if their validator stops voting.
 //!
 //! A change to a validator that is not voting normally goes ahead as a repair. A change that was already pending while
-//! the validator voted is no repair. Such a change is stored if [`held_change::applies`]: other validators have yet to
+//! the validator voted is no repair. Such a change is stored if [`held_change::must_outlast_outage`]: other validators have yet to
 //! get the current generated quorum set, or the group needs this validator because another was removed. An entry names
 //! the change by its target hash (`update.to`), so a further edit no longer matches.
 //!
@@ -57,7 +57,7 @@ pub(super) fn next_held(gate: &Gate<'_>, lease: &str) -> Vec<HeldChange> {
 fn held_entry(gate: &Gate<'_>, group: &Group<'_>, validator: &Validator) -> Option<HeldChange> {
     let update = gate.observed.roster.get(&validator.id).pending_update.as_ref()?;
     let was_pending_while_voting = validator.is_voting() || was_held_while_voting(gate, validator);
-    if !was_pending_while_voting || !held_change::applies(gate, group, validator) {
+    if !was_pending_while_voting || !held_change::must_outlast_outage(gate, group, validator) {
         return None;
     }
 

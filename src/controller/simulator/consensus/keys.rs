@@ -17,9 +17,9 @@ pub(crate) fn public_key(key: Key) -> &'static str {
 
 /// A set of keys, stored as a bit mask.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Keys(u128);
+pub(crate) struct KeySet(u128);
 
-impl Keys {
+impl KeySet {
     /// Returns the key of the first pod of the release at `index`.
     pub(crate) fn first_of_release(index: usize) -> Key {
         (8 * index).try_into().unwrap()
@@ -75,7 +75,7 @@ impl Keys {
     }
 }
 
-impl FromIterator<Key> for Keys {
+impl FromIterator<Key> for KeySet {
     fn from_iter<I: IntoIterator<Item = Key>>(keys: I) -> Self {
         keys.into_iter().map(Self::single).fold(Self::default(), Self::union)
     }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::keys::{Key, Keys, public_key};
+use super::keys::{Key, KeySet, public_key};
 use crate::controller::simulator::user::HOME_DOMAIN;
 use crate::core_config::parse_untrusted;
 use crate::ledger::quorum_report::{Entry, Set};
@@ -14,9 +14,9 @@ use crate::ledger::quorum_report::{Entry, Set};
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct QuorumModel {
     threshold: usize,
-    entries: Vec<Keys>,
+    entries: Vec<KeySet>,
     /// The keys that share a home domain with the node that uses this set.
-    pub(crate) organisation: Keys,
+    pub(crate) organisation: KeySet,
 }
 
 impl QuorumModel {
@@ -28,27 +28,27 @@ impl QuorumModel {
         let config = parse_untrusted("config", config).unwrap();
 
         if let Some(set) = config.get("QUORUM_SET") {
-            let entries: Vec<Keys> = set["VALIDATORS"]
+            let entries: Vec<KeySet> = set["VALIDATORS"]
                 .as_array()
                 .unwrap()
                 .iter()
                 .map(|entry| parse_key(entry).unwrap_or(node_key))
-                .map(Keys::single)
+                .map(KeySet::single)
                 .collect();
             let percent = usize::try_from(set["THRESHOLD_PERCENT"].as_integer().unwrap()).unwrap();
             return Arc::new(Self {
                 threshold: (entries.len() * percent).div_ceil(100),
                 entries,
-                organisation: Keys::default(),
+                organisation: KeySet::default(),
             });
         }
 
         // Without an explicit set, each home domain is one entry, and more than two thirds of the entries must agree.
-        let mut domains = BTreeMap::from([(HOME_DOMAIN, Keys::single(node_key))]);
+        let mut domains = BTreeMap::from([(HOME_DOMAIN, KeySet::single(node_key))]);
         for entry in config["VALIDATORS"].as_array().unwrap() {
             let key = parse_key(&entry["PUBLIC_KEY"]).unwrap_or(node_key);
             let keys = domains.entry(entry["HOME_DOMAIN"].as_str().unwrap()).or_default();
-            *keys = keys.union(Keys::single(key));
+            *keys = keys.union(KeySet::single(key));
         }
         Arc::new(Self {
             threshold: domains.len() - (domains.len() - 1) / 3,
@@ -57,11 +57,11 @@ impl QuorumModel {
         })
     }
 
-    pub(crate) fn keys(&self) -> Keys {
-        self.entries.iter().copied().fold(Keys::default(), Keys::union)
+    pub(crate) fn keys(&self) -> KeySet {
+        self.entries.iter().copied().fold(KeySet::default(), KeySet::union)
     }
 
-    pub(crate) fn is_met_by(&self, voters: Keys) -> bool {
+    pub(crate) fn is_met_by(&self, voters: KeySet) -> bool {
         let agreeing = self
             .entries
             .iter()
@@ -82,7 +82,7 @@ fn parse_key(entry: &toml::Value) -> Option<Key> {
     (0..128).find(|key| entry.as_str().unwrap().starts_with(public_key(*key)))
 }
 
-fn report_entry(keys: Keys) -> Entry {
+fn report_entry(keys: KeySet) -> Entry {
     let mut entries: Vec<Entry> = keys.iter().map(|key| Entry::Key(public_key(key).to_owned())).collect();
     match entries.len() {
         1 => entries.remove(0),

@@ -4,7 +4,7 @@
 //! deleted. `heard` lists the recent voters as of its last ledger, and `reports_in_sync` stays true for a while after
 //! that ledger. Its [`Version`] says how stellar-core behaves.
 
-use super::keys::{Keys, public_key};
+use super::keys::{KeySet, public_key};
 use crate::controller::simulator::kubelet::Process;
 use crate::controller::simulator::world::{Version, World};
 use crate::crd::Network;
@@ -25,19 +25,19 @@ impl World {
     }
 
     /// Returns the keys that the pod reports as missing, or `None` if it serves no quorum report.
-    pub(crate) fn missed_by(&self, process: &Process) -> Option<Keys> {
+    pub(crate) fn missed_by(&self, process: &Process) -> Option<KeySet> {
         if !self.serves_quorum_report(process) {
             return None;
         }
         let hides_missing_votes = self.consensus.liar == Some(process.key);
         if hides_missing_votes {
-            return Some(Keys::default());
+            return Some(KeySet::default());
         }
 
         // A validator always receives its own vote, and a watcher casts none.
         let received = match process.program.version {
-            Version::Watcher(_) => process.heard.without(Keys::single(process.key)),
-            _ => process.heard.union(Keys::single(process.key)),
+            Version::Watcher(_) => process.heard.without(KeySet::single(process.key)),
+            _ => process.heard.union(KeySet::single(process.key)),
         };
         Some(process.quorum_set.as_ref()?.keys().without(received))
     }
@@ -65,7 +65,7 @@ impl World {
         let organisation = process.quorum_set.as_ref()?.organisation;
         let voters = self.recent_voters();
         let colleagues = organisation
-            .without(Keys::single(process.key))
+            .without(KeySet::single(process.key))
             .iter()
             .map(|key| {
                 let presence = if voters.contains(key) {

@@ -9,7 +9,7 @@
 use super::Excuse;
 use crate::controller::model::options::QuorumGuard;
 use crate::controller::model::snapshot::Cause;
-use crate::controller::simulator::consensus::{Key, Keys, MISSED_AFTER, QuorumModel, public_key};
+use crate::controller::simulator::consensus::{Key, KeySet, MISSED_AFTER, QuorumModel, public_key};
 use crate::controller::simulator::kubelet::Process;
 use crate::controller::simulator::user::Kind;
 use crate::controller::simulator::world::{Millis, PRIVATE, World};
@@ -18,13 +18,13 @@ use crate::peers::NodeId;
 
 impl World {
     /// Returns the keys that a restart need not wait for if it changes only the peers or the quorum set.
-    pub(super) fn unawaited_keys(&self, process: &Process, cause: Cause) -> Keys {
+    pub(super) fn unawaited_keys(&self, process: &Process, cause: Cause) -> KeySet {
         let trusted_keys = self
             .processes
             .values()
             .filter_map(|other| other.quorum_set.as_deref())
             .map(QuorumModel::keys)
-            .fold(Keys::default(), Keys::union);
+            .fold(KeySet::default(), KeySet::union);
         let config_id = NodeId::new(&process.set.namespace, labels::config_map_name(&process.set.name));
         let next_config = self.api.configs.all[&config_id]["data"].to_string();
 
@@ -52,7 +52,7 @@ impl World {
     /// R15 and R17: the pod's organisation and its network can both spare it.
     ///
     /// The stop need not wait for the `unawaited` keys. `lag` is how out of date the decision is allowed to be.
-    pub(super) fn check_spared(&mut self, pod: &NodeId, process: &Process, unawaited: Keys, lag: Millis) {
+    pub(super) fn check_spared(&mut self, pod: &NodeId, process: &Process, unawaited: KeySet, lag: Millis) {
         if self.consensus.needs_majority || self.operator.options.quorum_guard != QuorumGuard::Hold {
             return;
         }
@@ -86,13 +86,13 @@ impl World {
         }
 
         // R17: check only the quorum sets that this stop breaks directly. Any other halt follows from those.
-        let stopping = Keys::single(process.key);
+        let stopping = KeySet::single(process.key);
         let broken_sets = others
             .iter()
             .filter(|other| voters_before.contains(other.key) && !voters_after.contains(other.key))
             .filter_map(|other| other.quorum_set.as_deref())
             .filter(|set| !set.is_met_by(voters_before.without(stopping)));
-        let replaced_keys: Keys = in_sync.iter().filter_map(|other| other.earlier_key).collect();
+        let replaced_keys: KeySet = in_sync.iter().filter_map(|other| other.earlier_key).collect();
 
         for set in broken_sets {
             let other_keys = set.keys().without(stopping);
@@ -150,7 +150,7 @@ impl World {
         let pod = self
             .processes
             .values()
-            .find(|process| Keys::original(process.key) == Keys::original(key));
+            .find(|process| KeySet::original(process.key) == KeySet::original(key));
         let looks_healthy = pod.is_some_and(|pod| pod.ends_at.is_none() && pod.reports_in_sync(self.now - lag));
 
         is_tracked && !looks_healthy && !self.has_voted_within(key, 2 * lag)
