@@ -1,19 +1,12 @@
-//! A validator returns from an absence without a person.
+//! A validator or an RPC returns from an absence without a person.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use futures::future::join_all;
 use test_kit::wait_for;
 
+use crate::client::Rpc;
 use crate::network::{LONG, Network, signal};
-
-/// Waits until a validator has this ledger, and returns its newest.
-async fn reaches(network: &Network, name: &str, ledger: u64) -> u64 {
-    wait_for(&format!("{name} to reach ledger {ledger}"), 3 * LONG, async || {
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        network.ledger(name)["num"].as_u64().filter(|own| *own >= ledger)
-    })
-    .await
-}
 
 /// `-KILL` restarts its container, and `-CONT` is like a partition that heals. `LASTING=1` has checkpoints of 64, and
 /// `AWAY=110` only the absence of so many ledgers.
@@ -41,12 +34,12 @@ async fn a_validator_returns_from_any_absence() {
     };
     let only: Option<u64> = std::env::var("AWAY").ok().map(|text| text.parse().unwrap());
     for (ledgers, end) in only.map_or(absences.to_vec(), |ledgers| vec![(ledgers, "-KILL")]) {
-        let left = reaches(&network, "validator-4", 10).await;
+        let left = network.until_ledger("validator-4", 10).await;
         let earlier = restarts();
         // The operator would otherwise end a long absence early, as a hang.
         network.kubectl("annotate stellarnode validator-4 stellar.org/pause-restarts=true");
         signal("validator-4", "-STOP");
-        let back = reaches(&network, "validator-1", left + ledgers).await;
+        let back = network.until_ledger("validator-1", left + ledgers).await;
         signal("validator-4", end);
         let began = Instant::now();
         wait_for("the hang to end", LONG, async || {
@@ -55,7 +48,7 @@ async fn a_validator_returns_from_any_absence() {
         })
         .await;
         network.kubectl("annotate stellarnode validator-4 stellar.org/pause-restarts-");
-        reaches(&network, "validator-4", back).await;
+        network.until_ledger("validator-4", back).await;
         network.until_all_vote().await;
         println!(
             "away from ledger {left} to {back}, {end}: it votes after {:.0?}",
@@ -71,4 +64,60 @@ async fn a_validator_returns_from_any_absence() {
         );
     }
     assert_eq!(others(), before);
+}
+
+/// Suspends an RPC for 150 ledgers from `first_ledger` on, and prints how long it takes to serve again.
+async fn suspend_rpc(network: &Network, name: &str, first_ledger: u64) {
+    let set_suspended = |suspended: bool| {
+        network.kubectl(&format!(
+            r#"patch stellarnode {name} --type merge -p {{"spec":{{"suspended":{suspended}}}}}"#
+        ));
+    };
+    let rpc = Rpc::of(network, name);
+
+    let left = network.until_ledger("validator-1", first_ledger).await;
+    set_suspended(true);
+    let back = network.until_ledger("validator-1", left + 150).await;
+    set_suspended(false);
+
+    let began = Instant::now();
+    network.until_condition(name, "Ready", "PodsReady").await;
+    wait_for(&format!("{name} to serve"), LONG, async || {
+        rpc.latest_ledger().await.filter(|ledger| *ledger > back)
+    })
+    .await;
+    println!(
+        "{name} was away from ledger {left} to {back}, and serves after {:.0?}",
+        began.elapsed()
+    );
+    assert_eq!(rpc.has_account(1).await, Some(true));
+}
+
+/// Three RPCs leave at different positions within a checkpoint. `LASTING=1` has 5-second ledgers.
+#[tokio::test(flavor = "multi_thread")]
+async fn rpc_returns_after_150_ledgers() {
+    if std::env::var_os("STELLAR_RPC_IMAGE").is_none() {
+        return println!("skipped: an absence of RPC: set STELLAR_RPC_IMAGE");
+    }
+    let flags = match std::env::var_os("LASTING") {
+        Some(_) => "--validators=1 --quickstart",
+        None => "--validators=1 --quickstart --throwaway",
+    };
+    let names = ["rpc", "rpc-2", "rpc-3"];
+
+    let network = Network::with_servers(flags).await;
+    let manifest = network.read("rpc.yaml");
+    let manifests = names.map(|name| manifest.replace("name: rpc", &format!("name: {name}")));
+    network.write("rpc.yaml", &manifests.join("---\n"));
+    network.edit("kustomization.yaml", "name: rpc }", "name: rpc.* }");
+    network.directory("apply");
+    assert!(network.run("wait --timeout=20m").0);
+    Rpc::of(&network, "rpc").pay(1).await;
+
+    // A distance of 21 spreads the departures over checkpoints of 64 ledgers, and also over those of 8.
+    let now = network.until_ledger("validator-1", 1).await;
+    let departures = names.into_iter().zip([now, now + 21, now + 42]);
+    join_all(departures.map(|(name, ledger)| suspend_rpc(&network, name, ledger))).await;
+
+    Rpc::of(&network, "rpc").pay(2).await;
 }

@@ -1,4 +1,4 @@
-//! A client of a network with the passphrase of `--quickstart`. Account N has a key of 32 bytes N.
+//! A client of a network with the passphrase of `--quickstart`. Account N has a key that repeats N.
 
 use std::time::Duration;
 
@@ -7,9 +7,10 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::digest::{SHA256, digest};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::{Value, json};
+use test_kit::wait_for;
 use tokio::process::Command;
 
-use crate::network::Network;
+use crate::network::{LONG, Network};
 
 const PASSPHRASE: &[u8] = b"Standalone Network ; February 2017";
 pub(crate) const BALANCE: &str = "100.0000000";
@@ -25,8 +26,17 @@ pub(crate) async fn curl(arguments: &str) -> Option<String> {
     String::from_utf8(output.stdout).ok()
 }
 
-/// Transaction N of the root account, which creates account N with [`BALANCE`]. It is encoded for a URL.
-pub(crate) fn creation(account: u8) -> String {
+fn public_key(account: u16) -> [u8; 32] {
+    account.to_be_bytes().repeat(16).try_into().unwrap()
+}
+
+/// Returns the [`transaction`] for this account, encoded for a URL.
+pub(crate) fn creation(account: u16) -> String {
+    utf8_percent_encode(&transaction(account), NON_ALPHANUMERIC).to_string()
+}
+
+/// Returns transaction N of the root account in base64. It creates account N with [`BALANCE`].
+fn transaction(account: u16) -> String {
     let network = digest(&SHA256, PASSPHRASE);
     let root = Ed25519KeyPair::from_seed_unchecked(network.as_ref()).unwrap();
     let words = |words: &[u32]| words.iter().flat_map(|word| word.to_be_bytes()).collect::<Vec<_>>();
@@ -37,7 +47,7 @@ pub(crate) fn creation(account: u8) -> String {
         key,
         // Fee, sequence number, no conditions, no memo, and one CREATE_ACCOUNT without a source.
         &words(&[1000, 0, account.into(), 0, 0, 1, 0, 0, 0]),
-        &[account; 32],
+        &public_key(account),
         &words(&[0, 1_000_000_000, 0]),
     ]
     .concat();
@@ -50,24 +60,29 @@ pub(crate) fn creation(account: u8) -> String {
         signature.as_ref(),
     ]
     .concat();
-    utf8_percent_encode(&BASE64_STANDARD.encode(envelope), NON_ALPHANUMERIC).to_string()
+    BASE64_STANDARD.encode(envelope)
+}
+
+fn service_url(network: &Network, name: &str) -> String {
+    let address = "jsonpath=http://{.spec.clusterIP}:{.spec.ports[0].port}";
+    network.kubectl(&format!("get service {name} -o {address}"))
 }
 
 pub(crate) struct Servers {
     horizon: String,
-    rpc: String,
+    pub(crate) rpc: Rpc,
 }
 
 impl Servers {
     pub(crate) fn of(network: &Network) -> Self {
-        let address = "jsonpath=http://{.spec.clusterIP}:{.spec.ports[0].port}";
-        let [horizon, rpc] =
-            ["horizon", "rpc"].map(|name| network.kubectl(&format!("get service {name} -o {address}")));
-        Self { horizon, rpc }
+        Self {
+            horizon: service_url(network, "horizon"),
+            rpc: Rpc::of(network, "rpc"),
+        }
     }
 
     /// Horizon answers once a ledger has the transaction.
-    pub(crate) async fn create(&self, account: u8) -> Option<String> {
+    pub(crate) async fn create(&self, account: u16) -> Option<String> {
         curl(&format!(
             "--data tx={} {}/transactions",
             creation(account),
@@ -76,17 +91,53 @@ impl Servers {
         .await
     }
 
-    pub(crate) async fn balance_in_horizon(&self, account: u8) -> Option<Value> {
-        let key = stellar_strkey::ed25519::PublicKey([account; 32]);
+    pub(crate) async fn balance_in_horizon(&self, account: u16) -> Option<Value> {
+        let key = stellar_strkey::ed25519::PublicKey(public_key(account));
         let answer: Value = curl(&format!("{}/accounts/{key}", self.horizon)).await?.parse().ok()?;
         Some(answer["balances"][0]["balance"].clone())
     }
+}
 
-    /// `None` while it cannot tell.
-    pub(crate) async fn is_in_rpc(&self, account: u8) -> Option<bool> {
-        let key = BASE64_STANDARD.encode([&[0; 8][..], &[account; 32]].concat());
-        let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "getLedgerEntries", "params": { "keys": [key] } });
-        let answer: Value = curl(&format!("--json {call} {}", self.rpc)).await?.parse().ok()?;
-        Some(answer.get("result")?["entries"][0].is_object())
+/// The Service of a Stellar RPC. Its queries return `None` while it does not serve.
+#[derive(Clone)]
+pub(crate) struct Rpc {
+    url: String,
+}
+
+impl Rpc {
+    pub(crate) fn of(network: &Network, name: &str) -> Self {
+        Self {
+            url: service_url(network, name),
+        }
+    }
+
+    async fn call(&self, method: &str, params: Value) -> Option<Value> {
+        let request = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
+        let response: Value = curl(&format!("--connect-timeout 2 --json {request} {}", self.url))
+            .await?
+            .parse()
+            .ok()?;
+        response.get("result").cloned()
+    }
+
+    pub(crate) async fn latest_ledger(&self) -> Option<u64> {
+        self.call("getHealth", Value::Null).await?["latestLedger"].as_u64()
+    }
+
+    pub(crate) async fn has_account(&self, account: u16) -> Option<bool> {
+        let key = BASE64_STANDARD.encode([&[0; 8][..], &public_key(account)].concat());
+        let result = self.call("getLedgerEntries", json!({ "keys": [key] })).await?;
+        Some(result["entries"][0].is_object())
+    }
+
+    /// Submits the payment that creates `account` until a ledger has it.
+    pub(crate) async fn pay(&self, account: u16) {
+        let params = json!({ "transaction": transaction(account) });
+        wait_for(&format!("payment {account}"), LONG, async || {
+            self.call("sendTransaction", params.clone()).await;
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            self.has_account(account).await?.then_some(())
+        })
+        .await;
     }
 }

@@ -9,9 +9,11 @@
 
 mod absence;
 mod backup;
+mod broken_nodes;
 mod client;
 mod external_archives;
 mod gate;
+mod hashes;
 mod import;
 mod local_port;
 mod minio;
@@ -20,6 +22,7 @@ mod own_stateful_sets;
 mod protected;
 mod random_faults;
 mod refill;
+mod stellar_upgrades;
 mod store;
 
 use test_kit::{Cluster, SOON, Validators, root, wait_for};

@@ -155,9 +155,40 @@ impl Network {
         serde_json::from_str::<Value>(&self.try_kubectl(&ask).stdout).unwrap_or_default()["info"]["ledger"].clone()
     }
 
+    /// Waits until a validator has reached `ledger`, and returns its newest ledger.
+    pub(crate) async fn until_ledger(&self, name: &str, ledger: u64) -> u64 {
+        wait_for(&format!("{name} to reach ledger {ledger}"), 3 * LONG, async || {
+            let newest = self.ledger(name)["num"].as_u64().unwrap_or_default();
+            // No network closes more than one ledger per second.
+            tokio::time::sleep(Duration::from_secs(ledger.saturating_sub(newest).min(10))).await;
+            (newest >= ledger).then_some(newest)
+        })
+        .await
+    }
+
+    /// Waits until the reason or message of a node's condition contains `words`, and returns both.
+    pub(crate) async fn until_condition(&self, name: &str, condition: &str, words: &str) -> String {
+        let fields = format!("{{.status.conditions[?(@.type=='{condition}')]['reason','message']}}");
+        let mut shown = String::new();
+        wait_for(&format!("{condition} of {name} to say {words}"), LONG, async || {
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            let text = self.kubectl(&format!("get stellarnode {name} -o jsonpath={fields}"));
+            if text != shown {
+                println!("{name}, {condition}: {text}");
+                shown.clone_from(&text);
+            }
+            text.contains(words).then_some(text)
+        })
+        .await
+    }
+
     pub(crate) async fn until_all_vote(&self) {
         self.until_all(r#"conditions[?(@.type=="Voting")].status"#, |status| status == "True")
             .await;
+    }
+
+    pub(crate) fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.work.path().join("own").join(file)).unwrap()
     }
 
     pub(crate) fn write(&self, file: &str, text: &str) {
@@ -165,10 +196,9 @@ impl Network {
     }
 
     pub(crate) fn edit(&self, file: &str, old: &str, new: &str) {
-        let path = self.work.path().join("own").join(file);
-        let text = fs::read_to_string(&path).unwrap();
+        let text = self.read(file);
         assert!(text.contains(old), "{file}: {old}");
-        fs::write(path, text.replacen(old, new, 1)).unwrap();
+        self.write(file, &text.replacen(old, new, 1));
     }
 
     /// Whether a command of the program succeeds, and what it prints. It gets no answer, which counts as no.
@@ -193,7 +223,11 @@ impl Network {
     }
 
     pub(crate) fn directory(&self, verb: &str) {
-        self.kubectl(&format!("{verb} -k {}/own", self.work.path().display()));
+        self.try_directory(verb).ok(verb);
+    }
+
+    pub(crate) fn try_directory(&self, verb: &str) -> Output {
+        self.try_kubectl(&format!("{verb} -k {}/own", self.work.path().display()))
     }
 
     /// Deletes all its objects and volumes.

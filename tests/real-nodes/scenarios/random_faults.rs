@@ -2,15 +2,14 @@
 //!
 //! `SEED` repeats the faults of an earlier run, and `FAULTS` sets their number.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::time::Duration;
 
-use serde_json::Value;
 use test_kit::random::{self, Random};
-use test_kit::{FOUR, root, wait_for};
+use test_kit::{FOUR, root};
 
-use crate::network::{LONG, Network, Process, has_real_servers, signal};
+use crate::hashes::Hashes;
+use crate::network::{Network, Process, has_real_servers, signal};
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -50,42 +49,6 @@ impl Fault {
             Self::OperatorDeleted => delete("pods -l app.kubernetes.io/name=stellar-operator"),
             Self::RpcDeleted => delete("pods -l app.kubernetes.io/instance=rpc"),
         }
-    }
-}
-
-/// The hash of each ledger that was seen, and the validators that had it.
-#[derive(Default)]
-struct Hashes(BTreeMap<u64, (Value, BTreeSet<&'static str>)>);
-
-impl Hashes {
-    /// Waits for a new ledger that all four have. Its hash covers all earlier ones.
-    async fn agree_again(&mut self, network: &Network) -> u64 {
-        let mut first = None;
-        wait_for("a new ledger of all four", LONG, async || {
-            let ledgers = std::thread::scope(|threads| {
-                let asked = FOUR.map(|name| threads.spawn(move || (name, network.ledger(name))));
-                asked.map(|thread| thread.join().unwrap())
-            });
-            for (name, ledger) in ledgers {
-                let Some(number) = ledger["num"].as_u64() else { continue };
-                let (hash, holders) = self
-                    .0
-                    .entry(number)
-                    .or_insert_with(|| (ledger["hash"].clone(), BTreeSet::new()));
-                assert!(
-                    hash.is_string() && *hash == ledger["hash"],
-                    "{name} and {holders:?} differ at ledger {number}"
-                );
-                holders.insert(name);
-            }
-            let first = *first.get_or_insert(*self.0.last_key_value()?.0);
-            let common = self
-                .0
-                .range(first + 5..)
-                .find(|(_, (_, holders))| holders.len() == FOUR.len());
-            common.map(|(number, _)| *number)
-        })
-        .await
     }
 }
 

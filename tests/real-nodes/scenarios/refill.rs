@@ -51,7 +51,7 @@ fn oldest_on_volume(network: &Network) -> Option<u32> {
         .min()
 }
 
-async fn create_through_core(network: &Network, account: u8) {
+async fn create_through_core(network: &Network, account: u16) {
     let submit = format!("curl -s -m 5 http://127.0.0.1:11626/tx?blob={}", creation(account));
     until("stellar-core takes a transaction", || {
         in_core(network, &submit).contains("PENDING")
@@ -60,10 +60,13 @@ async fn create_through_core(network: &Network, account: u8) {
     until_the_next_ledgers_are_safe(network).await;
 }
 
-async fn until_served(servers: &Servers, account: u8) {
+async fn until_served(servers: &Servers, account: u16) {
     let balance = wait_for("Horizon", LONG, async || servers.balance_in_horizon(account).await).await;
     assert_eq!(balance, BALANCE);
-    wait_for("RPC", LONG, async || servers.is_in_rpc(account).await?.then_some(())).await;
+    wait_for("RPC", LONG, async || {
+        servers.rpc.has_account(account).await?.then_some(())
+    })
+    .await;
     println!("Horizon and RPC have account {account}");
 }
 
@@ -160,7 +163,7 @@ async fn drill_beside(network: &Network, store: &Minio) {
     create_through_core(&drill, 3).await;
 
     until_the_next_ledgers_are_safe(network).await;
-    assert_eq!(Servers::of(network).is_in_rpc(3).await, Some(false));
+    assert_eq!(Servers::of(network).rpc.has_account(3).await, Some(false));
     assert_eq!(outline(network), before);
     let (own, other): (Vec<_>, Vec<_>) = store
         .requests_of(&account)

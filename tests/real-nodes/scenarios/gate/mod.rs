@@ -2,8 +2,10 @@
 
 mod hangs;
 mod membership;
+mod neighbours;
 mod releases;
-mod stellar_nodes;
+pub(crate) mod stellar_nodes;
+mod timings;
 
 use std::time::Duration;
 

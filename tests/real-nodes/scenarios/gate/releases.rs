@@ -58,6 +58,34 @@ async fn scaling_the_broken_one_to_zero_releases_no_bad_config() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn advice_beside_a_crashed_protected_pod_warns_of_a_halt() {
+    let (guests, releases) = four().await;
+    upgrade(&guests, &releases, Release::clone);
+    wait(&guests, "the install");
+    let pods = guests.pods();
+
+    upgrade(&guests, &releases, |release| release.with("NO_SUCH_KEY", true));
+    let [broken, other] = first_to_go(&guests, &pods).await;
+    closes_ledgers(&guests, &other, HOLD_SECONDS).await;
+    println!("{}", guests.run("peers"));
+    for (name, row) in guests.rows() {
+        let why = row["why"].as_str().unwrap();
+        if name != broken {
+            assert!(why.contains(&broken), "{why}");
+            assert!(
+                !why.contains("kubectl delete") || why.contains("can halt the network"),
+                "{why}"
+            );
+        }
+    }
+
+    upgrade(&guests, &releases, Release::clone);
+    wait(&guests, "the rollback");
+    assert_eq!(guests.replaced(&pods), [format!("{broken}-0")]);
+    closes_ledgers(&guests, &broken, 5).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_dead_validator_outside_holds_upgrades_and_drains() {
     let (guests, releases) = four().await;
     let (ours, outside) = releases.split_at(3);

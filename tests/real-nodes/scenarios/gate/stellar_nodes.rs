@@ -16,7 +16,7 @@ fn missing_version() -> String {
 }
 
 /// A network of `init` that is at rest.
-pub(super) async fn generated(flags: &str, count: usize) -> (Network, Guests) {
+pub(crate) async fn generated(flags: &str, count: usize) -> (Network, Guests) {
     let network = Network::new(flags).await;
     network.directory("apply");
     let guests = Guests::new(&Cluster::connect(), NAMESPACE, 4);
@@ -39,7 +39,7 @@ async fn written(count: usize) -> Guests {
 }
 
 /// Waits until `count` validators vote with nothing left to roll out, and none of the `old` pods is left.
-pub(super) async fn at_rest(guests: &Guests, count: usize, old: &BTreeMap<String, String>) {
+pub(crate) async fn at_rest(guests: &Guests, count: usize, old: &BTreeMap<String, String>) {
     let mut shown = String::new();
     wait_for(&format!("{count} validators at rest"), LONG, async || {
         tokio::time::sleep(Duration::from_secs(3)).await;
@@ -51,7 +51,7 @@ pub(super) async fn at_rest(guests: &Guests, count: usize, old: &BTreeMap<String
         }
         let rests = |line: &&str| {
             let has = |reason| line.split([' ', ',']).any(|word| word == reason);
-            has("PodReady") && has("UpToDate") && (has("Loaded") || has("Linked"))
+            line.starts_with("validator") && has("PodReady") && has("UpToDate") && (has("Loaded") || has("Linked"))
         };
         (shown.lines().filter(rests).count() == count && guests.replaced(old).len() == old.len()).then_some(())
     })

@@ -1,0 +1,106 @@
+//! One of four validators breaks, and the user follows the advice in its status.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use test_kit::{FOUR, Guests};
+
+use crate::gate::stellar_nodes::{at_rest, generated};
+use crate::hashes::Hashes;
+use crate::network::{Network, signal};
+
+/// Runs the `kubectl` command that repairs a validator, and waits until the validator votes in a new pod.
+async fn repair(guests: &Guests, name: &str, command: &str) {
+    let mut pods = guests.pods();
+    pods.retain(|pod, _| *pod == format!("{name}-0"));
+
+    guests.kubectl(command, "").ok(command);
+    at_rest(guests, 4, &pods).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_is_lost() {
+    let (network, guests) = generated("--validators=4", 4).await;
+    let mut hashes = Hashes::default();
+    hashes.agree_again(&network).await;
+    let pods = guests.pods();
+
+    let machines = FOUR.map(|name| network.kubectl(&format!("get pod {name}-0 -o jsonpath={{.spec.nodeName}}")));
+    let (name, machine) = FOUR
+        .into_iter()
+        .zip(&machines)
+        .find(|(_, machine)| machines.iter().filter(|other| other == machine).count() == 1)
+        .expect("a machine with a single validator");
+    let number = machine.strip_prefix("node-").unwrap();
+    assert!(Command::new("power-off").arg(number).status().unwrap().success());
+
+    let message = network.until_condition(name, "Voting", "A machine is lost").await;
+    assert!(message.contains(&format!("machine {machine} may be unreachable")));
+    assert_eq!(guests.rows()[name]["status"], "MachineUnreachable");
+    assert_eq!(guests.pods(), pods);
+
+    let taint = format!("taint node {machine} node.kubernetes.io/out-of-service");
+    repair(&guests, name, &format!("{taint}=nodeshutdown:NoExecute")).await;
+
+    assert!(Command::new("power-on").arg(number).status().unwrap().success());
+    network.kubectl(&format!("wait node/{machine} --for=condition=Ready --timeout=3m"));
+    network.kubectl(&format!("{taint}-"));
+    hashes.agree_again(&network).await;
+    assert_eq!(guests.replaced(&pods), [format!("{name}-0")]);
+}
+
+fn volume_path(network: &Network, name: &str) -> PathBuf {
+    let volume = network.kubectl(&format!("get pvc data-{name}-0 -o jsonpath={{.spec.volumeName}}"));
+    network
+        .kubectl(&format!("get pv {volume} -o jsonpath={{.spec.local.path}}"))
+        .into()
+}
+
+fn files_in(dir: &Path, prefix: &str) -> Vec<PathBuf> {
+    let mut paths: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+    paths.retain(|path| path.is_file() && path.file_name().unwrap().to_string_lossy().starts_with(prefix));
+    assert!(!paths.is_empty(), "{} has no {prefix} files", dir.display());
+    paths
+}
+
+fn overwrite_database(volume: &Path) {
+    for path in files_in(volume, "stellar.db") {
+        let mut file = File::options().write(true).open(path).unwrap();
+        file.write_all(&[b'x'; 4096]).unwrap();
+    }
+}
+
+fn delete_buckets(volume: &Path) {
+    for path in files_in(&volume.join("buckets"), "bucket-") {
+        fs::remove_file(path).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn corrupt_data_is_wiped() {
+    if std::env::var_os("STELLAR_CORE_IMAGE").is_none() {
+        return println!("skipped: corrupt data: set STELLAR_CORE_IMAGE");
+    }
+    let (network, guests) = generated("--throwaway", 4).await;
+    let mut hashes = Hashes::default();
+    hashes.agree_again(&network).await;
+    let pods = guests.pods();
+
+    for (name, corrupt) in [
+        ("validator-2", overwrite_database as fn(&Path)),
+        ("validator-3", delete_buckets),
+    ] {
+        let volume = volume_path(&network, name);
+        signal(name, "-STOP");
+        corrupt(&volume);
+        signal(name, "-KILL");
+
+        network.until_condition(name, "Voting", "is corrupt").await;
+        let wipe = guests.way_out(name, "you can wipe this volume").await;
+        repair(&guests, name, &wipe).await;
+        hashes.agree_again(&network).await;
+    }
+    assert_eq!(guests.replaced(&pods), ["validator-2-0", "validator-3-0"]);
+}
