@@ -14,7 +14,7 @@ use tower_service::Service;
 use super::Metrics;
 
 /// The resources that get their own label value.
-const RESOURCES: [&str; 17] = [
+const RESOURCES: [&str; 18] = [
     "configmaps",
     "controllerrevisions",
     "customresourcedefinitions",
@@ -29,6 +29,7 @@ const RESOURCES: [&str; 17] = [
     "secrets",
     "services",
     "statefulsets",
+    "statefulsets/status",
     "stellarnodes",
     "stellarnodes/status",
     "validatingwebhookconfigurations",
@@ -187,6 +188,12 @@ mod tests {
                 "pods",
             ),
             (Method::GET, "/api/v1/pods", "list", "pods"),
+            (
+                Method::PATCH,
+                "/apis/apps/v1/namespaces/a/statefulsets/b/status",
+                "patch",
+                "statefulsets/status",
+            ),
             (Method::GET, "/api/v1/namespaces/a", "get", "namespaces"),
             (
                 Method::GET,
