@@ -203,7 +203,12 @@ impl ChangeFilter {
                     .remove(object.meta().uid.as_deref().unwrap_or_default());
                 return object.concerns(known_nodes);
             }
-            Event::Init | Event::InitApply(_) => return false,
+            Event::Init => {
+                // Objects may have changed or disappeared while the watch was down.
+                self.digests_by_uid.clear();
+                return false;
+            }
+            Event::InitApply(_) => return false,
             Event::InitDone => return true,
         };
 
@@ -307,6 +312,26 @@ mod tests {
                 "{status}"
             );
         }
+    }
+
+    #[test]
+    fn reverting_a_change_that_came_with_a_relist_starts_a_decision() {
+        let node = |paused: &str| -> CachedNode {
+            let spec = json!({ "nodeType": "Validator", "network": "A b", "version": "27" });
+            let metadata = json!({ "uid": "1", "annotations": { "stellar.org/pause-restarts": paused } });
+            serde_json::from_value(json!({ "metadata": metadata, "spec": spec })).unwrap()
+        };
+        let mut filter = ChangeFilter::default();
+        for event in [
+            Event::Apply(node("false")),
+            Event::Init,
+            Event::InitApply(node("true")),
+            Event::InitDone,
+        ] {
+            filter.is_relevant(&event, &KnownNodes::default());
+        }
+
+        assert!(filter.is_relevant(&Event::Apply(node("false")), &KnownNodes::default()));
     }
 
     #[test]
