@@ -336,7 +336,7 @@ fn it_does_not_vote_more_than_four_ledgers_behind_its_network() {
             "it lacks the transactions",
             25,
             decided(107).replace("pending", "fetching"),
-            Err("at 107"),
+            Err("at ledger 107"),
         ),
         ("a slow network, or a clock that is ahead", 90, empty(), Ok(102)),
         ("one faulty validator", 5, scp(190, "EXTERNALIZE", "aa"), Ok(102)),
@@ -344,7 +344,7 @@ fn it_does_not_vote_more_than_four_ledgers_behind_its_network() {
             "it follows one validator",
             25,
             scp(107, "EXTERNALIZE", "a"),
-            Err("at 107"),
+            Err("at ledger 107"),
         ),
         ("no such command", 90, "<b>Welcome".to_owned(), Ok(102)),
     ] {
@@ -361,8 +361,12 @@ fn it_does_not_vote_more_than_four_ledgers_behind_its_network() {
         "it replays almost as slowly as its network closes",
         &[
             (0, Queued(90, 0, decided(100)), Err("no ledger")),
-            (4, Queued(91, 0, decided(101)), Err("at 101")),
-            (8, Queued(92, 0, r#"{"exception":"busy"}"#.to_owned()), Err("at 101")),
+            (4, Queued(91, 0, decided(101)), Err("at ledger 101")),
+            (
+                8,
+                Queued(92, 0, r#"{"exception":"busy"}"#.to_owned()),
+                Err("at ledger 101"),
+            ),
             (30, Queued(102, 0, decided(106)), Err("no ledger")),
             (34, Queued(103, 0, decided(107)), Ok(103)),
         ],
