@@ -23,7 +23,7 @@ use super::kubernetes::replicas;
 use super::plan_checks::assert_that_the_others_vote;
 use super::user::Values;
 use super::world::{Version, World};
-use crate::controller::model::snapshot::Slot;
+use crate::controller::model::snapshot::{Cause, Slot};
 use crate::controller::observe::observed::Observed;
 use crate::controller::rollout::progress::deadline;
 use crate::kubernetes::watched::StatefulSet;
@@ -250,6 +250,9 @@ impl World {
         // The remaining rules protect votes.
         let is_overridden = self.tally.overridden.remove(&process.set);
         if !process.votes() {
+            if slot.cause == Cause::NotLinked {
+                self.hosts.entry(pod.clone()).or_default().reconnections += 1;
+            }
             return;
         }
         if self.consensus.needs_majority {

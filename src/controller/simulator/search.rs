@@ -128,8 +128,9 @@ impl Search<'_> {
 
         let must_finish_unaided = self.must_finish_unaided();
         let max_restarts = self.allowed_restarts();
+        let evictions = self.path.iter().filter(|event| **event == Event::Evict).count();
         let Some(settled) = self.attempt(world, |world| {
-            settle_and_check(world, must_finish_unaided, max_restarts);
+            settle_and_check(world, must_finish_unaided, max_restarts, evictions);
         }) else {
             return;
         };
@@ -228,7 +229,7 @@ fn assert_remedies_have_commands(world: &World) {
 }
 
 /// Lets the cluster settle, then checks the rules that apply to a sequence as a whole.
-fn settle_and_check(world: &mut World, must_finish_unaided: bool, max_restarts: usize) {
+fn settle_and_check(world: &mut World, must_finish_unaided: bool, max_restarts: usize, evictions: usize) {
     world.settle();
 
     assert!(
@@ -236,8 +237,12 @@ fn settle_and_check(world: &mut World, must_finish_unaided: bool, max_restarts: 
         "R3: two were down for restarts\n{}",
         world.describe()
     );
+    // If a pod is evicted while another restarts, each may load the other's old address, and one has to restart again.
     assert!(
-        world.hosts.values().all(|host| host.restarts.len() <= max_restarts),
+        world
+            .hosts
+            .values()
+            .all(|host| host.restarts.len() <= max_restarts + host.reconnections.min(evictions)),
         "R2: too many restarts\n{}",
         world.describe()
     );

@@ -144,6 +144,15 @@ fn a_validator_with_a_new_seed_lags() {
 }
 
 #[test]
+fn an_eviction_during_a_restart_costs_one_reconnection() {
+    assert_sound(
+        &[(Layout::Three, Crashing)],
+        &[Event::Upgrade(Mute), Event::Evict],
+        &[Long, Short],
+    );
+}
+
+#[test]
 fn a_validator_freezes_during_a_rollout() {
     let rollouts = [Layout::Generated, Layout::Three, Layout::Mixed, Layout::Organisation]
         .map(|layout| [(layout, Good(1)), (layout, Crashing)]);

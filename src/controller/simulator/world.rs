@@ -106,6 +106,8 @@ pub(super) struct Host {
     pub(super) has_new_seed: bool,
     /// The times at which the operator restarted the pod.
     pub(super) restarts: Vec<Millis>,
+    /// How many of those restarts reconnected a pod that was not voting.
+    pub(super) reconnections: usize,
 }
 
 /// The delays in the simulated cluster.
@@ -224,6 +226,7 @@ impl World {
     pub(super) fn forget_restarts(&mut self) {
         for host in self.hosts.values_mut() {
             host.restarts.clear();
+            host.reconnections = 0;
         }
         self.tally = Tally::default();
     }
