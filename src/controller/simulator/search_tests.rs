@@ -153,6 +153,15 @@ fn an_eviction_during_a_restart_costs_one_reconnection() {
 }
 
 #[test]
+fn a_validator_is_deleted_in_a_joined_namespace_while_no_sidecar_responds() {
+    assert_sound(
+        &[(Layout::Joined, Good(1)), (Layout::Joined, Crashing)],
+        &[Event::BlockSidecars, Event::DeleteLastAndUpgrade],
+        &[Short, Short],
+    );
+}
+
+#[test]
 fn a_validator_freezes_during_a_rollout() {
     let rollouts = [Layout::Generated, Layout::Three, Layout::Mixed, Layout::Organisation]
         .map(|layout| [(layout, Good(1)), (layout, Crashing)]);

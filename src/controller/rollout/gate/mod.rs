@@ -253,7 +253,7 @@ impl<'a> Gate<'a> {
             extra_observers.extend(unconfirmed.map(|pod| pod.validator));
         }
 
-        let deleted_keys = record::deleted_keys(self.observed, list);
+        let deleted_keys = record::deleted_keys(self.observed, list, group);
         Observers::new(
             self.observed,
             self.snapshot,

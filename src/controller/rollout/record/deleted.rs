@@ -13,20 +13,25 @@ use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
 use crate::controller::rollout::gate::Gate;
 
-/// Returns the keys of the list's deleted validators: those in the record, and those whose pods are still terminating.
-pub(crate) fn deleted_keys<'a>(observed: &'a Observed, list: &ListId) -> Vec<&'a str> {
+/// Returns the keys of the validators that were deleted from `list`, or from a peer list that its `group` has joined.
+///
+/// These are the keys in the record, and those of pods that are still terminating.
+pub(crate) fn deleted_keys<'a>(observed: &'a Observed, list: &ListId, group: Option<&Group<'_>>) -> Vec<&'a str> {
+    let joined_lists = group.into_iter().flat_map(|group| group.joined.iter().copied());
+    let lists = joined_lists.chain([list]);
+
     let recorded = observed
         .rollouts
         .values()
         .flatten()
         .flat_map(|record| &record.deleted)
-        .filter(|deleted| deleted.group == *list)
+        .filter(|deleted| lists.clone().any(|list| *list == deleted.group))
         .map(|deleted| deleted.key.as_str());
     let terminating = observed
         .snapshot
         .keys_without_node
         .iter()
-        .filter(|(namespace, _)| *namespace == list.namespace)
+        .filter(|(namespace, _)| lists.clone().any(|list| list.namespace == *namespace))
         .map(|(_, key)| key.as_str());
 
     recorded.chain(terminating).collect()
@@ -47,8 +52,12 @@ pub(super) fn next_deleted(gate: &Gate<'_>, lease: &str) -> Vec<DeletedValidator
             continue;
         }
 
-        let mut keys = deleted_keys(gate.observed, &group.id);
-        let being_deleted = group.validators.iter().filter(|validator| validator.deleting);
+        let mut keys = deleted_keys(gate.observed, &group.id, Some(group));
+        let being_deleted = group
+            .validators
+            .iter()
+            .chain(&group.remote_members)
+            .filter(|validator| validator.deleting);
         keys.extend(being_deleted.filter_map(|validator| validator.public_key.as_deref()));
         keys.sort_unstable();
         keys.dedup();
@@ -73,7 +82,11 @@ pub(super) fn next_deleted(gate: &Gate<'_>, lease: &str) -> Vec<DeletedValidator
 
 /// Returns `true` if a quorum set in the group still names `key`, and no other validator has taken the key over.
 fn is_named_but_absent(gate: &Gate<'_>, group: &Group<'_>, key: &str) -> bool {
-    let mut remaining = group.validators.iter().filter(|validator| !validator.deleting);
+    let mut remaining = group
+        .validators
+        .iter()
+        .chain(&group.remote_members)
+        .filter(|validator| !validator.deleting);
     let is_in_quorum_set = remaining
         .clone()
         .filter_map(|validator| validator.quorum_set.as_ref())
