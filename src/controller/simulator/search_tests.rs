@@ -162,6 +162,15 @@ fn a_validator_is_deleted_in_a_joined_namespace_while_no_sidecar_responds() {
 }
 
 #[test]
+fn a_second_change_stays_held_during_a_slow_restart() {
+    assert_sound(
+        &[(Layout::Generated, Good(1))],
+        &[Event::Cordon, Event::DeleteLastAndUpgrade],
+        &[Short, Short],
+    );
+}
+
+#[test]
 fn a_validator_freezes_during_a_rollout() {
     let rollouts = [Layout::Generated, Layout::Three, Layout::Mixed, Layout::Organisation]
         .map(|layout| [(layout, Good(1)), (layout, Crashing)]);

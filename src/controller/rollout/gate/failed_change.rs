@@ -71,7 +71,7 @@ fn gets_a_changed_template(stop: &Stop<'_, '_>) -> bool {
 }
 
 /// Returns `true` if the validator is going back to the template that it had before this rollout.
-fn is_revert(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
+pub(super) fn is_revert(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
     let validator = stop.validator;
     let Some(original_template) = entry.earlier.as_deref() else {
         return false;

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::stop::{Change, Stop};
-use super::{Gate, Refusal, Remedy};
+use super::{Gate, Refusal, Remedy, failed_change};
 use crate::controller::model::snapshot::{Cause, Validator};
 use crate::controller::peering::groups::Group;
 use crate::controller::rollout::observers::VoteStatus;
@@ -54,9 +54,9 @@ pub(super) fn keep_holding(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    // If the validator has recently received another change, that change may have caused the outage, and the waiting
-    // change may be its revert. The check for failed changes (rule R18) decides that case.
-    if record::changed_validators(stop.gate).any(|changed| changed.node == stop.validator.id) {
+    // An earlier change in this rollout may have caused the outage, so its revert goes ahead.
+    let own_change = record::changed_validators(stop.gate).find(|changed| changed.node == stop.validator.id);
+    if own_change.is_some_and(|changed| failed_change::is_revert(stop, &changed)) {
         return None;
     }
 
