@@ -171,6 +171,15 @@ fn a_second_change_stays_held_during_a_slow_restart() {
 }
 
 #[test]
+fn a_broken_newcomer_names_the_approval_that_its_fix_needs() {
+    assert_sound(
+        &[(Layout::Five, Crashing)],
+        &[Event::AddValidator, Event::Stop],
+        &[Short, Short],
+    );
+}
+
+#[test]
 fn a_validator_freezes_during_a_rollout() {
     let rollouts = [Layout::Generated, Layout::Three, Layout::Mixed, Layout::Organisation]
         .map(|layout| [(layout, Good(1)), (layout, Crashing)]);

@@ -156,6 +156,8 @@ fn slot_state<'a>(
     SlotState {
         is_held: slot.is_some(),
         is_for_peers: slot.is_some_and(|slot| slot.cause != Cause::SpecChanged),
+        is_for_older_spec: slot
+            .is_some_and(|slot| slot.cause == Cause::SpecChanged && slot.spec_hash != validator.spec_hash),
         // The validator recently returned a slot unused, and the write that starts this restart is not visible yet.
         is_retrying_write: slot
             .is_some_and(|slot| progress::failed_recently(validator, now) && !progress::is_triggered(slot, validator)),

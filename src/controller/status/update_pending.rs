@@ -14,6 +14,8 @@ pub(super) struct SlotState<'a> {
     pub(super) is_held: bool,
     /// Whether the slot is only for reloading the peer list. Such a restart keeps the current pod template.
     pub(super) is_for_peers: bool,
+    /// Whether the spec has changed again since the slot was granted for a template.
+    pub(super) is_for_older_spec: bool,
     /// Whether the operator failed to start the restart in the previous slot, and has not yet succeeded in this slot.
     pub(super) is_retrying_write: bool,
     /// Why the validator has not been given a slot.
@@ -50,7 +52,8 @@ pub(super) fn condition(
     // A template has drifted if someone other than the operator has edited it.
     let workload = validator.workload.as_ref();
     let has_drifted = workload.is_some_and(|workload| workload.drift.is_some());
-    if slot.is_held && !slot.is_for_peers && !has_drifted {
+    let next_change_waits = slot.is_for_older_spec && need.wait.is_some();
+    if slot.is_held && !slot.is_for_peers && !has_drifted && !next_change_waits {
         let message = format!("the new pod template is being rolled out{halt_suffix}");
         return Finding::new(UpdatePending::Rolling, is_pending, message);
     }

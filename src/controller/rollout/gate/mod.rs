@@ -45,6 +45,7 @@ use stop::{Purpose, Stop};
 /// The name of the check that waits for an organisation's restart window.
 pub(crate) const WINDOW_CHECK: &str = "window";
 
+const FAILED_CHANGE_CHECK: &str = "failed change";
 const HELD_CHANGE_CHECK: &str = "held change";
 
 /// All checks, in the order in which they run.
@@ -60,7 +61,7 @@ pub(crate) const CHECKS: [Check; 17] = [
     Check::restarts("other restarts",    Rule::OneAtATime,   one_at_a_time::other_restarts),
     Check::restarts("another voter",     Rule::OneAtATime,   one_at_a_time::another_voter),
     Check::all_stops("ledger",           Rule::Data,         ledger::check),
-    Check::all_stops("failed change",    Rule::FailedChange, failed_change::check),
+    Check::all_stops(FAILED_CHANGE_CHECK, Rule::FailedChange, failed_change::check),
     Check::restarts(HELD_CHANGE_CHECK,   Rule::Quorum,       held_change::keep_holding),
     Check::restarts("quorum set first",  Rule::Quorum,       held_change::quorum_set_first),
     Check::restarts("quorum sets",       Rule::Quorum,       quorum::quorum_sets),
@@ -279,10 +280,11 @@ impl<'a> Gate<'a> {
             .check(&CHECKS)
     }
 
-    /// Returns `true` if rule R18 blocks the restart. No other check is run.
-    pub(super) fn is_blocked_by_failed_change(&self, validator: &Validator, need: &Need, lease: &str) -> bool {
-        let list = self.list(&validator.list);
-        failed_change::check(&list.stop(validator, Purpose::Restart { need, lease }, &[])).is_some()
+    /// Runs only the "failed change" check (rule R18).
+    pub(super) fn check_failed_change(&self, validator: &Validator, need: &Need, lease: &str) -> Option<Hold> {
+        self.list(&validator.list)
+            .stop(validator, Purpose::Restart { need, lease }, &[])
+            .check(CHECKS.iter().filter(|check| check.name == FAILED_CHANGE_CHECK))
     }
 
     /// Runs only the "held change" check, by which a spec change can keep waiting after its validator stops voting.

@@ -55,7 +55,8 @@ impl<'a> Planner<'a, '_> {
         }
 
         // A change that has failed on another validator must not spread through a renewal (rule R18).
-        if self.gate.is_blocked_by_failed_change(holder, need, self.network) {
+        if let Some(hold) = self.gate.check_failed_change(holder, need, self.network) {
+            self.report_hold(holder, hold);
             return false;
         }
         // A change that the gate was already blocking when the holder stopped is not a fix for the new pod.
