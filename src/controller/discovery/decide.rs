@@ -264,7 +264,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
     restarts::adjust(input, &groups, &recovery, &mut needs);
     recovery.hangs = recovery::hangs::plan(observed, options, &groups, &recovery, &mut needs);
     // A departing validator that has left the quorum set is about to stop, so restarting it would be pointless.
-    needs.retain(|node, _| !departing.has_left_the_set(node));
+    needs.retain(|node, _| !departing.only_waits_to_stop(node));
 
     let rollouts = RolloutPlanner {
         gate: &gate,

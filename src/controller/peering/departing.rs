@@ -36,6 +36,9 @@ enum Stage {
     InTheSet,
     /// The validator has been removed from the newest set, but others may still be running with an older set.
     Removed,
+    /// Like `Removed`, but the validator holds a restart slot and does not vote. The others need that slot to load the
+    /// newest set, so a corrected spec must still reach this validator.
+    RemovedDuringRestart,
 }
 
 impl DepartingValidators {
@@ -86,7 +89,7 @@ impl DepartingValidators {
     }
 
     /// Returns `true` if the validator is only waiting to be stopped, so that there is no point in restarting it.
-    pub(crate) fn has_left_the_set(&self, node: &NodeId) -> bool {
+    pub(crate) fn only_waits_to_stop(&self, node: &NodeId) -> bool {
         self.0.get(node) == Some(&Stage::Removed)
     }
 }
@@ -148,12 +151,14 @@ fn find_in_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stag
     for candidate in group.iter().filter(|validator| is_candidate(validator)) {
         let stage = if is_in_set(candidate, set) {
             Stage::InTheSet
+        } else if has_slot(snapshot, candidate) && !candidate.is_voting() {
+            Stage::RemovedDuringRestart
         } else {
             Stage::Removed
         };
         let needed_for_transition = match stage {
             Stage::InTheSet => needed_for_quorum || (needed_as_spare && candidate.is_voting()),
-            Stage::Removed => !set_is_in_effect,
+            Stage::Removed | Stage::RemovedDuringRestart => !set_is_in_effect,
         };
         let needed_by_older_set = older_set_in_use && candidate.is_voting();
 

@@ -180,6 +180,15 @@ fn a_broken_newcomer_names_the_approval_that_its_fix_needs() {
 }
 
 #[test]
+fn a_departing_validator_that_breaks_in_its_slot_can_be_reverted() {
+    assert_sound(
+        &[(Layout::Five, Crashing)],
+        &[Event::Upgrade(Slow), Event::Stop],
+        &[Short, Long],
+    );
+}
+
+#[test]
 fn a_validator_freezes_during_a_rollout() {
     let rollouts = [Layout::Generated, Layout::Three, Layout::Mixed, Layout::Organisation]
         .map(|layout| [(layout, Good(1)), (layout, Crashing)]);
