@@ -1,12 +1,14 @@
 //! Tracks whether a restarted validator is still closing ledgers.
 //!
 //! A pod stays Ready for up to 45 s after its stellar-core has hung. The ledger number shows a hang much sooner, so the
-//! operator polls it for each validator that holds a restart slot.
+//! operator polls it for each validator that holds a restart slot, or has just begun to vote with a changed template.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
+
+use super::times::later;
 
 /// How recently a ledger must have closed: stellar-core's target of 5 s, plus the polling delays. On a slower network,
 /// a validator counts as advancing for this long after each ledger.
@@ -45,6 +47,12 @@ impl HolderLedger {
     pub(crate) fn is_advancing(&self, now: Timestamp) -> bool {
         self.last_advance
             .is_some_and(|time| now.duration_since(time).unsigned_abs() <= MAX_LEDGER_AGE)
+    }
+
+    /// Returns `true` if the ledger was advancing at `time`, or has advanced since.
+    pub(crate) fn kept_advancing_until(&self, time: Timestamp) -> bool {
+        self.last_advance
+            .is_some_and(|advance| later(advance, MAX_LEDGER_AGE) >= time)
     }
 
     pub(crate) fn has_advanced_twice_since(&self, since: Timestamp) -> bool {

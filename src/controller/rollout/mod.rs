@@ -10,6 +10,7 @@
 //! | `guard`, `quorums`, `older_sets` | Which validators can the configured quorum sets spare? |
 //! | `observers` | Which validators can the running nodes spare, given the votes that they receive? |
 //! | `record` | Which validators have received a changed template, and are they voting? |
+//! | `early_hangs` | Could a pod that has just become Ready have hung already? |
 //! | `user_managed_pods` | Is a user-managed pod healthy, or does it need a repair? |
 //! | `ledgers` | Would the replacement of a user-managed pod find its ledger? |
 //! | `unavailable` | Which validators are not voting, or are about to stop? |
@@ -19,6 +20,7 @@
 //! | `wait` | What is a restart waiting for? |
 
 mod dependence;
+mod early_hangs;
 pub(crate) mod gate;
 pub(crate) mod generated_sets;
 pub mod guard;

@@ -148,7 +148,7 @@ pub(super) fn approval_hash(changed: &ChangedValidator) -> String {
 }
 
 /// Returns the nodes that the entry now refers to: those with the same name, or with the same key and peer list.
-fn nodes_of_entry<'a>(gate: &Gate<'a>, changed: &ChangedValidator) -> impl Iterator<Item = &'a Validator> {
+pub(super) fn nodes_of_entry<'a>(gate: &Gate<'a>, changed: &ChangedValidator) -> impl Iterator<Item = &'a Validator> {
     all_nodes(gate).filter(|node| {
         let has_key = changed.key.is_some() && node.public_key == changed.key && node.list == changed.group;
         has_key || node.id == changed.node

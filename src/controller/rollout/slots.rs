@@ -31,7 +31,7 @@ use super::needs::{Need, Wait};
 use super::observers::VoteStatus;
 use super::plan::{PlannedSlots, RolloutPlan, SlotPlan, Step};
 use super::progress::{awaits_manual_restart, deadline, is_triggered, mark_as_voting, recently_served};
-use super::record;
+use super::{early_hangs, record};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, ListId, Pod, Slot, SlotLease, Snapshot, Validator, Workload};
 use crate::controller::model::times::later;
@@ -191,6 +191,11 @@ impl<'a> Planner<'a, '_> {
         for changed in &next.changed {
             if let record::Outcome::ProvenAt(time) = record::outcome(self.gate, changed) {
                 self.wake_at(time);
+            }
+            for validator in record::nodes_of_entry(self.gate, changed) {
+                if early_hangs::extended_trial_end(self.gate, validator).is_some() {
+                    self.poll_ledger(validator);
+                }
             }
         }
 

@@ -189,6 +189,14 @@ fn a_departing_validator_that_breaks_in_its_slot_can_be_reverted() {
 }
 
 #[test]
+fn a_fix_that_hangs_early_in_a_halted_network_reaches_one_validator() {
+    let rollouts = [(Layout::Three, Crashing)];
+    let hang = Event::Upgrade(FailsEarly);
+    assert_sound(&rollouts, &[Event::Upgrade(Mute), hang], &[Short, Long]);
+    assert_sound(&rollouts, &[hang, Event::AddValidator, Event::Evict], &[Long, Short]);
+}
+
+#[test]
 fn a_validator_freezes_during_a_rollout() {
     let rollouts = [Layout::Generated, Layout::Three, Layout::Mixed, Layout::Organisation]
         .map(|layout| [(layout, Good(1)), (layout, Crashing)]);

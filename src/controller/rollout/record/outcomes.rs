@@ -14,6 +14,7 @@ use jiff::Timestamp;
 use super::nodes_of_entry;
 use crate::controller::model::rollout::ChangedValidator;
 use crate::controller::model::snapshot::{ListId, Validator};
+use crate::controller::rollout::early_hangs;
 use crate::controller::rollout::gate::Gate;
 use crate::controller::rollout::observers::VoteStatus;
 use crate::controller::rollout::wait::pending_until;
@@ -26,7 +27,7 @@ const MAX_DETECTION_DELAY: Duration = Duration::from_secs(120);
 pub(crate) enum Outcome {
     /// The validator has been voting for at least `--min-ready`.
     Voting,
-    /// The validator is voting, and will reach `--min-ready` at this time.
+    /// The validator is voting, and its trial ends at this time.
     ProvenAt(Timestamp),
     NotVoting,
     /// The validator was suspended, scaled to 0 or deleted.
@@ -42,11 +43,19 @@ pub(crate) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
         return outcome_from_observers(gate, changed);
     }
 
-    let since = active
-        .iter()
-        .filter_map(|validator| voting_since(gate, changed, validator))
-        .min();
-    since.map_or(Outcome::NotVoting, |since| outcome_for_voter(gate, since))
+    let longest_voter = active
+        .into_iter()
+        .filter_map(|validator| Some((voting_since(gate, changed, validator)?, validator)))
+        .min_by_key(|(since, _)| *since);
+    let Some((since, voter)) = longest_voter else {
+        return Outcome::NotVoting;
+    };
+
+    // A slot normally lasts until a hang has been ruled out. But in a halted network, it ends before the pod votes.
+    match outcome_for_voter(gate, since) {
+        Outcome::Voting => early_hangs::possible_until(gate, voter).map_or(Outcome::Voting, Outcome::ProvenAt),
+        unproven => unproven,
+    }
 }
 
 /// Determines the outcome when there is no local pod to judge by. The validator's key may be voting somewhere else.

@@ -17,10 +17,7 @@ use crate::controller::model::snapshot::{Pod, Slot, Validator};
 use crate::controller::model::times::{is_credible, is_past, later};
 use crate::controller::rollout::observers::{PollTarget, VoteStatus};
 use crate::controller::rollout::progress::{has_voted_for, is_done, new_pod};
-use crate::controller::rollout::record;
-
-/// How long a pod can stay Ready after its last ledger. See [`STALL_TIMEOUT`](crate::ledger::live::STALL_TIMEOUT).
-const MAX_READINESS_LAG: Duration = Duration::from_secs(45);
+use crate::controller::rollout::{early_hangs, record};
 
 impl Planner<'_, '_> {
     /// Returns `true` if a restart that was triggered through the StatefulSet has succeeded.
@@ -47,23 +44,15 @@ impl Planner<'_, '_> {
 
     /// Requests the holder's ledger number for the following planning cycles.
     pub(super) fn poll_ledger(&mut self, holder: &Validator) {
-        if let Some(pod) = self.pod_to_poll(holder)
+        if let Some(pod) = early_hangs::pod_to_poll(self.gate, holder)
             && let Some(ip) = &pod.ip
+            && self.rollout.holders_to_poll.iter().all(|target| target.uid != pod.uid)
         {
             self.rollout.holders_to_poll.push(PollTarget {
                 uid: pod.uid.clone(),
                 ip: ip.clone(),
             });
         }
-    }
-
-    /// Returns the holder's pod if that pod is voting and has a sidecar, and this process polls sidecars.
-    fn pod_to_poll<'v>(&self, holder: &'v Validator) -> Option<&'v Pod> {
-        let polls_sidecars = self.gate.observed.holder_ledgers.is_some();
-        if !polls_sidecars || !holder.is_voting() || !self.gate.details(holder).runs_sidecar() {
-            return None;
-        }
-        holder.pod.as_ref()
     }
 
     fn needs_trial(&self, slot: &Slot, holder: &Validator) -> bool {
@@ -102,15 +91,9 @@ impl Planner<'_, '_> {
         }
     }
 
-    /// Rules out that stellar-core has hung. Quorum observers cannot show that, because they report no missing vote if
-    /// the hang halts the whole network.
+    /// Rules out that stellar-core has hung, as [`early_hangs`] describes.
     fn is_still_closing_ledgers(&mut self, holder: &Validator) -> bool {
-        #[cfg(test)]
-        if crate::controller::rollout::gate::disabled_checks::is_disabled("advancing ledger") {
-            return true;
-        }
-
-        let Some(pod) = self.pod_to_poll(holder) else {
+        let Some(pod) = early_hangs::pod_to_poll(self.gate, holder) else {
             return true;
         };
         if self.advancing_ledger(pod).is_some() {
@@ -118,13 +101,13 @@ impl Planner<'_, '_> {
         }
 
         // The sidecar may be unreachable. Wait until a hang during the trial would have made the pod unready.
-        let extended_trial = self.options.min_ready.saturating_add(MAX_READINESS_LAG);
+        let extended_trial = early_hangs::extended_trial(self.gate);
         self.wake_after_voting_for(pod, extended_trial);
         has_voted_for(pod, extended_trial, self.snapshot.now)
     }
 
     fn advancing_ledger(&self, pod: &Pod) -> Option<&HolderLedger> {
-        let ledger = self.gate.observed.holder_ledgers.as_ref()?.get(&pod.uid)?;
+        let ledger = early_hangs::polled_ledger(self.gate, pod)?;
         ledger.is_advancing(self.snapshot.now).then_some(ledger)
     }
 

@@ -1,0 +1,57 @@
+//! Rules out that a restarted stellar-core hung before it had voted for `--min-ready`.
+//!
+//! Readiness cannot show that in time, because a pod stays Ready for a while after a hang. Neither can the quorum
+//! observers, which miss no vote if the hang halts the whole network. The operator therefore polls the pod's ledger
+//! number. Without an advancing ledger, it waits until a hang would have made the pod unready.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::gate::Gate;
+use super::wait::pending_until;
+use crate::controller::model::holder_ledger::HolderLedger;
+use crate::controller::model::snapshot::{Pod, Validator};
+use crate::controller::model::times::later;
+
+/// How long a pod can stay Ready after its last ledger. See [`STALL_TIMEOUT`](crate::ledger::live::STALL_TIMEOUT).
+const MAX_READINESS_LAG: Duration = Duration::from_secs(45);
+
+/// Returns how long a pod must stay Ready if its ledger is not seen to advance.
+pub(super) fn extended_trial(gate: &Gate<'_>) -> Duration {
+    gate.options.min_ready.saturating_add(MAX_READINESS_LAG)
+}
+
+/// Returns the validator's pod if that pod is voting and has a sidecar, and this process polls sidecars.
+pub(super) fn pod_to_poll<'v>(gate: &Gate<'_>, validator: &'v Validator) -> Option<&'v Pod> {
+    #[cfg(test)]
+    if super::gate::disabled_checks::is_disabled("advancing ledger") {
+        return None;
+    }
+
+    let polls_sidecars = gate.observed.holder_ledgers.is_some();
+    if !polls_sidecars || !validator.is_voting() || !gate.details(validator).runs_sidecar() {
+        return None;
+    }
+    validator.pod.as_ref()
+}
+
+pub(super) fn polled_ledger<'a>(gate: &Gate<'a>, pod: &Pod) -> Option<&'a HolderLedger> {
+    gate.observed.holder_ledgers.as_ref()?.get(&pod.uid)
+}
+
+/// Returns when readiness alone will rule out an early hang, unless that time has passed or the pod is not polled.
+pub(super) fn extended_trial_end(gate: &Gate<'_>, validator: &Validator) -> Option<Timestamp> {
+    let voting_since = pod_to_poll(gate, validator)?.voting_since?;
+    pending_until(voting_since, extended_trial(gate), gate.snapshot.now)
+}
+
+/// Like [`extended_trial_end`], but also returns `None` if the ledger was still advancing after `--min-ready`.
+pub(super) fn possible_until(gate: &Gate<'_>, validator: &Validator) -> Option<Timestamp> {
+    let pod = validator.pod.as_ref()?;
+    let trial_end = later(pod.voting_since?, gate.options.min_ready);
+    if polled_ledger(gate, pod).is_some_and(|ledger| ledger.kept_advancing_until(trial_end)) {
+        return None;
+    }
+    extended_trial_end(gate, validator)
+}
