@@ -7,6 +7,7 @@ use super::stellar_nodes::{at_rest, generated, good_change, patch_all};
 use super::{HOLD_SECONDS, closes_ledgers};
 
 /// Makes a change that must replace every pod and end with `count` validators. Returns its duration in seconds.
+#[expect(clippy::disallowed_methods, reason = "the kubelets use the real clock")]
 async fn measure(guests: &Guests, count: usize, change: impl FnOnce()) -> i64 {
     let pods = guests.pods();
     let began = Timestamp::now();
