@@ -197,6 +197,15 @@ fn a_fix_that_hangs_early_in_a_halted_network_reaches_one_validator() {
 }
 
 #[test]
+fn a_held_change_reaches_a_validator_whose_earlier_change_fails_late() {
+    assert_sound(
+        &[(Layout::Generated, Crashing)],
+        &[Event::Upgrade(FailsLate), Event::DeleteLastAndUpgrade],
+        &[Long, Short],
+    );
+}
+
+#[test]
 fn a_validator_freezes_during_a_rollout() {
     let rollouts = [Layout::Generated, Layout::Three, Layout::Mixed, Layout::Organisation]
         .map(|layout| [(layout, Good(1)), (layout, Crashing)]);

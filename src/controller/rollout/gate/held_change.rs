@@ -54,9 +54,11 @@ pub(super) fn keep_holding(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    // An earlier change in this rollout may have caused the outage, so its revert goes ahead.
+    // An earlier change in this rollout may have caused the outage, so its revert goes ahead. So does any other
+    // change, which may be the fix, unless stellar-core has not even started and so cannot have failed.
+    let has_started = stop.validator.pod.as_ref().is_some_and(|pod| pod.started.is_some());
     let own_change = record::changed_validators(stop.gate).find(|changed| changed.node == stop.validator.id);
-    if own_change.is_some_and(|changed| failed_change::is_revert(stop, &changed)) {
+    if own_change.is_some_and(|changed| has_started || failed_change::is_revert(stop, &changed)) {
         return None;
     }
 
