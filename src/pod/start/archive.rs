@@ -17,7 +17,7 @@ use crate::core_config::pod_paths::{DATA_DIR, PROGRAM_DIR};
 use crate::core_config::recovery::RenderedConfig;
 use crate::core_config::{COMMANDS_ARCHIVE, substitute_files};
 use crate::crd::HistoryCommands;
-use crate::pod::history::layout::{ROOT_STATE, State};
+use crate::pod::history::layout::State;
 use crate::util::digest;
 use crate::util::text::bare_value;
 
@@ -29,12 +29,12 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Parses a state file, the JSON document that describes a checkpoint.
 ///
 /// Unrelated text, such as a web server's error page, counts as an absent file.
-pub(super) fn parse_state(bytes: &[u8]) -> Observation<State> {
+pub(super) fn parse_state(file: &str, bytes: &[u8]) -> Observation<State> {
     let text = String::from_utf8_lossy(bytes);
     match State::parse(bare_value(&text).as_bytes()) {
         Some(state) => Observation::Present(state),
         None if text.contains("currentLedger") => {
-            Observation::Unknown(format!("the archive's file {ROOT_STATE} is damaged: restore that file"))
+            Observation::Unknown(format!("the archive's file {file} is damaged: restore that file"))
         }
         None => Observation::Absent,
     }
@@ -104,7 +104,7 @@ impl Archive {
 
     /// Downloads and parses a state file.
     pub(super) fn state(&self, host: &Host, file: &str) -> Observation<State> {
-        self.get(host, file).and_then(|bytes| parse_state(&bytes))
+        self.get(host, file).and_then(|bytes| parse_state(file, &bytes))
     }
 
     /// Uploads `text` as `file`, after creating its directory. Returns `true` on success.
@@ -146,4 +146,15 @@ fn run_command(host: &Host, operation: Operation, template: &str, paths: [&str; 
     let output = process::run(host, operation, &mut command, &Until::Timeout(COMMAND_TIMEOUT))
         .inspect_err(|error| eprintln!("{program}: {error}"))?;
     Ok(output.is_success)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_state_file_is_named() {
+        let result = parse_state(INITIAL_STATE, br#"{"currentLedger": "#);
+        assert!(matches!(result, Observation::Unknown(message) if message.contains(INITIAL_STATE)));
+    }
 }

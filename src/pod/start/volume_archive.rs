@@ -35,7 +35,7 @@ fn needs_initialisation(
     let Some(bytes) = root_state.require_known()? else {
         return Ok(true);
     };
-    let state = parse_state(&bytes);
+    let state = parse_state(HISTORY_STATE, &bytes);
 
     // Repeat an interrupted `new-hist`, unless the user has copied an archive here since. `new-hist` only writes ledger
     // 0, so any later ledger reveals such a copy.
