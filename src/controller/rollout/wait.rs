@@ -13,6 +13,10 @@ use crate::controller::model::times::{is_credible, later};
 use crate::labels;
 use crate::util::digest;
 
+/// The next step after a failed change. The operator cannot tell whether a revert is safe, hence the caveat.
+pub(crate) const REVERT_ADVICE: &str = "correct or revert the change, but do not return to an older release if the newer \
+                                        release has upgraded the database or the network's protocol";
+
 /// Length of the hash of a pending change: short enough to type.
 const PENDING_HASH_LENGTH: usize = 12;
 

@@ -31,6 +31,7 @@ use crate::controller::rollout::gate::Hold;
 use crate::controller::rollout::needs::{Need, Wait};
 use crate::controller::rollout::plan::SlotPlan;
 use crate::controller::rollout::progress;
+use crate::controller::rollout::wait::REVERT_ADVICE;
 use crate::controller::rollout::wait::wait_if_paused;
 use crate::crd::{LostAddress, PeersStatus};
 use crate::labels;
@@ -43,10 +44,6 @@ const TYPICAL_CONDITION_COUNT: usize = 4;
 /// The `Voting` message if nothing more is known about a running stellar-core.
 pub(crate) const ONLY_PORT_IS_OPEN: &str =
     "the peer port is open, but the validator is not voting: if this lasts, check stellar-core's log for the cause";
-
-/// The next step after a failed change. The operator cannot tell whether a revert is safe, hence the caveat.
-pub(crate) const REVERT_ADVICE: &str = "correct or revert the change, but do not return to an older release if the newer \
-                                        release has upgraded the database or the network's protocol";
 
 /// What peer discovery and the rollout report about one validator.
 #[derive(Clone, Debug, PartialEq)]

@@ -17,8 +17,8 @@ use crate::controller::rollout::gate::{Hold, Remedy};
 use crate::controller::rollout::plan::RolloutPlan;
 use crate::controller::rollout::progress::{deadline, failed_recently, is_triggered};
 use crate::controller::rollout::user_managed_pods::{UserManagedPod, UserManagedPods};
+use crate::controller::rollout::wait::REVERT_ADVICE;
 use crate::controller::rollout::wait::{Need, Wait, wait_for_annotation, wait_if_paused};
-use crate::controller::status::peers::REVERT_ADVICE;
 use crate::labels;
 use crate::peers::NodeId;
 

@@ -11,7 +11,7 @@ use super::{Refusal, Remedy};
 use crate::controller::model::rollout::ChangedValidator;
 use crate::controller::model::template::spec_hash_part;
 use crate::controller::rollout::record::{self, Outcome};
-use crate::controller::rollout::wait::Wait;
+use crate::controller::rollout::wait::{REVERT_ADVICE, Wait};
 
 /// Refuses a template change until the group's previously changed validators have shown that they can vote.
 pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
@@ -104,16 +104,14 @@ fn refusal(changed: &ChangedValidator, outcome: Outcome) -> Option<Refusal> {
             Wait::Until(end, message.into())
         }
         Outcome::NotVoting => {
-            let message = format!(
-                "waiting for {node}, which got a changed pod template and does not vote: revert the change, or fix it \
-                 on that validator"
-            );
+            let message =
+                format!("waiting for {node}, which got a changed pod template and does not vote: {REVERT_ADVICE}");
             Wait::For(message.into())
         }
         Outcome::Stopped => {
             let message = format!(
-                "{node} got a changed pod template and was then stopped or deleted, so the change may be bad: revert \
-                 the change, or let that validator vote again"
+                "{node} got a changed pod template and was then stopped or deleted, so the change may be bad: \
+                 let that validator vote again. Otherwise, {REVERT_ADVICE}"
             );
             Wait::ForPerson(message.into())
         }
