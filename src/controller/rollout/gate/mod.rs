@@ -45,8 +45,8 @@ use stop::{Purpose, Stop};
 /// The name of the check that waits for an organisation's restart window.
 pub(crate) const WINDOW_CHECK: &str = "window";
 
-const FAILED_CHANGE_CHECK: &str = "failed change";
-const HELD_CHANGE_CHECK: &str = "held change";
+pub(super) const FAILED_CHANGE_CHECK: &str = "failed change";
+pub(super) const HELD_CHANGE_CHECK: &str = "held change";
 
 /// All checks, in the order in which they run.
 ///
@@ -280,18 +280,11 @@ impl<'a> Gate<'a> {
             .check(&CHECKS)
     }
 
-    /// Runs only the "failed change" check (rule R18).
-    pub(super) fn check_failed_change(&self, validator: &Validator, need: &Need, lease: &str) -> Option<Hold> {
+    /// Runs only the named `checks` for the validator's restart, ignoring the slots of other validators.
+    pub(super) fn check_only(&self, checks: &[&str], validator: &Validator, need: &Need, lease: &str) -> Option<Hold> {
         self.list(&validator.list)
             .stop(validator, Purpose::Restart { need, lease }, &[])
-            .check(CHECKS.iter().filter(|check| check.name == FAILED_CHANGE_CHECK))
-    }
-
-    /// Runs only the "held change" check, by which a spec change can keep waiting after its validator stops voting.
-    pub(super) fn check_held_change(&self, validator: &Validator, need: &Need, lease: &str) -> Option<Hold> {
-        self.list(&validator.list)
-            .stop(validator, Purpose::Restart { need, lease }, &[])
-            .check(CHECKS.iter().filter(|check| check.name == HELD_CHANGE_CHECK))
+            .check(CHECKS.iter().filter(|check| checks.contains(&check.name)))
     }
 
     /// Returns `true` if the quorum sets show that neither group depends on the other.

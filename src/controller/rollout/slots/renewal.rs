@@ -9,6 +9,7 @@
 use super::Planner;
 use crate::controller::model::snapshot::{Cause, Slot, Validator, Workload};
 use crate::controller::model::times::{is_past, later};
+use crate::controller::rollout::gate::{FAILED_CHANGE_CHECK, HELD_CHANGE_CHECK};
 use crate::controller::rollout::needs::Need;
 use crate::controller::rollout::progress::is_replaced;
 
@@ -54,13 +55,10 @@ impl<'a> Planner<'a, '_> {
             }
         }
 
-        // A change that has failed on another validator must not spread through a renewal (rule R18).
-        if let Some(hold) = self.gate.check_failed_change(holder, need, self.network) {
-            self.report_hold(holder, hold);
-            return false;
-        }
-        // A change that the gate was already blocking when the holder stopped is not a fix for the new pod.
-        if let Some(hold) = self.gate.check_held_change(holder, need, self.network) {
+        // Two kinds of change are not a fix for the new pod: a change that has failed on another validator (rule R18),
+        // and a change that the gate was already holding when the holder stopped.
+        let checks = [FAILED_CHANGE_CHECK, HELD_CHANGE_CHECK];
+        if let Some(hold) = self.gate.check_only(&checks, holder, need, self.network) {
             self.report_hold(holder, hold);
             return false;
         }

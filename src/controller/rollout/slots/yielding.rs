@@ -10,6 +10,7 @@
 use super::Planner;
 use crate::controller::model::snapshot::{Cause, Slot, Validator};
 use crate::controller::model::times::{is_past, later};
+use crate::controller::rollout::gate::HELD_CHANGE_CHECK;
 use crate::controller::rollout::progress::{deadline, serves_without_voting};
 use crate::controller::rollout::record;
 
@@ -69,7 +70,11 @@ impl Planner<'_, '_> {
             return false;
         };
         // Yielding is pointless if the gate would hold the spec change back anyway.
-        if self.gate.check_held_change(other, need, self.network).is_some() {
+        if self
+            .gate
+            .check_only(&[HELD_CHANGE_CHECK], other, need, self.network)
+            .is_some()
+        {
             return false;
         }
 
