@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::snapshot::ListId;
+use super::snapshot::{ListId, Validator};
 use crate::peers::NodeId;
 
 /// The [`ROLLOUT`](crate::labels::ROLLOUT) annotation of a Lease. It outlives the validators that it names.
@@ -55,6 +55,14 @@ pub(crate) struct ChangedValidator {
     /// node that is no longer protected. Such a validator may still be running when the operator no longer sees it.
     #[serde(default, rename = "hasLeft")]
     pub(crate) has_left: bool,
+}
+
+impl ChangedValidator {
+    /// Returns `true` if `node` has this validator's name, or its key in the same peer list.
+    pub(crate) fn refers_to(&self, node: &Validator) -> bool {
+        let has_key = self.key.is_some() && node.public_key == self.key && node.list == self.group;
+        has_key || node.id == self.node
+    }
 }
 
 /// A deleted validator whose key is still in a quorum set. Without this entry, the key would be mistaken for that of a

@@ -288,7 +288,7 @@ pub struct Pod {
     pub voting_since: Option<Timestamp>,
     /// Since when the pod has not been Ready. `None` if it is Ready or has no such condition.
     pub silent_since: Option<Timestamp>,
-    /// How long this process has seen the pod vote, by a monotonic clock. It is measured only for the holder of a slot.
+    /// How long this process has seen the pod vote, by a monotonic clock. It is set only during a restart or rollout.
     pub voted_for: Option<Duration>,
     /// Whether stellar-core responds to probes of its peer port. `false` if it has not been probed.
     pub answers: bool,

@@ -438,7 +438,10 @@ impl Caches {
 
         let mut observed = Observed::from_objects(&objects, &nodes, now);
         observed.snapshot.paused_namespaces = self.namespaces.paused();
-        self.voting_timer.update(&mut observed.snapshot, Instant::now());
+        let records = observed.rollouts.values().flatten();
+        let changed: Vec<_> = records.flat_map(|record| &record.changed).collect();
+        self.voting_timer
+            .update(&mut observed.snapshot, &changed, Instant::now());
         observed
     }
 }

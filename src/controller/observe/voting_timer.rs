@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use ahash::AHashMap;
 
+use crate::controller::model::rollout::ChangedValidator;
 use crate::controller::model::snapshot::Snapshot;
 
 /// The time since which each pod has been voting without interruption, keyed by pod UID.
@@ -17,10 +18,11 @@ use crate::controller::model::snapshot::Snapshot;
 pub(crate) struct VotingTimer(Mutex<AHashMap<String, Instant>>);
 
 impl VotingTimer {
-    /// Records which pods are voting. For each holder of a restart slot, stores the duration in the pod's `voted_for`.
+    /// Records which pods are voting, and forgets the others.
     ///
-    /// A pod that has stopped voting or no longer exists is forgotten.
-    pub(crate) fn update(&self, snapshot: &mut Snapshot, now: Instant) {
+    /// The duration is stored in `Pod::voted_for` only if a rollout depends on it, which spares copying the other
+    /// validators: the validator holds a restart slot, or is among the `changed` validators of a rollout record.
+    pub(crate) fn update(&self, snapshot: &mut Snapshot, changed: &[&ChangedValidator], now: Instant) {
         let slots = snapshot.slots.values().flat_map(|lease| &lease.slots);
         let slot_holders: HashSet<&str> = slots.map(|slot| slot.uid.as_str()).collect();
 
@@ -34,9 +36,9 @@ impl VotingTimer {
             let (uid, voting_since) = timers.remove_entry(uid).unwrap_or_else(|| (uid.clone(), now));
             still_voting.insert(uid, voting_since);
 
-            if slot_holders.contains(validator.uid.as_str())
-                && let Some(pod) = &mut validator.pod
-            {
+            let is_on_trial =
+                slot_holders.contains(validator.uid.as_str()) || changed.iter().any(|entry| entry.refers_to(validator));
+            if is_on_trial && let Some(pod) = &mut validator.pod {
                 pod.voted_for = Some(now.saturating_duration_since(voting_since));
             }
         }
@@ -55,7 +57,7 @@ mod tests {
 
     #[test]
     fn voting_time_counts_without_a_break() {
-        let (witness, start) = (VotingTimer::default(), Instant::now());
+        let (timer, start) = (VotingTimer::default(), Instant::now());
         let mut snapshot = snapshot(vec![member("a", "10.0.0.1")]);
         let lease = SlotLease {
             slots: vec![slot(&snapshot.validators[0])],
@@ -67,7 +69,7 @@ mod tests {
             pod(&mut snapshot.validators[0]).voting_since = votes.then(|| at(-100_000));
             pod(&mut snapshot.validators[0]).uid = uid.to_owned();
             pod(&mut snapshot.validators[0]).voted_for = None;
-            witness.update(&mut snapshot, start + Duration::from_secs(second));
+            timer.update(&mut snapshot, &[], start + Duration::from_secs(second));
             pod(&mut snapshot.validators[0]).voted_for.map(|seen| seen.as_secs())
         };
         assert_eq!(update(true, "1", 0), Some(0));

@@ -12,7 +12,7 @@ use super::gate::Gate;
 use super::wait::pending_until;
 use crate::controller::model::holder_ledger::HolderLedger;
 use crate::controller::model::snapshot::{Pod, Validator};
-use crate::controller::model::times::later;
+use crate::controller::model::times::{is_credible, later};
 
 /// How long a pod can stay Ready after its last ledger. See [`STALL_TIMEOUT`](crate::ledger::live::STALL_TIMEOUT).
 const MAX_READINESS_LAG: Duration = Duration::from_secs(45);
@@ -42,16 +42,26 @@ pub(super) fn polled_ledger<'a>(gate: &Gate<'a>, pod: &Pod) -> Option<&'a Holder
 
 /// Returns when readiness alone will rule out an early hang, unless that time has passed or the pod is not polled.
 pub(super) fn extended_trial_end(gate: &Gate<'_>, validator: &Validator) -> Option<Timestamp> {
-    let voting_since = pod_to_poll(gate, validator)?.voting_since?;
-    pending_until(voting_since, extended_trial(gate), gate.snapshot.now)
+    let pod = pod_to_poll(gate, validator)?;
+    let start = trial_start(pod, gate.snapshot.now)?;
+    pending_until(start, extended_trial(gate), gate.snapshot.now)
 }
 
 /// Like [`extended_trial_end`], but also returns `None` if the ledger was still advancing after `--min-ready`.
 pub(super) fn possible_until(gate: &Gate<'_>, validator: &Validator) -> Option<Timestamp> {
     let pod = validator.pod.as_ref()?;
-    let trial_end = later(pod.voting_since?, gate.options.min_ready);
+    let trial_end = later(trial_start(pod, gate.snapshot.now)?, gate.options.min_ready);
     if polled_ledger(gate, pod).is_some_and(|ledger| ledger.kept_advancing_until(trial_end)) {
         return None;
     }
     extended_trial_end(gate, validator)
+}
+
+/// Returns when the pod began to vote, by the kubelet's clock or by the operator's timer, whichever is later.
+///
+/// A kubelet whose clock is behind therefore cannot shorten the trial. A time far in the future is ignored.
+fn trial_start(pod: &Pod, now: Timestamp) -> Option<Timestamp> {
+    let reported = pod.voting_since.filter(|since| is_credible(*since, now));
+    let measured = pod.voted_for.and_then(|duration| now.checked_sub(duration).ok());
+    reported.max(measured)
 }

@@ -147,12 +147,9 @@ pub(super) fn approval_hash(changed: &ChangedValidator) -> String {
     pending_hash("failed", &format!("{} {}", changed.node, changed.since))
 }
 
-/// Returns the nodes that the entry now refers to: those with the same name, or with the same key and peer list.
+/// Returns the nodes that the entry now refers to.
 pub(super) fn nodes_of_entry<'a>(gate: &Gate<'a>, changed: &ChangedValidator) -> impl Iterator<Item = &'a Validator> {
-    all_nodes(gate).filter(|node| {
-        let has_key = changed.key.is_some() && node.public_key == changed.key && node.list == changed.group;
-        has_key || node.id == changed.node
-    })
+    all_nodes(gate).filter(|node| changed.refers_to(node))
 }
 
 /// Returns all validators, followed by the user-managed nodes that are in no peer list.

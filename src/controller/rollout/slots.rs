@@ -192,10 +192,11 @@ impl<'a> Planner<'a, '_> {
             if let record::Outcome::ProvenAt(time) = record::outcome(self.gate, changed) {
                 self.wake_at(time);
             }
-            for validator in record::nodes_of_entry(self.gate, changed) {
-                if early_hangs::extended_trial_end(self.gate, validator).is_some() {
-                    self.poll_ledger(validator);
-                }
+            // Any number of pods can claim the entry's key, so only one is polled. The others get the extended trial.
+            let on_trial = record::nodes_of_entry(self.gate, changed)
+                .find(|validator| early_hangs::extended_trial_end(self.gate, validator).is_some());
+            if let Some(validator) = on_trial {
+                self.poll_ledger(validator);
             }
         }
 

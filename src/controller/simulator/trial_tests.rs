@@ -1,6 +1,6 @@
 //! Tests: when a voter's restart counts as successful.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 
@@ -8,6 +8,8 @@ use super::events::{Event, Layout};
 use super::membership_tests::generated;
 use super::world::Version::*;
 use super::world::World;
+use crate::controller::discovery::decide::make_plan;
+use crate::controller::observe::voting_timer::VotingTimer;
 use crate::labels;
 
 const DEFAULT_MIN_READY: u64 = 30;
@@ -80,4 +82,28 @@ fn a_generated_set_that_comes_with_a_requested_restart_gets_the_whole_trial() {
     world.paused_namespaces.clear();
 
     assert!(trial_seconds(world) >= 30);
+}
+
+#[test]
+fn an_old_ready_time_does_not_shorten_the_trial_of_a_validator_without_a_slot() {
+    let mut world = network(DEFAULT_MIN_READY);
+    world.set_version(Good(1));
+    assert!(world.run_until(|world| world.restarts() == 1));
+    world.paused_namespaces.insert("stellar".to_owned());
+    world.run(200);
+    world.paused_namespaces.clear();
+
+    // The kubelet says that the changed validator has voted for minutes, but the operator has only just seen it vote.
+    let timer = VotingTimer::default();
+    let start = Instant::now();
+    for (seconds, expect_hold) in [(0, true), (74, true), (75, false)] {
+        let mut observed = world.observe(&world.api);
+        let records = observed.rollouts.values().flatten();
+        let changed: Vec<_> = records.flat_map(|record| &record.changed).collect();
+        timer.update(&mut observed.snapshot, &changed, start + Duration::from_secs(seconds));
+
+        let plan = make_plan(&observed, &world.operator.options);
+        let is_held = plan.rollout.holds.values().any(|hold| hold.check == "failed change");
+        assert_eq!(is_held, expect_hold, "after {seconds} s");
+    }
 }
