@@ -155,6 +155,11 @@ impl<'a> Observers<'a> {
             }
         }
 
+        #[cfg(test)]
+        if pod.has_older_quorum_set && super::gate::disabled_checks::is_disabled("edited spec") {
+            return;
+        }
+
         // Fall back to the spec only if a key is gone. The `quorums` module checks specs against temporary absences.
         let is_any_gone = self.down.keys().any(|key| self.is_gone(key));
         if is_any_gone && let Some(set) = &node.quorum_set {
@@ -254,6 +259,11 @@ impl<'a> Observers<'a> {
     /// A stopped validator needs no quorum. Its objection only stands in for nodes that the operator cannot poll, such
     /// as those outside the cluster, which may use the same quorum set and would halt.
     fn objection_counts(&self, observer: &Observer<'_>, proposal: &Proposal<'_>) -> bool {
+        #[cfg(test)]
+        if super::gate::disabled_checks::is_disabled("own veto") {
+            return true;
+        }
+
         let Some(key) = proposal.key else { return true };
         if observer.node.public_key.as_deref() != Some(key) {
             return true;

@@ -31,6 +31,8 @@ pub(super) enum Layout {
     Mixed,
     /// Two StellarNodes of an organisation whose third validator is outside. Its public network needs none of them.
     Organisation,
+    /// One StellarNode on a public network. It trusts itself and three validators outside, of which one is down.
+    Alone,
     /// Three StellarNodes that need each other.
     Three,
     /// Three protected StatefulSets on a public network that needs none of them.
@@ -60,6 +62,10 @@ impl Layout {
                 let members = release_keys(2).union(KeySet::outside(1));
                 World::new(&[], 2, 4, |values| join_testnet(values, members))
             }
+            Self::Alone => World::new(&[], 1, 2, |values| {
+                values.network = "testnet";
+                values.quorum = Quorum::Written(release_keys(1).union(KeySet::outside(3)), 67);
+            }),
             Self::Three => World::new(&[], 3, 0, |_| {}),
             Self::PublicReleases => World::new(&[1; 3], 0, 4, |values| join_testnet(values, release_keys(3))),
             Self::Unlabelled => World::new(&[1; 4], 0, 0, |values| values.joins = false),
@@ -117,6 +123,8 @@ pub(super) enum Event {
     /// No new pod can be scheduled.
     Cordon,
     LoseLastMachine,
+    /// Undoes `Cordon` and `LoseLastMachine`.
+    MachinesReturn,
     /// The last validator stops voting, and a new pod does not help.
     LastHangs,
     /// The stellar-core of the first voting StellarNode stops responding until its pod is replaced.
@@ -134,13 +142,13 @@ pub(super) enum Event {
 
 impl Event {
     #[rustfmt::skip]
-    pub(super) const ALL: [Self; 28] = [
+    pub(super) const ALL: [Self; 29] = [
         Self::Upgrade(Version::Good(0)), Self::Upgrade(Version::Good(2)), Self::Upgrade(Version::Mute), Self::Upgrade(Version::Slow),
         Self::Upgrade(Version::FailsLate), Self::Upgrade(Version::OtherKey), Self::Upgrade(Version::Watcher(0)),
         Self::Stop, Self::StopLast, Self::Delete, Self::BringBack, Self::AddValidator, Self::Recreate, Self::RemoveLabel, Self::AddLabel,
         Self::Evict, Self::LoseLastMachine, Self::LastHangs, Self::LastLags, Self::OutsiderStops, Self::Freeze,
         Self::NewLeader, Self::EarlierRelease, Self::BlockSidecars,
-        Self::Upgrade(Version::FailsEarly), Self::DeleteLastAndUpgrade, Self::EvictAll, Self::Cordon,
+        Self::Upgrade(Version::FailsEarly), Self::DeleteLastAndUpgrade, Self::EvictAll, Self::Cordon, Self::MachinesReturn,
     ];
 
     /// The most common events, for searches that are too deep to try all of them.
@@ -168,7 +176,7 @@ impl Event {
             Upgrade(_) | Stop | StopLast | Delete | BringBack | AddValidator | Recreate | RemoveLabel | AddLabel
             | Freeze => 1,
             Evict | EvictAll | Cordon | LoseLastMachine | LastHangs | LastLags | OutsiderStops | NewLeader
-            | EarlierRelease | BlockSidecars => 0,
+            | EarlierRelease | BlockSidecars | MachinesReturn => 0,
         }
     }
 
@@ -198,6 +206,7 @@ impl Event {
             Self::DeleteLastAndUpgrade => are_all_active && !is_user_managed,
             Self::EvictAll => !first.peer_group.is_empty(),
             Self::Cordon => is_last_healthy && !is_user_managed,
+            Self::MachinesReturn => world.hosts.values().any(|host| host.no_machine),
             Self::BringBack => !are_all_active,
             Self::AddValidator => !matches!(last.quorum, Quorum::Organisation { .. }) && last.joins,
             Self::RemoveLabel => is_user_managed && first.joins,
@@ -244,9 +253,9 @@ impl World {
                 }
             }
             Event::EvictAll => self.evict_all(),
-            Event::Cordon => {
+            Event::Cordon | Event::MachinesReturn => {
                 for host in self.hosts.values_mut() {
-                    host.no_machine = true;
+                    host.no_machine = event == Event::Cordon;
                 }
             }
             Event::LoseLastMachine => {

@@ -177,9 +177,18 @@ impl Search<'_> {
         // Five validators with a generated quorum set can lose one for good, provided that nothing else happens.
         let can_shrink =
             layout == Layout::Five && matches!(self.path[..], [Event::DeleteLastAndUpgrade | Event::StopLast]);
-        let stays_healthy = can_shrink || self.path.iter().all(|event| event.is_harmless());
+        // StellarNodes need no help after an outage either, even if their sidecars became unreachable meanwhile.
+        let outage = [Event::LoseLastMachine, Event::BlockSidecars, Event::MachinesReturn];
+        let remaining_events = match self.path.strip_prefix(&outage) {
+            Some(later_events) if layout == Layout::Generated => later_events,
+            _ => &self.path,
+        };
+        let stays_healthy = can_shrink || remaining_events.iter().all(|event| event.is_harmless());
 
-        version.is_good() && !needs_key_approval && stays_healthy
+        // A newcomer copies the quorum set, which already lacks a member, and so cannot spare the first validator.
+        let is_needed_by_newcomer = layout == Layout::Alone && self.path.contains(&Event::AddValidator);
+
+        version.is_good() && !needs_key_approval && stays_healthy && !is_needed_by_newcomer
     }
 
     /// R14: each suggested annotation has an effect, and the rollout can finish once all faults are repaired.

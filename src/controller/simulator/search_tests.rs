@@ -268,7 +268,7 @@ fn the_search_finds_a_fault_without_the_check_that_prevents_it() {
 fn the_search_finds_a_fault_without_each_rule_for_trials_and_memberships() {
     use Event::*;
 
-    let cases: [(&[&str], Layout, &[Event], &str); 6] = [
+    let cases: [(&[&str], Layout, &[Event], &str); 9] = [
         (
             &["held change"],
             Layout::Generated,
@@ -290,7 +290,21 @@ fn the_search_finds_a_fault_without_each_rule_for_trials_and_memberships() {
             "a good change",
         ),
         (&["one restart"], Layout::Five, &[StopLast], "R2"),
+        (
+            &["edited spec"],
+            Layout::Joined,
+            &[EarlierRelease, DeleteLastAndUpgrade],
+            "R17",
+        ),
+        (&["own veto"], Layout::Alone, &[Upgrade(Good(2))], "a good change"),
+        (
+            &["stale veto"],
+            Layout::Generated,
+            &[LoseLastMachine, BlockSidecars, MachinesReturn, Upgrade(Good(2))],
+            "a good change",
+        ),
     ];
+    let mut undetected = Vec::new();
     for (rules, layout, events, violation) in cases {
         let bounds = Bounds {
             rollouts: &[(layout, Good(0))],
@@ -300,11 +314,11 @@ fn the_search_finds_a_fault_without_each_rule_for_trials_and_memberships() {
         assert_sound(bounds.rollouts, events, bounds.pauses);
 
         let violations = search::run_without_checks(rules, &bounds).violations;
-        assert!(
-            violations.iter().any(|(_, message)| message.starts_with(violation)),
-            "{rules:?}: {violations:?}"
-        );
+        if !violations.iter().any(|(_, message)| message.starts_with(violation)) {
+            undetected.push((rules, violations));
+        }
     }
+    assert!(undetected.is_empty(), "{undetected:?}");
 }
 
 #[test]

@@ -109,7 +109,7 @@ impl World {
     }
 }
 
-/// Turns off two safeguards by falsifying their inputs, if a test has disabled them to prove that they are needed.
+/// Turns off safeguards by falsifying their inputs, if a test has disabled them to prove that they are needed.
 fn hide_inputs_of_disabled_checks(observed: &mut Observed) {
     // Pretend that every pod without a sidecar keeps its ledger, even if the pod has no PVC.
     if is_disabled(OWN_VOLUMES) {
@@ -118,6 +118,17 @@ fn hide_inputs_of_disabled_checks(observed: &mut Observed) {
                 && node.lacks_sidecar
             {
                 node.ledger_retention = LedgerRetention::Kept;
+            }
+        }
+    }
+
+    // The veto of an unreachable sidecar ends if the missing validator has become Ready since the last response.
+    if is_disabled("stale veto")
+        && let Some(reports) = &mut observed.quorum_reports
+    {
+        for report in reports.values_mut().flatten() {
+            if report.stale_since.is_some() {
+                report.stale_since = Some(jiff::Timestamp::MAX);
             }
         }
     }

@@ -141,8 +141,10 @@ impl World {
 
         let is_tracked = if self.is_removed(key) {
             // The operator tracks a removed validator only if it can read the quorum sets, which requires StellarNodes,
-            // and if the leader has never been lost.
-            self.releases.iter().all(|release| release.kind == Kind::StellarNode) && self.operator.away_until == 0
+            // and if the validator was still voting when the current leader took over.
+            let leader_since = self.operator.away_until;
+            let leader_saw_it_vote = leader_since == 0 || self.has_voted_within(key, self.now - leader_since);
+            leader_saw_it_vote && self.releases.iter().all(|release| release.kind == Kind::StellarNode)
         } else {
             release.kind == Kind::StellarNode || release.joins
         };
