@@ -1,7 +1,5 @@
 //! Validators join and leave a network with a generated quorum set.
 
-use std::time::Instant;
-
 use serde_json::json;
 use test_kit::wait_for;
 
@@ -22,10 +20,8 @@ async fn a_join_and_a_suspension_each_cost_one_restart() {
 
     let pods = guests.pods();
     assert!(network.run("init own --add-validator").0);
-    let began = Instant::now();
     network.directory("apply");
     at_rest(&guests, 5, &pods).await;
-    println!("the join took {:.0?}", began.elapsed());
     assert_eq!(template_counts(&network), before.map(|count| count + 1));
 
     let pods = guests.pods();
