@@ -176,8 +176,8 @@ pub(crate) const SPEC_HASH_WITHOUT_QUORUM: &str = "stellar.org/spec-hash-without
 /// Annotation of a pod with a blocked restart: the validator whose absence means that this restart would break the
 /// quorum.
 pub(crate) const VETO: &str = "stellar.org/veto";
-/// Annotation of a network's restart Lease: the validators that received a changed template in the current rollout, and
-/// deleted validators that are still in a quorum set.
+/// Annotation of a network's restart Lease: the validators that received a changed template in the current rollout, the
+/// changes that are held back, and deleted validators that are still in a quorum set.
 pub(crate) const ROLLOUT: &str = "stellar.org/rollout";
 /// Annotation of a StellarNode or a StatefulSet: lets the restart with this hash go ahead, although its organisation or
 /// its network may need the validator.
