@@ -69,7 +69,7 @@ impl BackupContents {
 pub(crate) struct Progress {
     /// The newest ledger that the pod has verified to be both in the volume's archive and in the backup, or 0 if none.
     pub(crate) ledger: u32,
-    /// The ledger from which the backup has every checkpoint.
+    /// The ledger from which the backup has every checkpoint, or `None` until the pod has checked older checkpoints.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) first: Option<u32>,
     /// The number of older checkpoints on the volume that could not be uploaded.
@@ -124,7 +124,7 @@ pub(crate) enum UploadError {
 pub(crate) struct Name([u8; Self::MAX_LENGTH]);
 
 impl Name {
-    /// The path of a bucket file has 94 characters.
+    /// The longest path in an archive has 94 characters.
     const MAX_LENGTH: usize = 95;
 }
 

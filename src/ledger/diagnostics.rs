@@ -9,7 +9,7 @@ use super::backup::Progress;
 /// The HTTP path of the report.
 pub(crate) const PATH: &str = "/checkup";
 
-/// A pod's diagnostics. A field that is `None` is unknown.
+/// A pod's diagnostics. A field is `None` if its value is unknown or does not apply.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Diagnostics {
@@ -98,6 +98,6 @@ pub(crate) struct Protocols {
     pub(crate) supported: u32,
     /// The version of the last closed ledger.
     pub(crate) ledger: u32,
-    /// The newest version that most peers claim to support. Set only if stellar-core is neither in sync nor catching up.
+    /// The newest version that most peers claim to support. Set only once stellar-core has stalled at a ledger.
     pub(crate) peers: Option<u32>,
 }

@@ -32,7 +32,7 @@ pub(crate) struct Identity {
     /// The network passphrase.
     pub(crate) network: String,
     pub(crate) public_key: String,
-    /// `None` until stellar-core has learnt of a ledger, because it does not reveal its role before then.
+    /// `None` until stellar-core has seen a round of voting, because it does not reveal its role before then.
     pub(crate) is_validator: Option<bool>,
     /// The newest protocol version that stellar-core supports.
     pub(crate) protocol: Option<u32>,

@@ -1,8 +1,9 @@
 //! The marker file, which records on a validator's volume that the operator has verified its ledger.
 //!
-//! The pod template contains a name for the volume. When a pod receives a start permit, it writes that name to the
-//! marker. A later pod that finds the same name starts without a permit, so a network survives a power cut without the
-//! operator. To have a volume verified again, for example after a suspension, the operator changes the name.
+//! The pod template contains a *volume name*, which is a token and not a Kubernetes name. When a pod receives a start
+//! permit, it writes that name to the marker. A later pod that finds the same name starts without a permit, so a
+//! network survives a power cut without the operator. To have a volume verified again, for example after a suspension,
+//! the operator changes the name.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +33,8 @@ pub(crate) struct Marker {
     /// reboots meanwhile, the config files for those steps are lost, and the pod must read its permit again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) unfinished: bool,
-    /// The public keys that have used this volume, most recent first. The current key may be repeated at the end.
+    /// The public keys that have used this volume, most recent first. `record_remembered_ledgers` may repeat the
+    /// current key at the end.
     keys: Vec<String>,
     /// The volume's default for `MAX_SLOTS_TO_REMEMBER`, the number of ledgers for which stellar-core saves its votes.
     /// Cleared once stellar-core runs with a higher value, because lowering the value again would hide saved votes.
@@ -103,9 +105,9 @@ impl Marker {
 
     /// Records the volume's default for `MAX_SLOTS_TO_REMEMBER`. Call this after [`Self::record_key`].
     ///
-    /// If the operator is downgraded, the next pod runs with a higher value, so the record must not survive that pod.
-    /// Older releases drop unknown fields when they save the marker, but save it only if they have changed it. Repeating
-    /// the current key forces such a change, because they remove the duplicate.
+    /// If the operator is downgraded, the next pod ignores the record and runs with the older, higher default. The
+    /// record must not survive that pod. Older releases drop unknown fields when they save the marker, but save it only
+    /// if they have changed it. Repeating the current key forces such a change, because they remove the duplicate.
     pub(crate) fn record_remembered_ledgers(&mut self, count: Option<u32>) {
         self.remembered_ledgers = count;
         if count.is_some()

@@ -62,7 +62,7 @@ pub(crate) struct Archives {
 /// The operator's permission for a waiting pod to start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StartPermit {
-    /// The pod's UID, so that a pod restored from a backup does not use a copied permit.
+    /// The pod's UID, so that a pod restored from a cluster backup does not use a copied permit.
     pub(crate) pod: String,
     /// The ledger in the pod's report. The permit is valid only for a volume at this ledger.
     pub(crate) ledger: Option<Ledger>,
@@ -106,7 +106,7 @@ pub(crate) struct Source {
     pub(crate) key: String,
     /// The ledger at which the source has halted, or `None` if it is closing ledgers.
     pub(crate) ledger: Option<u32>,
-    /// The port on which the source serves its history archive.
+    /// The port on which the source serves its history archive, or `None` if it serves none.
     pub(crate) history: Option<u16>,
     /// Whether the source may have restored `ledger` from its backup, because the backup ends there. A restored source
     /// has no saved votes to replay, so followers can reach that ledger only through its archive.
@@ -118,7 +118,7 @@ pub(crate) struct Source {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Started {
-    /// The last ledger on the volume, or `None` if the pod needed no permit.
+    /// The last ledger on the volume, or `None` if the pod needed no permit or could not read the volume.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ledger: Option<Ledger>,
     /// The public key of the source, if the pod is a follower.

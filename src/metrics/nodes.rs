@@ -17,7 +17,7 @@ pub struct NodeCondition {
     pub reason: &'static str,
 }
 
-/// The number of StellarNodes with each condition.
+/// The number of StellarNodes and user-managed nodes with each condition.
 pub type NodeCounts = BTreeMap<NodeCondition, usize>;
 
 /// Node counts that are computed by the first scrape that reads them.

@@ -138,7 +138,8 @@ struct PodState {
     public_key: String,
     /// The marker on the volume. A marker that cannot be parsed counts as absent, so that the volume is verified again.
     marker: Option<Marker>,
-    /// The volume's own default for `MAX_SLOTS_TO_REMEMBER`, which this pod passes on in the marker.
+    /// The volume's own default for `MAX_SLOTS_TO_REMEMBER`, which this pod passes on in the marker. With `None`, the
+    /// value in the config applies.
     remembered_ledgers: Option<u32>,
 }
 
@@ -217,11 +218,12 @@ impl AwaitLedger {
         })
     }
 
-    /// Replaces the default for `MAX_SLOTS_TO_REMEMBER` with the value that is recorded on the volume.
+    /// Replaces the default for `MAX_SLOTS_TO_REMEMBER` (a number of ledgers, unrelated to restart slots) with the
+    /// value that is recorded on the volume.
     ///
     /// stellar-core reads back only that many ledgers' saved votes, so lowering the setting for an existing database
     /// would hide votes. The config therefore has the higher default, `FOR_OLD_VOLUMES`, and only a volume that is
-    /// still empty gets a record of the lower default, `FOR_NEW_VOLUMES`.
+    /// still empty gets a record of the lower default, `FOR_NEW_VOLUMES`, with which returning peers catch up faster.
     fn apply_remembered_ledgers(&self, pod: &mut PodState) -> Result<(), AwaitError> {
         // If this container has restarted, its earlier run may already have written `FOR_NEW_VOLUMES`.
         let has_default_value = matches!(
@@ -258,7 +260,8 @@ impl AwaitLedger {
             return None;
         }
 
-        // The marker admits the pod only if it has this template's volume name and records no unfinished work.
+        // The marker admits the pod only if it has the volume name (a token) from this pod's template, and the work of
+        // the last permit is complete.
         pod.marker
             .as_ref()?
             .start_without_permit(&self.volume, pod.handover.ledger)

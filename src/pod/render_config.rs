@@ -150,6 +150,8 @@ impl RenderError {
 }
 
 /// Returns the name and content of the file that tells the `new-db` container how to reach `database`.
+///
+/// Returns `None` if the connection string cannot be parsed.
 fn database_connection_file(database: &str) -> Option<(&'static str, String)> {
     match database.split_once("://")? {
         ("sqlite3", path) => Some((pod_paths::SQLITE_PATH, format!("{path}\n"))),

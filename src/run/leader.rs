@@ -264,7 +264,7 @@ impl Election {
         }
     }
 
-    /// Creates or takes over the Lease. Returns `None` if another replica holds it.
+    /// Creates or takes over the Lease. Returns `None` if another replica holds it or wins the race.
     async fn try_acquire(&self, observed: &mut ObservedLease) -> Result<Option<HeldLease>, LeaderError> {
         let Some(lease) = deadline(self.leases.get_opt(labels::LEADER_LEASE)).await? else {
             let sent_at = Instant::now();

@@ -32,9 +32,9 @@ pub enum Step {
     CreateAll,
     /// The CA is old: issue the next one, to be trusted before it signs.
     AddNextCa,
-    /// The next CA is trusted: it becomes the current one.
+    /// The next CA is trusted, or the current CA is unusable: the next CA takes over.
     PromoteNextCa,
-    /// The leaf is old, or lacks a name: issue a new one.
+    /// The leaf is old or early, or lacks a name: issue a new leaf.
     RenewLeaf,
     /// A former CA has expired: remove it from the bundle.
     ForgetExpired,
@@ -42,7 +42,8 @@ pub enum Step {
 
 /// Decides the next step.
 ///
-/// `trusted_since` is the time at which the current bundle was first seen in both webhook configurations.
+/// `trusted_since` is the time at which the current bundle was first seen in both webhook configurations, or `None` if
+/// it is not there yet. `material` is the content of the certificate Secret, or `None` if that is missing or invalid.
 pub fn plan(material: Option<&Material>, policy: &Policy, trusted_since: Option<Timestamp>, now: Timestamp) -> Step {
     let Some(material) = material else {
         return Step::CreateAll;
@@ -55,6 +56,7 @@ pub fn plan(material: Option<&Material>, policy: &Policy, trusted_since: Option<
     } = material;
     let next_ca = next_ca.as_ref().filter(|next_ca| is_usable(next_ca, now));
 
+    // Webhook calls already fail without a usable CA, so there is no reason to wait until the next CA is trusted.
     if !is_usable(ca, now) {
         return if next_ca.is_some() {
             Step::PromoteNextCa
@@ -84,7 +86,10 @@ fn is_usable(pair: &Pair, now: Timestamp) -> bool {
     pair.certificate.is_good_at(now) && !pair.certificate.is_early_at(now)
 }
 
-/// Performs `step` and returns the resulting certificates. Every step except [`Step::Keep`] also drops expired CAs.
+/// Performs `step` and returns the resulting certificates. Every step except [`Step::Keep`] also drops expired former
+/// CAs.
+///
+/// Returns `None` if there is no `material` and the step creates none.
 pub fn after(
     step: Step,
     material: Option<&Material>,

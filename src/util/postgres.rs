@@ -55,7 +55,7 @@ pub(crate) fn keywords(uri: &str) -> Option<String> {
 /// Converts keywords to a service file that defines the service `core`. This keeps the password out of psql's
 /// arguments.
 ///
-/// Returns `None` for input that libpq's `conninfo_parse` would reject.
+/// Returns `None` if an `=` or a closing quote is missing. The keywords themselves are not checked.
 pub(crate) fn service_file(keywords: &str) -> Option<String> {
     let mut file = SERVICE_HEADER.to_owned();
     let mut rest = keywords.trim_ascii_start();

@@ -18,7 +18,7 @@ const BLOCK_LEN: usize = 32;
 /// Bounds the work that one long word can cause.
 const MAX_CHECKSUMS_PER_WORD: usize = 4;
 
-/// Returns `true` if the text contains a seed. Most strings are too short, and cost only one comparison.
+/// Returns `true` if the text appears to contain a seed. Most strings are too short, and cost only one comparison.
 #[inline]
 pub(crate) fn has_seed(text: &str) -> bool {
     text.len() >= MIN_WORD_LEN && next_seed(text, 0).is_some()

@@ -15,7 +15,7 @@ use crate::peers::{NodeId, PeerList, REPORT_LIMIT, Report};
 use crate::pod::start::handover::Task;
 
 impl AwaitLedger {
-    /// Prepares the configs and tasks that the permit requires, and marks the volume as verified.
+    /// Prepares the configs and tasks that the permit requires, and records the permit in the marker.
     pub(super) async fn carry_out_permit(&self, permit: &StartPermit, pod: &mut PodState) -> Result<(), AwaitError> {
         let mut tasks = VecDeque::new();
         if let Role::Restore(checkpoint) = permit.role {
@@ -24,7 +24,8 @@ impl AwaitLedger {
         let started = self.write_configs(permit, pod.config.clone(), &pod.public_key, &mut tasks)?;
 
         // While `unfinished` is set, the marker does not allow a start without a permit. The main container clears the
-        // flag after the tasks. Shell scripts do not know the flag, so it is never set for them.
+        // flag after the tasks. Older pod templates start stellar-core from shell scripts, which would never clear the
+        // flag.
         let uses_scripts = self.offline_info.is_some();
         let mut marker = Marker::from_permit(pod.marker.clone(), &self.volume, permit);
         marker.unfinished = !tasks.is_empty() && !uses_scripts;
@@ -84,6 +85,7 @@ impl AwaitLedger {
             }
         }
 
+        // A validator that cannot get its missing ledgers from its peers first catches up from a history archive.
         if let Some((target, catchup_config)) = config.catchup(permit, &self.cluster_domain) {
             write(&self.beside_config(pod_paths::CATCHUP_CONFIG), &catchup_config.text())?;
             tasks.push_front(Task::CatchUp { target });

@@ -70,7 +70,7 @@ impl<T> Parsed<T> {
     }
 }
 
-/// The state and the ledger headers of a checkpoint, which have been checked against each other.
+/// The state and the ledger headers of a checkpoint. They match, as far as their file layouts are known.
 #[derive(Debug)]
 pub(super) struct Checkpoint {
     pub(super) state: Parsed<State>,

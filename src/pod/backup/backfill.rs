@@ -28,7 +28,7 @@ use crate::ledger::Ledger;
 use crate::ledger::backup::Progress;
 use crate::ledger::diagnostics::Capacity;
 
-/// A restore creates this file on the volume to request a refill. Validators that merely joined a network have none.
+/// A restore creates this file on the volume to request a refill.
 pub(super) const REFILL_MARKER: &str = ".well-known/refill";
 /// The delay after a walk that left history missing. It doubles with each such walk, up to [`WALK_INTERVAL`].
 const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -68,6 +68,7 @@ struct Walk {
     on_volume: BTreeSet<u32>,
     /// The newest checkpoint that was found to be missing or damaged in the backup.
     newest_hole: Option<u32>,
+    /// Counts only the checkpoints that the volume has. A checkpoint that both sides lack is just a hole.
     failed_uploads: u32,
     failed_downloads: u32,
 }
@@ -289,6 +290,7 @@ impl Walk {
 
         let headers = volume.headers(number).await?.required(headers_path(number))?;
         let last = headers.content.last;
+        // `contains_ledger` compares hashes. `None` means that the backup has no hash for `last`, and so no link.
         let is_linked = self.expected_ledger == Some(last) || remote.contains_ledger(last).await? == Some(true);
         if !is_linked {
             return Ok(HeadersUpload::Unlinked);

@@ -1,8 +1,8 @@
 //! Checks a compressed file of a history archive while it is streamed, in constant memory.
 //!
 //! gzip's length and checksum detect truncation and corruption in any file. A well-formed file can still have the wrong
-//! content, so two kinds of file are checked further: a bucket must have the SHA-256 in its name, and transactions and
-//! results must match the ledger headers ([`SetCheck`]).
+//! content, so two kinds of file are checked further: a *bucket* (a file of ledger entries) must have the SHA-256 in
+//! its name, and transactions and results must match the ledger headers ([`SetCheck`]).
 
 use std::io::{self, Write};
 

@@ -30,6 +30,8 @@ enum End {
 
 impl Archive {
     /// Returns the newest checkpoint that was ever complete, even if some of its files have since been lost.
+    ///
+    /// `None` means that the archive is empty, apart from any files of an interrupted first upload.
     pub(super) async fn newest_checkpoint(&self) -> Result<Option<u32>, BackupError> {
         // The root state alone is not enough, because a slow writer can overwrite it with an older state.
         let newest_with_state = self.newest_state(u32::MAX).await?;

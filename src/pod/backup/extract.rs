@@ -53,7 +53,7 @@ impl Archive {
         // A restore does not need the consensus (SCP) messages, so their file may be missing or damaged.
         none_if_damaged(self.ensure_file(source, &scp_file(number_to_copy)).await)?;
 
-        // A very young network is restored by replaying it from genesis, which needs the earlier checkpoints too.
+        // Below ledger 64, a restore replays from genesis. With accelerated time, that spans several short checkpoints.
         let headers = &checkpoint.headers.content;
         // Assume an empty volume, which needs the most files.
         let volume_ledger = None;

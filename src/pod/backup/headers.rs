@@ -23,7 +23,8 @@ use crate::util::digest::sha256;
 pub(super) const CHECKPOINT_LENGTHS: [u32; 2] = [8, 64];
 /// The size limit of a headers file, before and after decompression. A record takes about 430 bytes.
 pub(super) const MAX_FILE_BYTES: usize = 256 * 1024;
-/// Below this ledger, a restore replays from genesis instead of applying buckets (see `core_config::recovery`).
+/// Below this ledger, a restore replays from genesis instead of loading the checkpoint's ledger entries. `new-db` has
+/// partly written the first checkpoint's files, and stellar-core does not start unless a replay completes them.
 const REPLAY_FROM_GENESIS_BELOW: u32 = 64;
 
 // Offsets in a record that are the same in every protocol.
@@ -51,7 +52,7 @@ const TRAILING_FIELDS_BYTES: usize = 168;
 pub(super) struct Headers {
     /// The last ledger. Its number is also the number of the checkpoint.
     pub(super) last: Ledger,
-    /// When the last ledger closed.
+    /// When the last ledger closed, or `None` if its header has no usable time.
     pub(super) closed_at: Option<SystemTime>,
     /// For each ledger, the first eight bytes of its predecessor's hash.
     previous_hashes: Vec<u64>,
@@ -168,7 +169,8 @@ impl Headers {
         }
     }
 
-    /// Returns the combined hash of the buckets (the files of ledger entries) at the last ledger.
+    /// Returns the combined hash of the buckets (the files of ledger entries) at the last ledger, or `None` if its
+    /// header has an unknown layout.
     fn bucket_list(&self) -> Option<Hash> {
         self.decoded.last()?.map(|header| header.bucket_list_hash)
     }
@@ -189,6 +191,8 @@ impl Headers {
     }
 
     /// Returns the oldest checkpoint that is needed to restore this checkpoint to an empty volume.
+    ///
+    /// That is this checkpoint itself, except below ledger 64 on a network with checkpoints of 8 ledgers.
     pub(super) fn first_needed_checkpoint(&self) -> u32 {
         if self.last.number < REPLAY_FROM_GENESIS_BELOW {
             // The network's first checkpoint.

@@ -51,7 +51,7 @@ impl Archive {
         Ok(origin.is_some_and(|origin| origin.content.ledger == ledger))
     }
 
-    /// Writes the origin file and reads it back. Returns `false` if another history's write has won.
+    /// Writes the origin file and reads it back. Returns `false` unless the file then names `ledger`.
     pub(super) async fn set_origin(&self, ledger: Ledger, mode: PutMode) -> Result<bool, BackupError> {
         self.write(ORIGIN_FILE, to_text(&Origin { ledger }).into(), mode)
             .await?;
@@ -65,7 +65,8 @@ impl Archive {
         let (timeout, mode) = match self.origin().await? {
             FileStatus::Missing => (Duration::ZERO, PutMode::Create),
             FileStatus::Damaged => (CLAIM_TIMEOUT, PutMode::Overwrite),
-            // Writers with the same history share the claim, until one of them has completed a checkpoint.
+            // Writers that start with the same checkpoint share the claim, until one of them has completed a
+            // checkpoint.
             FileStatus::Valid(origin) if origin.content.ledger == ledger => {
                 return Ok(self.newest_checkpoint().await?.is_none());
             }
@@ -156,6 +157,7 @@ impl Backup {
         // If the histories agree, the longer archive contains the last ledger of the shorter archive.
         let headers = match shorter.headers(volume_end.min(backup_end)).await?.valid() {
             Some(file) => file.content,
+            // The volume's newest headers are unusable, so there is no hash to compare.
             None if volume_is_behind => return Err(BackupError::Gap),
             // The backup has lost the headers of its newest checkpoint, so the volume's copy has to stand in.
             None => {

@@ -1,8 +1,8 @@
 //! Backs up the history archive of a private network to an object store, and restores from that backup.
 //!
 //! All validators write to the same backup, so each can supply checkpoints that the others lack. A checkpoint is
-//! complete once its state file has been written. Nothing is ever deleted, and a valid file of a complete checkpoint is
-//! never replaced (rule R16).
+//! complete once its last file, the *state* file, has been written. Nothing is ever deleted, and a valid file of a
+//! complete checkpoint is never replaced (rule R16).
 //!
 //! | module | subcommand | purpose |
 //! |---|---|---|

@@ -166,6 +166,7 @@ impl Backup {
         }
 
         let headers = &checkpoint.headers.content;
+        // From here on, `None` stands for an empty volume, which includes a volume at the genesis ledger.
         let volume_ledger = volume_ledger.filter(|ledger| !ledger.is_genesis());
         Box::pin(volume.add_files_to_replay(remote, headers, volume_ledger)).await?;
         volume.add_checkpoint(remote, &checkpoint).await?;
@@ -178,6 +179,7 @@ impl Backup {
 
         // The marker makes the `history` sidecar download the older checkpoints in the background.
         volume.write(REFILL_MARKER, Bytes::new(), PutMode::Overwrite).await?;
+        // The root state is the file in which stellar-core looks up an archive's newest checkpoint.
         volume.advance_root_state(&checkpoint).await
     }
 }

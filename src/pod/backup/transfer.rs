@@ -3,9 +3,10 @@
 //! In every method, `self` is the destination. Files are checked as they are streamed, and appear at the destination
 //! only if they pass. Valid files that are already there are kept, so the same methods also resume and repair a copy.
 //!
-//! A checkpoint is normally written in this order: buckets, ledger headers, the remaining files, and the state file,
-//! which marks it as complete. The caller must first show that the checkpoint belongs to the destination's history.
-//! The destination may still have files of *another history*, if a writer on the other side of a fork was interrupted.
+//! A checkpoint is normally written in this order: buckets (the files of ledger entries), ledger headers, the remaining
+//! files, and the state file, which marks it as complete. The caller must first show that the checkpoint belongs to the
+//! destination's history. The destination may still have files of *another history*, if a writer on the other side of a
+//! fork was interrupted.
 
 use std::time::SystemTime;
 

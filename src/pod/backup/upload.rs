@@ -30,7 +30,7 @@ use tip::TipUploader;
 
 /// How often the volume is checked for a new checkpoint.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// How often the bucket files of the newest checkpoint are downloaded and checked again.
+/// How often the newest checkpoint's buckets (its files of ledger entries) are downloaded and checked again.
 pub(super) const READ_BACK_INTERVAL: Duration = Duration::from_secs(23 * 3600);
 
 /// Keeps the backup current. Every error is retried, because the validator's pod is not Ready if the sidecar exits.

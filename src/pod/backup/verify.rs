@@ -7,8 +7,8 @@
 //! A checkpoint's number is that of its last ledger.
 //!
 //! An intact checkpoint is a *candidate* until every checkpoint that its restore needs has passed. Normally a restore
-//! needs no other checkpoint. Below ledger 64, however, it replays from genesis: with 8 ledgers per checkpoint, 23 is
-//! restorable only if 15 and 7 are intact too.
+//! needs no other checkpoint. Below ledger 64, however, it replays from genesis: where accelerated time shortens
+//! checkpoints to 8 ledgers, checkpoint 23 is restorable only if 15 and 7 are intact too.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
@@ -150,7 +150,7 @@ impl Archive {
     /// Checks one checkpoint, and records its problems in `verdict`.
     ///
     /// `expected_ledger` is the ledger that the checkpoint must end with, according to the following checkpoint's
-    /// headers.
+    /// headers. It is `None` if there is no such checkpoint, or if that checkpoint is unreadable.
     async fn verify_checkpoint(
         &self,
         number: u32,

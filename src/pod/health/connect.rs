@@ -181,6 +181,7 @@ impl Connector {
                 debug!(peer = %node, "stellar-core's /connect cannot be called: {}", on_one_line(&error));
                 return false;
             }
+            // stellar-core reports a failed command in the body, not in the HTTP status.
             Ok(answer) if answer.contains("exception") => {
                 let answer = truncate(answer, MAX_QUOTE_LENGTH);
                 warn!(peer = %node, address, answer, "stellar-core refused to dial a peer; will retry");

@@ -83,8 +83,7 @@ impl LedgerReporter {
         let state = self.lock();
         Some(Report {
             ledger,
-            // `network_ledger` is the network's ledger. It is reported only if this node is more than one ledger
-            // behind.
+            // The network's ledger may be off by one, so only a larger distance shows that this node is behind.
             network_ledger: state
                 .network_ledger
                 .filter(|number| number.saturating_sub(ledger.number) > 1),

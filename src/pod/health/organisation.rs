@@ -70,6 +70,7 @@ impl OrganisationReporter {
         json_response(to_text(&report))
     }
 
+    /// Returns `None` if stellar-core gives no usable response. A validator that is not voting reports on no members.
     async fn report(&self, voting_ledger: Option<u32>) -> Option<MaintenanceReport> {
         if voting_ledger.is_none() || self.members.is_empty() {
             return Some(MaintenanceReport {

@@ -28,7 +28,7 @@ pub(super) struct LatestPoll {
     pub(super) verdict: Verdict,
     /// The `info` object of the response, or `None` while stellar-core is booting or not responding.
     pub(super) info: Option<Arc<Value>>,
-    /// Whether stellar-core is not listening on its HTTP port at all, as opposed to being slow.
+    /// Whether the connection was refused or the HTTP response was unusable, neither of which suggests a busy process.
     pub(super) command_port_is_closed: bool,
     /// Whether the request timed out or broke off, although stellar-core appears to be running.
     pub(super) is_unanswered: bool,

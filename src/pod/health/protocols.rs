@@ -59,6 +59,7 @@ struct Stall {
     ledger: Option<u64>,
     /// When stellar-core began to look stalled, or when its peers were last polled.
     timer_started_at: Option<Instant>,
+    /// The newest protocol that most peers support. `None` before a stall, or if too few versions are recognised.
     peer_protocol: Option<u32>,
 }
 

@@ -31,7 +31,7 @@ impl StellarCore {
         Self { info_url }
     }
 
-    /// Returns the body of `/info`. The error tells whether stellar-core is not running or may only be busy.
+    /// Returns the body of `/info`. `Silence` covers every failure, including an unusable response.
     pub(super) async fn info(&self) -> Result<String, Silence> {
         let path = self.info_url.path_and_query().map_or("/", |path| path.as_str());
         self.command(path).await.map_err(|error| error.classify())
@@ -58,8 +58,10 @@ impl CommandError {
     /// Decides whether this error means that stellar-core is not running (`Gone`) or may only be busy (`Unanswered`).
     ///
     /// The kernel accepts connections even for a busy process, so a refused connection means that stellar-core is not
-    /// running. So does an invalid response. A timeout or a broken connection is inconclusive, but if the process has
-    /// exited, the next poll is refused.
+    /// running. An error status, or a body that is oversized, cut off or not UTF-8, is treated in the same way.
+    ///
+    /// A timeout is inconclusive. So is `Http`, which covers both a broken connection and a reply that is not HTTP. If
+    /// the process has exited, the next poll is refused.
     fn classify(&self) -> Silence {
         let reason = format!("stellar-core's /info cannot be read: {}", on_one_line(self));
         match self {
@@ -153,7 +155,7 @@ pub(super) mod tests {
             *answer.lock().unwrap() = text;
             let failure = core.info().await.unwrap_err();
             assert!(failure.reason().contains(reason), "{reason}: {failure:?}");
-            // Only a complete silence may mean a busy process.
+            // Only a failure without any HTTP response may mean a busy process.
             let busy = matches!(failure, Silence::Unanswered(_));
             assert_eq!(busy, !reason.contains("length") && reason != "404", "{failure:?}");
         }

@@ -56,7 +56,8 @@ impl UpgradeVoter {
         }
     }
 
-    /// Brings stellar-core in line with the file. Returns `None` if nothing is requested or there is no ledger yet.
+    /// Brings stellar-core in line with the file. Returns `None` if nothing is requested or the validator is still at
+    /// the genesis ledger.
     async fn round(&mut self, info: &Value) -> Result<Option<Vote>, CommandError> {
         // The kubelet leaves the file empty while the pod has no such annotation.
         let text = tokio::fs::read_to_string(&self.file).await;

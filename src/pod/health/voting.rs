@@ -68,9 +68,9 @@ impl Verdict {
 /// The way in which a request to `/info` failed, with a message for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Silence {
-    /// stellar-core is not running: the port is closed, or another program is listening on it.
+    /// stellar-core counts as not running: the port is closed, or the HTTP response is unusable.
     Gone(String),
-    /// There was no response in time. stellar-core may only be busy.
+    /// There was no HTTP response in time. stellar-core may only be busy.
     Unanswered(String),
 }
 
@@ -159,7 +159,7 @@ struct Info<'a> {
     status: Option<&'a str>,
     /// The last ledger that this node has closed.
     ledger: u64,
-    /// The last ledger that the network has decided.
+    /// The last ledger that the network has decided, or 0 if that is unknown.
     decided: u64,
     close_time: Duration,
     age: Duration,

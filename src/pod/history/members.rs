@@ -140,7 +140,7 @@ fn servers(list: &PeerList, node: &NodeId, domain: &str) -> Vec<Server> {
         .collect()
 }
 
-/// Returns the first server to confirm that it has the file.
+/// Returns the first server to confirm that it has the file, or `None` if no server does or the path is invalid.
 ///
 /// The root state names an archive's newest checkpoint, so that file comes from the server that is furthest ahead.
 async fn find_server(servers: Vec<Server>, path: &str) -> Option<Server> {

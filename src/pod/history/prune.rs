@@ -24,8 +24,10 @@ use crate::pod::backup::LazyBackup;
 
 /// The interval between passes. A pass is expensive, because it reads the states of all remaining checkpoints.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
-/// The delay after a pass that kept checkpoints because they were not yet backed up. It doubles with every pass, up to
-/// [`PRUNE_INTERVAL`].
+/// The delay after the sidecar's first pass, if that pass kept checkpoints that were not yet backed up.
+///
+/// The uploader starts at the same time, and may still be catching up. Quick retries are limited to that early phase:
+/// the delay doubles after every pass up to [`PRUNE_INTERVAL`], and is never reset.
 const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How many checkpoints are deleted together. The hashes of their buckets take a few MiB of memory.
 const BATCH_SIZE: usize = 4096;

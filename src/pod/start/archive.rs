@@ -86,7 +86,8 @@ impl Archive {
 
     /// Downloads a file.
     ///
-    /// `Absent` only means that the command failed. Its exit code does not distinguish a missing file from an outage.
+    /// `Absent` only means that the command failed or wrote no file. Its exit code does not distinguish a missing file
+    /// from an outage.
     pub(super) fn get(&self, host: &Host, file: &str) -> Observation<Vec<u8>> {
         let local_file = format!("{PROGRAM_DIR}/received");
         if let Err(error) = host.remove(&local_file) {

@@ -170,8 +170,9 @@ fn next_action(facts: &Facts, archive: &Archive, network: &Network) -> Result<Ac
         return Err(StartError::ForeignArchive { name, field });
     }
 
-    // A verified volume starts without consulting the operator, so the comparison has to happen here. A validator never
-    // publishes beyond its own last ledger, so a later checkpoint must have come from another validator.
+    // A validator with a verified volume starts without consulting the operator, so the comparison has to happen here.
+    // A validator never publishes beyond its own last ledger, so a later checkpoint must have come from another
+    // validator.
     let checkpoint = state.ledger;
     if network.is_private() && !facts.volume_is_unverified && checkpoint > 0 {
         let Some(observation) = facts.volume_ledger.clone() else {
@@ -208,7 +209,7 @@ fn initialise(host: &Host, archive: &Archive) -> Observation<State> {
 
 /// Records `archive` as the source for a restore, if it is ahead of the volume and of all archives checked so far.
 fn offer_for_restore(host: &Host, archive: &Archive, checkpoint: u32, handover: &mut Handover) {
-    // The handover has a ledger only if the volume is unverified.
+    // Without a ledger, the volume is either verified and needs no restore, or unreadable and cannot be compared.
     let Some(volume_ledger) = handover.ledger else {
         return;
     };

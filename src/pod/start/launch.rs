@@ -130,7 +130,8 @@ fn recheck_archive(host: &Host, archive: &Archive, handover: &Handover) -> Resul
     Ok(())
 }
 
-/// Returns `true` if the archive's newest checkpoint is later than the permit assumes.
+/// Returns `true` if the archive's newest checkpoint, which its `ROOT_STATE` file names, is later than the permit
+/// assumes.
 fn has_archive_advanced(host: &Host, archive: &Archive, handover: &Handover) -> Result<bool, StartError> {
     // Before a restore, the archive must be readable, and must not extend beyond the ledger to restore.
     if let Some(Task::Restore { ledger, .. }) = handover.tasks.front() {

@@ -4,9 +4,11 @@
 //! - `start exec` runs in the main container. It carries out the operator's start permit, if the pod needed one, and
 //!   then replaces itself with stellar-core.
 //!
-//! A *marker* file on the volume records an earlier permit, and can let a pod start without a new one. Otherwise
-//! `prepare` writes the ledger and the state of the archives to the *handover* file. The `await-ledger` container then
-//! waits for a permit and adds its *tasks*, such as a restore or a catch-up, to that file for `exec` to run.
+//! On a private network, a pod needs a permit unless the *marker* file on its volume shows that the volume is verified.
+//!
+//! The containers communicate through the *handover* file. `prepare` records there what it has found. The next init
+//! containers report that to the operator and wait for the permit. If the permit requires work such as a restore, they
+//! add that work to the handover as *tasks* for `exec`.
 //!
 //! The checks inspect the pod through a [`Host`], decide in a pure function, and then act. docs/architecture.md shows
 //! all the containers of a validator's start.
@@ -230,14 +232,16 @@ fn read_marker(host: &Host) -> Result<Option<Marker>, StartError> {
 
 /// Returns `true` if the marker on the volume allows the validator to start without a permit from the operator.
 fn is_volume_verified(host: &Host) -> Result<bool, StartError> {
-    // The operator changes the volume name in the pod template whenever the volume has to be verified again.
+    // The marker must contain this token from the pod template, which is not the name of a Kubernetes volume. The
+    // operator changes the token to have the volume verified again.
     let volume_name = host.pod_field(VOLUME_FILE).require_known()?.unwrap_or_default();
     let Some(marker) = read_marker(host)? else {
         return Ok(false);
     };
 
-    // A follower's marker is valid only once the volume has passed a certain ledger. The volume's ledger has not been
-    // read yet, so such a marker counts as unverified here.
+    // After a permit to follow a source or to restore, the marker is valid only once the volume is past the source's
+    // ledger or the restored ledger, because the pod may have died before then. The volume's ledger has not been read
+    // yet, so such a marker counts as unverified here. `await-ledger` checks the marker again with the ledger.
     let last_ledger = None;
     Ok(marker.start_without_permit(&volume_name, last_ledger).is_some())
 }

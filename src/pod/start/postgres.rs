@@ -1,7 +1,8 @@
 //! Queries a validator's PostgreSQL database, to find out whether `stellar-core new-db` may empty it.
 //!
 //! The queries run through the `psql` in stellar-core's image. It uses the same libpq as stellar-core, and so
-//! interprets the connection settings in the same way.
+//! interprets the connection settings in the same way. A query yields an `Observation`: the value is `Present` or
+//! `Absent`, or `Unknown` if the query fails.
 //!
 //! A database can outlive the validator's volume. An *owner record* in the database names the StellarNode that uses it,
 //! and allows that StellarNode to empty it again without the user's confirmation.
@@ -55,7 +56,9 @@ fn query_value(host: &Host, query: &str) -> Observation<String> {
     }
 }
 
-/// Counts the tables. Returns `Absent` if there are none, `Unknown` if the query fails, and `None` without `psql`.
+/// Counts the tables, which are `Absent` in an empty database.
+///
+/// Returns `None` if the image has no `psql`. Unlike a failed query, that will not change on a retry.
 pub(super) fn count_tables(host: &Host) -> Option<Observation<u32>> {
     let query = "SELECT count(*) FROM pg_tables WHERE schemaname = ANY (current_schemas(false))";
     match run_sql(host, Operation::Read, query).map(|text| text.parse()) {
@@ -66,8 +69,8 @@ pub(super) fn count_tables(host: &Host) -> Option<Observation<u32>> {
     }
 }
 
-/// Returns the hashes of the last ledger's buckets. `new-db` writes them last, so they are absent if it was
-/// interrupted.
+/// Returns the hashes of the last ledger's buckets (its files of ledger entries). `new-db` stores the hashes last, so
+/// they are absent if it was interrupted.
 pub(super) fn last_ledger_buckets(host: &Host) -> Observation<Vec<String>> {
     let state = query_value(
         host,
@@ -87,7 +90,7 @@ fn owner_comment(uid: &str) -> String {
     format!("StellarNode {uid}")
 }
 
-/// Checks whether the database records that it belongs to the StellarNode with this UID.
+/// Returns `Present(())` if the owner record names the StellarNode with this UID. Any other record counts as `Absent`.
 ///
 /// The record is a comment on one of stellar-core's tables, so it disappears if another program recreates the tables.
 pub(super) fn owner_record(host: &Host, uid: &str) -> Observation {

@@ -87,6 +87,7 @@ impl Backup {
         let relation = match volume_ledger {
             None => Relation::Compatible,
             // stellar-core would replay from the volume's ledger, so the backup must contain that ledger.
+            // `contains_ledger` compares hashes, and returns `None` if the archive has no hash for that ledger number.
             Some(ledger) if ledger.number <= newest.number() => match self.remote.contains_ledger(ledger).await? {
                 Some(true) => Relation::Compatible,
                 Some(false) => Relation::Foreign,

@@ -1,8 +1,11 @@
 //! Checks and copies the older checkpoints that a restore needs besides its `target` checkpoint.
 //!
 //! stellar-core *replays* every ledger after `volume_ledger`, the last ledger on the volume. It needs the headers and
-//! transactions of those ledgers, and their hashes must form a chain. An empty volume (`None`) normally starts directly
-//! at `target`. A checkpoint has the number of its last ledger.
+//! transactions of those ledgers, and their hashes must form a chain. A checkpoint has the number of its last ledger.
+//!
+//! An empty volume (`None`) instead loads the ledger entries at `target` from that checkpoint's *bucket* files. Only if
+//! `target` is below ledger 64 does it replay from genesis. Such a target can have predecessors, because a network with
+//! accelerated time has checkpoints of 8 ledgers: restoring checkpoint 23 then needs 7 and 15 too.
 
 use std::collections::BTreeSet;
 use std::iter::StepBy;
@@ -22,7 +25,7 @@ use crate::pod::history::layout::checkpoint_path;
 fn checkpoints_to_replay(target: &Headers, volume_ledger: Option<Ledger>) -> StepBy<Range<u32>> {
     let first = match volume_ledger {
         Some(ledger) => checkpoint_containing(ledger.number.saturating_add(1), target.length),
-        // Below ledger 64, a restore replays from genesis. Otherwise this is `target` itself, so the range is empty.
+        // The network's first checkpoint for a replay from genesis. Otherwise `target`, which makes the range empty.
         None => target.first_needed_checkpoint(),
     };
     (first..target.last.number).step_by(target.length as usize)
@@ -37,7 +40,8 @@ async fn check_hash_chain(
     let mut chain = between.chain(stream::iter([Ok(target.clone())]));
     let mut last = volume_ledger;
     while let Some(headers) = chain.try_next().await? {
-        // Each header records its predecessor's hash, so `contains_ledger` also covers the ledger before a checkpoint.
+        // `contains_ledger` compares hashes, and also knows the hash of the ledger just before the checkpoint. `None`
+        // means that `last` is outside that range, as for a volume that is past `target` and replays nothing.
         if last.is_some_and(|last| headers.contains_ledger(last) == Some(false)) {
             return Err(BackupError::Damaged(headers_path(headers.last.number)));
         }
@@ -47,14 +51,15 @@ async fn check_hash_chain(
 }
 
 impl Archive {
-    /// Checks the files that [`Self::add_files_to_replay`] would copy from this archive, without downloading any
-    /// bucket.
+    /// Checks the files that [`Self::add_files_to_replay`] would copy from this archive.
+    ///
+    /// Bucket files can be large, so they are not downloaded and merely have to exist.
     pub(super) async fn precheck_replay(
         &self,
         target: &Headers,
         volume_ledger: Option<Ledger>,
     ) -> Result<(), BackupError> {
-        // Listings come first, because they are the fastest way to find a missing file.
+        // List the directories of transactions and of headers first, which is the fastest way to find a missing file.
         for category in [SetKind::Transactions.category(), HEADERS_DIR] {
             self.check_listed(category, checkpoints_to_replay(target, volume_ledger))
                 .await?;
@@ -102,7 +107,9 @@ impl Archive {
         target: &Headers,
         volume_ledger: Option<Ledger>,
     ) -> Result<(), BackupError> {
-        // An empty volume gets complete checkpoints. They share bucket files, so they are copied one at a time.
+        // Before a replay from genesis, whole checkpoints are copied, because the uploader and `backup verify` accept a
+        // target below ledger 64 only if all its predecessors are complete. Whole checkpoints share bucket files, so
+        // they are copied one at a time.
         let volume_is_empty = volume_ledger.is_none();
         let concurrency = if volume_is_empty { 1 } else { MAX_CONCURRENT_REQUESTS };
 

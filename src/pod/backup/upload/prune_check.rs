@@ -26,6 +26,8 @@ impl Backup {
         let Some(headers) = self.volume.headers(number).await?.valid() else {
             return self.are_leftovers_backed_up(number).await;
         };
+        // The volume may repair the backup only if the hashes match. `None` means that the backup has no hash to
+        // compare.
         if self.remote.contains_ledger(headers.content.last).await? != Some(true) {
             return Ok(false);
         }
@@ -42,6 +44,8 @@ impl Backup {
         let volume_state = self.volume.state(number).await?.valid();
         let has_same_buckets =
             volume_state.is_some_and(|state| state.content.buckets == in_backup.state.content.buckets);
+        // The *root state*, a copy of the newest state, cannot replace a lost state file for good: the next checkpoint
+        // overwrites that copy.
         let backup_lacks_state_file = in_backup.uses_root_state;
         if !has_same_buckets || backup_lacks_state_file {
             return Ok(false);

@@ -7,8 +7,10 @@
 //! A checkpoint that is damaged on the volume becomes a *hole*: only its headers, transactions and results are
 //! uploaded, which keeps the hash chain intact. Another validator can complete it later.
 //!
-//! A restore normally needs only the tip. On a *young* network, whose tip is below ledger 64, it needs every
-//! checkpoint. A checkpoint has the number of its last ledger. *Buckets* are stellar-core's files of ledger state.
+//! A restore normally needs only the tip. A *young* network, whose tip is below ledger 64, is replayed from genesis and
+//! needs every checkpoint. There can be several, because accelerated time shortens checkpoints to 8 ledgers.
+//!
+//! A checkpoint has the number of its last ledger. *Buckets* are stellar-core's files of ledger entries.
 
 use std::time::Duration;
 
@@ -24,12 +26,14 @@ use crate::pod::backup::{Backup, BackupError, clear_error, none_if_damaged};
 /// How long other validators get to upload a checkpoint that is damaged on this volume, before it becomes a hole.
 const HOLE_DELAY: Duration = Duration::from_secs(20);
 
-/// Maintains the newest end of the backup. In its methods, `volume_end` is the newest checkpoint on the volume.
+/// Maintains the newest end of the backup. In its methods, `volume_end` is the newest checkpoint on the volume, and
+/// `backup_end` is the newest checkpoint in the backup before any are appended.
 pub(super) struct TipUploader<'a> {
     pub(super) backup: &'a Backup,
     pub(super) progress: &'a watch::Sender<Progress>,
     /// The volume's newest checkpoint, once it is safe.
     pub(super) safe: Option<Headers>,
+    /// When the earlier checks were last discarded, so that later damage to the backup's files is noticed.
     pub(super) last_read_back: Instant,
 }
 
@@ -199,6 +203,7 @@ impl Backup {
             first = none_if_damaged(self.volume.checkpoint(number).await)?.ok_or(BackupError::Gap)?;
         }
 
+        // The backup may have been emptied, so earlier checks of its buckets no longer count.
         self.remote.clear_check_cache().await;
         self.remote.ensure_files(&self.volume, first.bucket_files()).await?;
 
@@ -217,7 +222,7 @@ impl Backup {
 
     /// Uploads a checkpoint and the `holes` that link it to the backup. Returns `false` if another history came first.
     ///
-    /// Fails at once if the checkpoint needs `damaged_file`, which saves reading the same bad bucket again.
+    /// Fails at once if `damaged_file` is one of the checkpoint's buckets, which saves reading that file again.
     async fn append(&self, number: u32, holes: &[u32], damaged_file: Option<&str>) -> Result<bool, BackupError> {
         let checkpoint = self.volume.checkpoint(number).await?;
         let buckets = checkpoint.bucket_files();

@@ -74,7 +74,8 @@ const LIST_DELTAS: [ListDelta; 2] = [
 ];
 
 impl ListDelta {
-    /// Returns whether the stored list already reflects `entry`, or `None` if `entry` does not edit this list.
+    /// Returns whether the stored list already reflects `entry`, or `None` if `entry` does not edit this list or
+    /// `current` lacks the list.
     fn is_applied(&self, entry: &Value, current: &[Value]) -> Option<bool> {
         let added = to_set(entry.pointer(self.additions)?)?;
         let removed = to_set(entry.pointer(self.removals)?)?;

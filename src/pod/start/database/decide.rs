@@ -1,10 +1,10 @@
 //! Decides whether a validator's database is created, used as it is, or needs the user's attention. No I/O happens
 //! here.
 //!
-//! A ledger consists of a database (SQLite or PostgreSQL) and the bucket files on the volume. `stellar-core new-db`
-//! erases both, so it may run only if there is no ledger to lose (rule R16). Files found on a volume's first start are
-//! either a ledger that the user has imported or the remains of an interrupted `new-db`, and most rules here tell the
-//! two apart.
+//! A ledger consists of a database (SQLite or PostgreSQL) and *buckets*, the files of ledger entries on the volume.
+//! `stellar-core new-db` erases both, so it may run only if there is no ledger to lose (rule R16). Files found on a
+//! volume's first start are either a ledger that the user has imported or the remains of an interrupted `new-db`, and
+//! most rules here tell the two apart.
 //!
 //! An error keeps the validator from starting. docs/existing-data.md presents the same rules as tables.
 //!

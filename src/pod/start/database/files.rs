@@ -1,7 +1,8 @@
 //! Recognises the files of a ledger by their paths. No I/O happens here.
 //!
-//! stellar-core stores a ledger in a database and a directory of bucket files. Before `stellar-core new-db` erases
-//! both, the pod searches the volume for anything that looks like an existing ledger, even under other names.
+//! stellar-core stores a ledger in a database and a directory of *buckets*, which are files of ledger entries. Before
+//! `stellar-core new-db` erases both, the pod searches the volume for anything that looks like an existing ledger, even
+//! under other names.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -1,7 +1,8 @@
-//! Creates a validator's database on its first start, without ever destroying an existing ledger (rule R16).
+//! Creates a validator's database on its first start, without destroying an unrecognised ledger (rule R16).
 //!
-//! `stellar-core new-db` deletes the bucket files and empties the database. It therefore runs only if [`observe`] and
-//! [`decide`] find no ledger, and even then any files that it would delete are first moved to a hidden directory.
+//! `stellar-core new-db` deletes the buckets (the files of ledger entries) and empties the database. It therefore runs
+//! only if [`observe`] and [`decide`] find no ledger on the volume, and even then any files that it would delete are
+//! first moved to a hidden directory.
 //!
 //! Two marker files on the volume track the progress: [`NEW_DB_BEGUN`] is written before `new-db` runs, and
 //! [`NEW_DB_MARKER`] once the database is ready. A PostgreSQL database can outlive the volume, so it also gets an

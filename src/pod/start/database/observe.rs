@@ -39,7 +39,8 @@ pub(super) fn facts(host: &Host, args: &Prepare, database: &Database) -> Facts {
             files: files.clone(),
             main: host.size(&files.main).map(drop),
             misc: non_empty_sqlite_file(host, &files.misc),
-            // The newest protocol that a release supports equals its major version.
+            // The newest protocol that a release supports equals its major version. An unrecognised version counts as
+            // recent.
             needs_misc: supported_protocol(&args.core_version)
                 .is_none_or(|release| release >= FIRST_RELEASE_WITH_MISC_FILE),
             logs_left_behind: ledger_files
@@ -143,7 +144,8 @@ fn postgres_facts(host: &Host, args: &Prepare) -> PostgresFacts {
     PostgresFacts {
         has_psql,
         owner_record: tables.as_ref().and_then(|_| postgres::owner_record(host, &args.uid)),
-        // The database's last ledger counts as being on this volume if all of that ledger's bucket files are there.
+        // The database's last ledger counts as being on this volume if all its buckets (files of ledger entries) are
+        // there.
         ledger: buckets.map(|hashes| !hashes.is_empty() && hashes.iter().all(|hash| has_bucket(host, hash))),
         tables,
         is_confirmed: pod_uid.is_some() && pod_uid == host.pod_field(EMPTY_DATABASE_FILE).present(),
