@@ -118,7 +118,8 @@ async fn reconcile_node(
     let node = complete_node.base;
     let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
 
-    // The upstream is the set of validators that the operator chooses for a Horizon or RPC node to follow.
+    // The upstream is the set of validators that the operator chooses for a Horizon or RPC node to follow. `None` means
+    // that the node needs no such choice. An error goes into the status below, instead of failing the reconcile.
     let upstream = context.reader.upstream(node);
     let desired = match &upstream {
         Some(Ok(upstream)) => {

@@ -217,6 +217,8 @@ fn waiting_reason(state: &ContainerState) -> Option<&str> {
 }
 
 /// Returns the failed run that explains why a container is not ready, or `None` if the container is merely starting.
+///
+/// A crashing container cycles through being terminated, waiting and running, so all three states are checked.
 fn failed_termination(status: &ContainerStatus) -> Option<&ContainerStateTerminated> {
     let state = status.state.as_ref()?;
     let previous_run = status.last_state.as_ref().and_then(|state| state.terminated.as_ref());

@@ -82,7 +82,8 @@ pub struct Caches {
     parts: Vec<ScopePart>,
     nodes: Vec<Store<CachedNode>>,
     stateful_sets: Vec<SplitStore<StatefulSet>>,
-    /// One set of stores for each of the label selectors in [`labels::PODS`].
+    /// The pods with an instance label, and the user-managed pods without that label ([`labels::PODS`]). A label
+    /// selector cannot express "or", so each has its own watches.
     pods: [Vec<SplitStore<Pod>>; 2],
     peer_lists: Vec<Store<ConfigMap>>,
     /// The metadata of all ConfigMaps, which shows whether the name of a peer list is already taken.
@@ -438,6 +439,7 @@ impl Caches {
 
         let mut observed = Observed::from_objects(&objects, &nodes, now);
         observed.snapshot.paused_namespaces = self.namespaces.paused();
+        // A rollout needs to know how long the validators that it has already changed have been voting.
         let records = observed.rollouts.values().flatten();
         let changed: Vec<_> = records.flat_map(|record| &record.changed).collect();
         self.voting_timer

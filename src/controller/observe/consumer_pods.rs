@@ -60,7 +60,7 @@ pub(super) fn find(
             continue;
         };
 
-        // A missing IPv4 address is reported only for validators.
+        // Unlike a validator, a consumer needs no IPv4 address of its own.
         let blocker = find_blocker(pod)
             .filter(|blocker| blocker.reason != PodBlocked::NoIpv4Address)
             .or_else(|| mount_failure(pod, &events));

@@ -141,7 +141,8 @@ pub(crate) fn last_modified(node: &StellarNode) -> Option<Timestamp> {
 
 /// Returns the identifier of the pod template that the validator should have.
 ///
-/// Returns `None` for an invalid spec, so that the validator takes no restart slot and its pod keeps running.
+/// Returns `None` for a new spec that is invalid, so that the validator takes no restart slot and its pod keeps
+/// running. A spec from which the StatefulSet was already built is not checked again.
 fn desired_template_id(node: Node<'_>, spec_hash: &str, stored: Option<&StatefulSet>) -> Option<String> {
     let is_applied = stored.is_some_and(|stored| stored::built_from(stored) == Some(spec_hash));
     if !is_applied && resources::check_node(node).is_err() {
@@ -177,7 +178,7 @@ pub fn mirrored(id: &NodeId, peers: &PeersStatus, joined: Timestamp) -> Option<M
         address: address.clone(),
         since: joined,
         lost: peers.lost.as_ref().map(|lost| lost.since.0),
-        // The status has no such field.
+        // The status has no such field. `false` is safe, because restarts wait for any member that may have voted.
         never_voted: false,
     })
 }
@@ -228,6 +229,7 @@ pub(super) fn convert_workload(object: &StatefulSet, id: &NodeId) -> Workload {
         given_back: annotations
             .get(labels::SLOT_GIVEN_BACK)
             .and_then(|time| time.parse().ok()),
+        // The peers that a pod is assumed to have loaded, if it cannot report them.
         assumed: json_annotation(annotations, labels::LOADED_PEERS),
         refused: None,
     }
@@ -298,7 +300,8 @@ pub(crate) fn published_budget_for_pods(object: &PodDisruptionBudget, pods: u32)
     }
 }
 
-/// Returns how many evictions a budget allows, if it is a strict budget, which also protects pods that are not Ready.
+/// Returns how many evictions a budget allows, or `None` unless it is *strict*: it also protects pods that are not
+/// Ready.
 pub(super) fn strict_budget_evictions(object: &PodDisruptionBudget, pods: u32) -> Option<u32> {
     allowed_evictions(object, pods, resources::strict_disruption_budget)
 }

@@ -226,8 +226,9 @@ impl Observed {
 
     /// Combines the Kubernetes objects in `newer` with the polled data in `self`.
     ///
-    /// If a validator's pod has been replaced in between, the old pod's responses are dropped, except for its last
-    /// ledger.
+    /// This lets the operator check a restart against freshly listed pods. If a validator's pod has been replaced in
+    /// between, the old pod's responses are dropped, except for its last ledger. The responses of nodes that are on no
+    /// peer list are not carried over, and `consumers` is kept unchanged.
     pub(crate) fn with_objects_from(&self, mut newer: Self) -> Self {
         let previous_pods: BTreeMap<_, _> = self
             .snapshot
@@ -299,7 +300,8 @@ fn poll_results(
     }
 }
 
-/// Returns the ledger that all of a consumer's pods report, or `None` if any pod disagrees or has not responded.
+/// Returns the ledger that all of a consumer's pods report, or `None` if it has no pod, or any pod disagrees or is
+/// silent.
 fn common_ledger(consumer: &Consumer, ledgers: &LiveLedgers) -> Option<Ledger> {
     let mut common = None;
     for (pod_uid, _) in &consumer.pods {

@@ -93,6 +93,7 @@ pub(super) fn records(objects: &Objects, events: &LastEvents<'_>, cache: &Conver
     // The remaining pods have no user-managed StatefulSet.
     for (set_id, pods) in &pods_by_set {
         for pod in pods {
+            // Without the StatefulSet, only the number of pods suggests whether each pod was a separate node.
             let id = if pods.len() > 1 {
                 id_for_pod(set_id, pod.name_any(), &sets, cache)
             } else {
@@ -120,7 +121,7 @@ fn user_managed_sets(sets: &[Arc<StatefulSet>]) -> UserManagedSets<'_> {
 
 /// Groups the user-managed pods that have not ended by the name of their StatefulSet.
 ///
-/// Such pods have the label `JOINED`, which the webhook adds in response to the user's join label.
+/// Such pods have the operator's label `stellar.org/joined`, which is distinct from the user's `stellar.org/join`.
 fn group_pods_by_set(pods: &[Arc<Pod>]) -> BTreeMap<NodeId, Vec<Arc<Pod>>> {
     let mut by_set: BTreeMap<NodeId, Vec<Arc<Pod>>> = BTreeMap::new();
     for pod in pods {
@@ -178,7 +179,7 @@ fn desired_replicas(set: &StatefulSet) -> u32 {
     replicas.map_or(1, i32::unsigned_abs)
 }
 
-/// Returns the ordinals that have a pod or should have one. Ordinal 0 is included even with no replicas.
+/// Returns the ordinals that count as nodes: always 0, and with distinct seeds any other that has or should have a pod.
 fn pods_by_ordinal(set: &StatefulSet, pods: &[Arc<Pod>], has_distinct_seeds: bool) -> PodsByOrdinal {
     let set_name = set.name_any();
     if !has_distinct_seeds {
@@ -237,6 +238,7 @@ fn node_state(
 
     let ledger_retention = match &set_state.template_additions {
         Some(template_admission) => ledger_retention(set, template_admission, pod, pod_admission.as_ref()),
+        // Only the admission record says which container's volumes to check, so assume the worst.
         None => LedgerRetention::Lost,
     };
 

@@ -26,7 +26,7 @@ const MAX_VOLUMES: usize = 1_000;
 
 type PvcMetadata = PartialObjectMeta<PersistentVolumeClaim>;
 
-/// The result of a namespace's latest poll. It is `None` before the first poll and after a failure.
+/// The result of a namespace's latest poll. It is `None` before the first poll, after a failure or with too many PVCs.
 type LatestVolumes = Arc<Mutex<Option<Vec<Volume>>>>;
 
 /// The running pollers, keyed by namespace.

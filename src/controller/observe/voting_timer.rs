@@ -20,8 +20,8 @@ pub(crate) struct VotingTimer(Mutex<AHashMap<String, Instant>>);
 impl VotingTimer {
     /// Records which pods are voting, and forgets the others.
     ///
-    /// The duration is stored in `Pod::voted_for` only if a rollout depends on it, which spares copying the other
-    /// validators: the validator holds a restart slot, or is among the `changed` validators of a rollout record.
+    /// Snapshots share their validators, so writing to a validator copies it. `Pod::voted_for` is therefore set only
+    /// where a rollout needs it: the validator holds a restart slot, or the rollout has already `changed` it.
     pub(crate) fn update(&self, snapshot: &mut Snapshot, changed: &[&ChangedValidator], now: Instant) {
         let slots = snapshot.slots.values().flat_map(|lease| &lease.slots);
         let slot_holders: HashSet<&str> = slots.map(|slot| slot.uid.as_str()).collect();

@@ -30,8 +30,7 @@ pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<
         return false;
     }
 
-    // On a public network, any member calls for spacing. On a private network, only a remote member does, such as a
-    // member in another cluster.
+    // A private network whose members are all local is updated at full speed.
     let needs_spacing = org_members
         .iter()
         .any(|member| member.is_remote() || !validator.network.is_private());
@@ -39,6 +38,7 @@ pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<
         .workload
         .as_ref()
         .and_then(|workload| workload.member.as_ref());
+    // A validator that has never voted has no working template to keep.
     let has_voted = record.is_some_and(|record| !record.never_voted);
     needs_spacing && has_voted
 }
@@ -106,7 +106,9 @@ fn stopped_at(validator: &Validator) -> Option<Timestamp> {
     not_voting_since.into_iter().chain(pod_lost_at).min()
 }
 
-/// Returns `true` if neither the StellarNode nor its generated quorum set changed after the validator stopped voting.
+/// Returns `true` if the StellarNode and its generated quorum set last changed before the validator stopped voting.
+///
+/// A change at an unknown time does not count as earlier. Any other change does, as long as no stop is recorded.
 fn last_write_predates_stop(validator: &Validator) -> bool {
     let Some(change_requested_at) = validator.asked() else {
         return false;

@@ -219,7 +219,8 @@ struct Organisation<'a> {
 }
 
 impl Organisation<'_> {
-    /// Returns `true` if the pod is Ready, or is unready but still voting according to its maintenance report.
+    /// Returns `true` if the pod is Ready, or its maintenance report has a ledger, which only a voting validator
+    /// reports.
     fn is_validator_voting(&self) -> bool {
         let reports_voting = self.poll.report().is_some_and(|report| report.ledger.is_some());
         self.validator.pod.is_some() && (self.validator.is_voting() || reports_voting)

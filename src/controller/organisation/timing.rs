@@ -20,8 +20,8 @@ const SECONDS_PER_LEDGER: u64 = 5;
 
 /// Waits for the validator's next [`window`] that satisfies `spacing`, based on its pod's report.
 ///
-/// This applies only if the report has a ledger number and covers a remote member. The other members share slots, and
-/// so need no windows.
+/// This applies only if the validator is voting (its report has a ledger) and the report covers a remote member. Local
+/// members already take turns through restart slots, and so need no windows.
 pub(super) fn wait_for_window(
     validator: &Validator,
     org_members: &[OrgMember<'_>],

@@ -51,6 +51,7 @@ pub(super) fn next(ledger: u32, rank: usize, members: usize, spacing: Spacing) -
 /// The result is coprime with `members`, so that every member still gets a window. With three members, a stride of 12
 /// would select only the first member's windows.
 fn stride(spacing: Spacing, members: u64) -> u64 {
+    // The previous restart may have begun at the end of its open ledgers, so the spacing counts from there.
     let mut stride = u64::from((u32::from(spacing.ledgers) + OPEN_LEDGERS).div_ceil(LENGTH));
     while (2..=members).any(|divisor| members.is_multiple_of(divisor) && stride.is_multiple_of(divisor)) {
         stride += 1;

@@ -51,6 +51,7 @@ pub(crate) fn plan_with(
             continue;
         }
 
+        // An organisation typically needs two of its three validators, whatever `--max-unavailable` allows.
         let usual_limit = if organisation_lists.contains(&group.id) {
             1
         } else {

@@ -116,6 +116,7 @@ fn is_candidate(validator: &Validator) -> bool {
     // not become a candidate again.
     let managed_stateful_set = validator.workload.as_ref().filter(|workload| workload.ours);
     let is_member = managed_stateful_set.is_some_and(|workload| workload.replicas > 0 && workload.member.is_some());
+    // A pod that cannot run has no vote to contribute.
     let has_lasting_problem = validator.blocked().is_some_and(|blocked| !blocked.passes);
     is_member && !has_lasting_problem && recorded_set(validator).is_some_and(|set| is_in_set(validator, set))
 }

@@ -27,7 +27,7 @@ pub struct Links {
 }
 
 impl Links {
-    /// Returns `true` if all members can reach each other, and each has enough links.
+    /// Returns `true` if all members can reach each other, and each either votes or has enough links.
     pub fn is_connected(&self) -> bool {
         self.needy.is_empty()
     }
@@ -120,6 +120,7 @@ pub fn assess(group: &Group<'_>) -> Links {
         .copied()
         .filter(|&index| link_counts[index] < required_links && !members[index].validator.is_voting())
         .collect();
+    // Members can have enough links among themselves, and still be cut off from the rest of the group.
     if needy.is_empty() {
         needy = smallest_isolated_component(members, &addressable, &components);
     }

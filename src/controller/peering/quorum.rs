@@ -9,8 +9,7 @@
 //! member of the set runs outside the group, or a StellarNode cannot be parsed.
 //!
 //! Below, `nodes` are the validators that are StellarNodes, and `staying` are those that are neither suspended nor
-//! being deleted. The predicate `is_staying` is wider: it also accepts a suspended validator whose pod still has to
-//! run. A validator's `made_quorum` is set if its spec requests a generated set.
+//! being deleted. A validator's `made_quorum` is set if its spec requests a generated set.
 
 #[cfg(test)]
 #[path = "quorum_tests.rs"]
@@ -110,6 +109,8 @@ impl<'a> Generator<'a> {
             .iter()
             .filter_map(|validator| validator.made_quorum.as_ref());
         let desired_percent = specs.map(|spec| spec.percent).max()?;
+        // The snapshot hides the suspension of departing validators, so `is_staying` accepts them. They still count
+        // towards a quorum of the current set, but have to leave the set.
         let staying: Vec<&Validator> = group
             .nodes
             .iter()
@@ -172,6 +173,7 @@ impl<'a> Generator<'a> {
         desired_percent: u8,
     ) -> Result<Option<QuorumStatus>, Blocker> {
         let nodes = &group.nodes;
+        // A network that is suspended as a whole keeps its set for when it resumes.
         if staying.is_empty() {
             return Ok(None);
         }
@@ -274,7 +276,8 @@ impl<'a> Generator<'a> {
         let remaining_keys = keys_where(staying, any_validator);
         let halted = describe_lost_quorum(group, staying, current, &remaining_keys);
 
-        // Pods that still run with the old set could form a second quorum.
+        // Pods that still run with the old set could form a second quorum. An unknown key would be left out of the new
+        // set.
         let has_leftover_pod = group
             .nodes
             .iter()

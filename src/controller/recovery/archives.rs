@@ -12,7 +12,7 @@
 //! In a report, `checkpoint` is the last ledger in any of the validator's archives, or 0 if they are all empty. An archive
 //! is *foreign* if it contains a different history from the network's.
 //!
-//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
+//! A `Clause` names a safety check. [`Clause::applies`] is false only in the test that proves the check necessary.
 
 use super::Recovery;
 use super::group::RecoveryGroup;
@@ -36,6 +36,7 @@ pub(super) fn allow_genesis(participant: &Participant<'_>) -> bool {
 
     let volume = &participant.details.volume;
     let must_report = participant.is_active() && (volume.has_external_archive || volume.has_backup);
+    // An outdated pod may have read other archives than the spec names now. A running pod sends no further report.
     let has_reported =
         participant.is_running() || (participant.volume_report().is_some() && !participant.is_outdated());
     if must_report && !has_reported {

@@ -15,7 +15,7 @@
 //! A validator with no backup configured reports its external history archive instead, so "backup" below covers both.
 //! [`archives`] has further checks for that case. Nothing here delays a validator that joins a running network.
 //!
-//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
+//! A `Clause` names a safety check. [`Clause::applies`] is false only in the test that proves the check necessary.
 
 use std::time::Duration;
 

@@ -68,7 +68,7 @@ fn must_stop(participant: &Participant<'_>, plan: Option<&Plan<'_, '_>>) -> bool
         return false;
     }
 
-    // Replacing the pod would delete a ledger that is not stored on a PVC.
+    // Replacing the pod would delete a ledger that is not on a PVC. An ephemeral validator's ledger is polled instead.
     let has_pvc = participant.volume.is_some();
     if !has_pvc || participant.is_ephemeral() {
         return false;
@@ -89,6 +89,7 @@ fn has_planned_role(participant: &Participant<'_>, plan: &Plan<'_, '_>) -> bool 
         return ledger == plan.newest;
     }
 
+    // The pod started from its own volume, with its own quorum set.
     plan.role(participant) == RecoveryRole::Continue
 }
 
@@ -267,6 +268,7 @@ fn show_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut Reco
 /// Sets the group's `Ledger` conditions. Each message begins with the state of that validator's volume.
 fn show_status(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, recovery: &mut Recovery) {
     group.set_conditions(recovery, |participant| {
+        // Keep a bad backup from being stored under the reason that marks the validator's own archive as bad.
         let reason = archives::reason_for(participant, reason);
         LedgerCondition::new(
             reason,

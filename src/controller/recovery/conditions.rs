@@ -90,6 +90,7 @@ pub(super) fn report_running(group: &RecoveryGroup<'_>, recovery: &mut Recovery)
             recovery.statuses.entry(id.clone()).or_default().fork = Some(fork.ledger.into());
         }
 
+        // The status remembers every fork, but a fork affects the network only if both sides are meant to run.
         let condition = match fork {
             Some(fork) if participant.is_active() && fork.other.is_active() => {
                 let message = describe_fork(group, &fork.other.id().to_string(), fork.ledger.number);

@@ -8,7 +8,7 @@
 //! controller obeys. This is unrelated to the gate's holds on restarts. `spec.suspended` belongs to the user and is
 //! never changed.
 //!
-//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
+//! A `Clause` names a safety check. [`Clause::applies`] is false only in the test that proves the check necessary.
 
 use super::group::RecoveryGroup;
 use super::plan::Plan;
@@ -50,6 +50,7 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, resume
         return false;
     }
 
+    // `current_ledger` is `None` unless all pods respond with the same ledger. In doubt, the data may be too new.
     if consumer.current_ledger != Some(resume_ledger) {
         return true;
     }
@@ -82,6 +83,7 @@ pub(super) fn stop<'a>(
     plan: &Plan<'_, '_>,
     recovery: &mut Recovery,
 ) -> Option<&'a Consumer> {
+    // Consumers must stop before the validators start. Once no validator is waiting, that step is over.
     let has_waiting_validators = group.waiting().next().is_some();
     if plan.is_lossless || !has_waiting_validators || !Clause::ConsumersStop.applies() {
         return None;

@@ -125,6 +125,7 @@ fn infer_fork_ledger(participant: &Participant<'_>, sides: &[Side<'_>]) -> Optio
 /// Returns the ledger in `status.recovery.fork`, unless the volume has been wiped, replaced or rolled back past it.
 fn stored_fork_ledger(participant: &Participant<'_>) -> Option<Ledger> {
     let fork_ledger = Ledger::from_status(participant.stored_status()?.fork.as_ref()?)?;
+    // Only a report on the volume can show that its data has changed.
     let Some(volume_ledger) = participant.startup_ledger() else {
         return Some(fork_ledger);
     };

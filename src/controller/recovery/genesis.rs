@@ -2,8 +2,6 @@
 //!
 //! Empty volumes are not enough, because an existing network may have lost its data. Starting it from genesis again
 //! would create a second history (rule R13). Any trace of an earlier ledger therefore prevents an automatic start.
-//!
-//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use super::group::RecoveryGroup;
 use super::participant::Participant;
@@ -18,6 +16,7 @@ pub(super) fn is_new_network(group: &RecoveryGroup<'_>) -> bool {
         // The PVCs have not been read yet.
         return false;
     };
+    // Only a test takes this branch, to prove that checking for empty volumes is not enough.
     if !Clause::NeverBegan.applies() {
         return group.waiting().all(has_empty_volume);
     }

@@ -4,10 +4,11 @@
 //! namespace are *local*, and those in joined namespaces are *remote*. Most methods are queries. Those that take a
 //! [`Recovery`] add an action to it, which the operator carries out after planning.
 //!
+//! The operator can neither read the volume of a user-managed node nor delay its start. Only StellarNodes are therefore
+//! *participants* in a comparison, but a user-managed node can still show that the network is running.
+//!
 //! A pod is *waiting* if it has reported the last ledger on its volume and has no start permit yet. [`inspection`]
 //! replaces pods to get such reports, and [`permit_peers`] lists the peers for the permits.
-//!
-//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 mod inspection;
 mod permit_peers;
@@ -30,20 +31,28 @@ use crate::controller::rollout::wait::wait_if_paused;
 use crate::core_config::QuorumSet;
 use crate::crd::{Network, QuorumStatus};
 
-/// The validators whose volumes are compared with each other.
+/// The validators whose volumes are compared with each other, and the other nodes that recovery has to consider.
+///
+/// A remote validator is *relevant* if a local quorum set names it, or may name it because its key is not known yet.
+///
+/// | selection | local StellarNodes | relevant remote StellarNodes | `user_managed` |
+/// |---|---|---|---|
+/// | `validators`, `local()`, `waiting()` | yes | no | no |
+/// | `participants`, `active()`, `keys_where()` | yes | yes | no |
+/// | `voting()` | yes | yes | yes |
 #[derive(Debug)]
 pub(super) struct RecoveryGroup<'a> {
     pub(super) input: Input<'a>,
     /// The peer list of the local validators.
     pub(super) list: &'a ListId,
     pub(super) network: &'a Network,
-    /// The local StellarNodes. Other namespaces are untrusted, so only these are written to or can confirm a plan.
+    /// The local StellarNodes. Recovery acts only on these, and accepts a plan's confirmation only from these.
     pub(super) validators: &'a [&'a Validator],
-    /// All validators of joined namespaces.
+    /// All remote validators, relevant or not. Each is a possible peer of a starting pod.
     remote: &'a [&'a Validator],
-    /// The local StellarNodes, followed by the remote ones that their quorum sets name.
+    /// The local StellarNodes, followed by the relevant remote StellarNodes.
     pub(super) participants: Vec<Participant<'a>>,
-    /// The user-managed nodes, selected like `participants`, plus watchers and nodes whose network is not known yet.
+    /// The user-managed nodes that are local or relevant. They use the `Participant` type only to share its queries.
     pub(super) user_managed: Vec<Participant<'a>>,
 }
 
@@ -61,7 +70,7 @@ impl<'a> RecoveryGroup<'a> {
         let mut pvcs_by_namespace: BTreeMap<&str, BTreeMap<&str, &Volume>> = BTreeMap::new();
 
         let local = local_nodes.iter().chain(local_user_managed).copied();
-        for validator in local.chain(trusted_remote_validators(local_nodes, remote)) {
+        for validator in local.chain(relevant_remote_validators(local_nodes, remote)) {
             let mut participant = Participant::new(validator, input.roster);
             if input.roster.is_user_managed(validator) {
                 user_managed.push(participant);
@@ -78,6 +87,7 @@ impl<'a> RecoveryGroup<'a> {
         }
 
         // Unlisted nodes are user-managed watchers, and user-managed nodes that have not reported their network and key.
+        // Either kind may have ledgers of this network.
         for node in &input.roster.unlisted {
             let validator = &node.validator;
             if validator.list == *list && (validator.network == *network || validator.public_key.is_none()) {
@@ -156,13 +166,16 @@ impl<'a> RecoveryGroup<'a> {
     }
 
     /// Returns `true` if the operator may stop validators and turn them into followers without asking the user.
+    ///
+    /// A follower sets its quorum set aside, which needs the user's consent if the user wrote that set.
     pub(super) fn may_recover_automatically(&self) -> bool {
         self.generated_set().is_some() && self.allows_automatic_restarts()
     }
 
     /// Returns `true` if the operator may stop validators for a comparison without asking the user.
     ///
-    /// With written quorum sets, it does so only if the resulting plan is expected to need no confirmation.
+    /// With written quorum sets, the user must confirm any plan that may lose ledgers, lacks a quorum or needs
+    /// followers. The operator then stops validators only for a plain resume, where none of these problems is expected.
     pub(super) fn may_stop_automatically(&self) -> bool {
         (self.is_plain_resume() || self.generated_set().is_some()) && self.allows_automatic_restarts()
     }
@@ -186,9 +199,11 @@ impl<'a> RecoveryGroup<'a> {
     }
 
     /// Returns `true` if all participants are local, and their restarts are neither paused nor manual.
+    ///
+    /// A comparison needs every participant to stop, and a recovery never stops validators in another namespace.
     fn allows_automatic_restarts(&self) -> bool {
-        let has_remote_participants = self.participants.len() != self.validators.len();
-        if has_remote_participants || self.input.options.restart == RestartMode::Manual {
+        let spans_namespaces = self.participants.len() != self.validators.len();
+        if spans_namespaces || self.input.options.restart == RestartMode::Manual {
             return false;
         }
 
@@ -229,7 +244,7 @@ impl<'a> RecoveryGroup<'a> {
 
     /// Returns `true` if a pod in another namespace runs on the same network with the key of a local validator.
     ///
-    /// This suggests that the group is a restored copy of a running network. The other namespace is untrusted, so the
+    /// This suggests that the group is a restored copy of a running network. Any tenant could fake such a pod, so the
     /// only effect is that the copy waits for the user.
     pub(super) fn is_running_elsewhere(&self) -> bool {
         let local_keys: BTreeSet<&str> = self.local().filter_map(Participant::key).collect();
@@ -262,7 +277,7 @@ impl<'a> RecoveryGroup<'a> {
 
     /// Sets the `Ledger` condition of each active local validator that is not Ready.
     ///
-    /// This replaces a condition set earlier in the same cycle, unless that reports a fork or announces a new seed.
+    /// A validator has only one such condition, so this normally replaces a condition set earlier in the same cycle.
     pub(super) fn set_conditions(
         &self,
         recovery: &mut Recovery,
@@ -278,8 +293,11 @@ impl<'a> RecoveryGroup<'a> {
                 .get(participant.id())
                 .map(|condition| condition.reason)
             {
+                // No recovery can proceed until the user has resolved the fork.
                 Some(LedgerReason::Forked) => true,
-                // Keep `NewSeed` only while the status has no `Ledger` condition yet, so that it is announced once.
+                // `NewSeed` warns that the validator's public key has changed, so written quorum sets need an edit. The
+                // warning causes an Event when it is stored, so it can give way once the StellarNode has a stored
+                // condition (`ledger_condition`).
                 Some(LedgerReason::NewSeed) => participant.details.volume.ledger_condition.is_none(),
                 _ => false,
             };
@@ -291,16 +309,18 @@ impl<'a> RecoveryGroup<'a> {
         }
     }
 
-    /// Returns all validators of joined namespaces, including those that `participants` leaves out as untrusted.
+    /// Wraps every remote validator, relevant or not, so that local pods can wait for all their peers to start up.
     pub(super) fn remote_participants(&self) -> impl Iterator<Item = Participant<'a>> {
         let remote = self.remote.iter();
         remote.map(|validator| Participant::new(validator, self.input.roster))
     }
 }
 
-/// Returns the remote validators that a local quorum set names. No others may influence a recovery (rule R10).
-fn trusted_remote_validators<'a>(local: &[&'a Validator], remote: &[&'a Validator]) -> Vec<&'a Validator> {
-    // In production, this is only a shortcut for a group without remote validators.
+/// Returns the remote validators that a local quorum set names or may name.
+///
+/// Without this filter, any tenant of a joined namespace could report a made-up ledger as the newest (rule R10).
+fn relevant_remote_validators<'a>(local: &[&'a Validator], remote: &[&'a Validator]) -> Vec<&'a Validator> {
+    // `applies()` is always true in production. A test switches the filter off to prove that the filter is needed.
     if remote.is_empty() || !Clause::OwnKeysOnly.applies() {
         return remote.to_vec();
     }
@@ -314,11 +334,11 @@ fn trusted_remote_validators<'a>(local: &[&'a Validator], remote: &[&'a Validato
         non_local_keys.remove(key);
     }
 
-    let mut trusted = Vec::new();
+    let mut relevant = Vec::new();
     let mut unidentified = Vec::new();
     for &validator in remote {
         match validator.public_key.as_deref() {
-            Some(key) if non_local_keys.contains(key) => trusted.push(validator),
+            Some(key) if non_local_keys.contains(key) => relevant.push(validator),
             Some(_) => {}
             None => unidentified.push(validator),
         }
@@ -326,10 +346,10 @@ fn trusted_remote_validators<'a>(local: &[&'a Validator], remote: &[&'a Validato
 
     // If the quorum sets name more remote keys than were found, a validator that has not reported its key yet may own
     // one of them. Include all such validators, so that a comparison does not overlook a volume.
-    if trusted.len() < non_local_keys.len() {
-        trusted.extend(unidentified);
+    if relevant.len() < non_local_keys.len() {
+        relevant.extend(unidentified);
     }
-    trusted
+    relevant
 }
 
 /// Returns the public keys in `set` that match `predicate`.
@@ -339,6 +359,7 @@ pub(super) fn matching_keys(set: &QuorumSet, predicate: impl Fn(&str) -> bool) -
 
 /// Returns `true` if the validators whose keys match `predicate` are enough to satisfy `set`.
 pub(super) fn is_satisfied(set: &QuorumSet, predicate: impl Fn(&str) -> bool) -> bool {
+    // A set is *blocked by* some validators if it cannot be satisfied without them.
     !set.is_blocked_by(&matching_keys(set, |key| !predicate(key)))
 }
 

@@ -84,6 +84,7 @@ fn find_hung_pod<'a>(observed: &Observed, validator: &'a Validator) -> Option<(&
     let (_, pod) = restartable(validator)?;
     let diagnostics = observed.diagnostics.get(&pod.uid)?.as_ref()?;
     let hung_seconds = diagnostics.hung_seconds?;
+    // A short silence has no stage. A longer silence is first only reported (`Suspected`), and later causes a restart.
     let stage = HangStage::from_seconds(hung_seconds)?;
     Some((pod, stage))
 }

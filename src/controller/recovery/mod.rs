@@ -234,6 +234,7 @@ pub(crate) fn pvc_namespaces<'a>(snapshot: &'a Snapshot, roster: &Roster) -> BTr
 /// Returns `true` if the validator may need a start permit or a comparison, both of which depend on PVCs.
 fn needs_pvcs(validator: &Validator, roster: &Roster) -> bool {
     let participant = Participant::new(validator, roster);
+    // A voter needs no permit, and is compared only at the user's request.
     if validator.is_voting() {
         return participant.details.volume.comparison_request.is_some() && participant.is_comparison_requested();
     }
@@ -241,6 +242,8 @@ fn needs_pvcs(validator: &Validator, roster: &Roster) -> bool {
     // Unlike `Participant::is_waiting`, this includes a suspended validator. Its pod stays until the generated quorum
     // set can spare it, and so may need a permit too.
     let is_waiting = participant.volume_report().is_some() && !participant.is_running();
+    // A generated set that still names the old key can halt the network, and only a comparison can then replace the
+    // set.
     let has_changed_seed = !participant.earlier_keys().is_empty();
     participant.is_comparison_requested() || is_waiting || has_changed_seed
 }

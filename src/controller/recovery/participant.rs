@@ -14,7 +14,7 @@
 //!
 //! [`request`] tracks whether the user has asked for a comparison.
 //!
-//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
+//! A `Clause` names a safety check. [`Clause::applies`] is false only in the test that proves the check necessary.
 
 mod request;
 
@@ -147,7 +147,8 @@ impl<'a> Participant<'a> {
         self.start?.report.as_ref().map(|(report, _)| report)
     }
 
-    /// Returns the state of the external archives at the time of the volume report.
+    /// Returns the state of the external archives at the time of the volume report. Without a report, they appear
+    /// empty.
     pub(super) fn archives(&self) -> Archives {
         self.volume_report()
             .and_then(|report| report.archives)
@@ -203,7 +204,9 @@ impl<'a> Participant<'a> {
         }
     }
 
-    /// Returns the ledger that the pod reported before it started. Once the pod has voted, this is `None`.
+    /// Returns the ledger that the pod reported before it started.
+    ///
+    /// Returns `None` if the pod has sent no report, could not read its volume, or has voted and so left that ledger.
     pub(super) fn startup_ledger(&self) -> Option<Ledger> {
         let (Some(pod), Some((started, started_at))) = (self.pod, self.started()) else {
             return self.volume_report()?.ledger;
@@ -218,7 +221,7 @@ impl<'a> Participant<'a> {
         started.ledger
     }
 
-    /// Returns the ledger that represents the validator in a comparison.
+    /// Returns the ledger that represents the validator in a comparison, or `None` if no current report has one.
     pub(super) fn ledger_to_compare(&self) -> Option<Ledger> {
         match self.startup_ledger() {
             // Restarting the pod to get a volume report would delete ephemeral data, so use the live report instead.
@@ -352,7 +355,7 @@ impl<'a> Participant<'a> {
 
         let differs_from_spec =
             workload.spec_hash != self.validator.spec_hash || self.pod.is_some_and(|pod| workload.is_outdated(pod));
-        // The kubelet may forget the report of a waiting pod from an older release (format 3).
+        // A pod from an older release keeps its report in a failed container, which the kubelet may garbage-collect.
         let may_lose_report = self.is_waiting() && self.start.is_some_and(|start| start.is_legacy);
 
         let is_updated_manually = workload.waits_for_person;

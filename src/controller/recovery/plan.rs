@@ -2,7 +2,6 @@
 //!
 //! The network resumes from the newest ledger on any volume or in the backup. Validators that have this ledger
 //! *continue* from it. If they are too few for a quorum, others *follow* one of them. The rest catch up afterwards.
-//! A validator is *staying* unless it is suspended or being deleted.
 //!
 //! A plan is *lossless* if it provably closes no ledger number for a second time. Any other plan needs the user's
 //! confirmation (rule R13). The proof uses two ideas:
@@ -16,7 +15,7 @@
 //! 100. D may have closed ledger 101, but only with votes from two of the others. Those two repeat their saved votes,
 //! so the network closes the same ledger 101 again, and the plan is lossless.
 //!
-//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
+//! A `Clause` names a safety check. [`Clause::applies`] is false only in the test that proves the check necessary.
 
 mod loss;
 
@@ -78,6 +77,7 @@ impl<'a, 'b> Plan<'a, 'b> {
         let drops_votes = has_lost_quorum(group);
         let no_backup = None;
         let from_volumes = Self::build(group, volumes, drops_votes, no_backup)?;
+        // A backup that is level with the newest volume still helps: validators that are behind can restore from it.
         let backup = backup::restore_point(group).filter(|backup| backup.number >= from_volumes.newest.number);
         let backup_is_ahead = backup > Some(from_volumes.newest);
         if !from_volumes.needs_confirmation && !backup_is_ahead {
@@ -305,7 +305,8 @@ fn can_bypass_saved_votes(set: &QuorumSet, starting: &BTreeSet<&str>, intact: &B
 
 /// Returns `true` if too few validators remain for the current generated set, or for the set of any saved vote.
 ///
-/// Each PVC records the generated set with which its validator last voted.
+/// A validator remains (`is_staying`) unless it is suspended or being deleted. Each PVC records the generated set with
+/// which its validator last voted.
 fn has_lost_quorum(group: &RecoveryGroup<'_>) -> bool {
     group
         .active()
@@ -315,6 +316,9 @@ fn has_lost_quorum(group: &RecoveryGroup<'_>) -> bool {
 }
 
 /// Chooses the best source among the validators that have the `newest` ledger or can restore it.
+///
+/// The ideal source can start at once, is still in the quorum set, and serves an archive for followers to catch up
+/// from.
 fn choose_source<'a, 'b>(group: &'b RecoveryGroup<'a>, newest: Ledger) -> Option<&'b Participant<'a>> {
     group
         .active()
@@ -333,6 +337,8 @@ fn choose_source<'a, 'b>(group: &'b RecoveryGroup<'a>, newest: Ledger) -> Option
 }
 
 /// Returns all public keys that have used the volumes of the active validators that match `predicate`.
+///
+/// After a change of seed, a quorum set may still name the old key, whose ledgers are on the same volume.
 fn current_and_earlier_keys<'a>(
     group: &RecoveryGroup<'a>,
     predicate: impl Fn(&Participant<'a>) -> bool,

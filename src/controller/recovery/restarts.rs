@@ -157,6 +157,7 @@ fn can_stop_following(participant: &Participant<'_>, set: &QuorumSet, voters: &V
         return is_satisfied(set, is_other_and_ready);
     }
 
+    // A set of just the follower has no other validator to wait for.
     let is_alone_in_set = set.keys().len() == 1;
 
     // A follower in a recovery plan has a verified volume once it has caught up, so its next pod needs no permit. That

@@ -124,6 +124,8 @@ pub(super) struct LoadedPeers {
 }
 
 /// Reads the loaded peers from the termination messages of a pod's init containers.
+///
+/// Returns `None` if the pod has not rendered a config, or the running stellar-core predates that config.
 pub(super) fn loaded_peers(statuses: &[ContainerStatus], core_started: Option<Timestamp>) -> Option<LoadedPeers> {
     let render_status = statuses.iter().find(|status| status.name == labels::RENDER_CONTAINER)?;
     let termination = render_status.state.as_ref()?.terminated.as_ref()?;

@@ -145,8 +145,7 @@ fn drop_unused_metadata(metadata: &mut ObjectMeta) {
 
 /// Truncates annotations that are too long to be the operator's.
 ///
-/// An absent annotation can mean something else. Any value but `false` in `pause-restarts`, for example, pauses
-/// restarts.
+/// Dropping them instead could change their meaning: any value but `false` in `pause-restarts` pauses restarts.
 fn truncate_annotations(metadata: &mut ObjectMeta) {
     for value in metadata.annotations.iter_mut().flat_map(BTreeMap::values_mut) {
         if value.len() > MAX_ANNOTATION_LEN {

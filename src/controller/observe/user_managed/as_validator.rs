@@ -155,6 +155,7 @@ pub(super) fn to_snapshot_pod(object: &Pod, node: &UserManagedNode) -> snapshot:
         started,
         // If the sidecar's image cannot be pulled, the pod stays Pending even though stellar-core is running.
         running: base.running || started.is_some(),
+        // The sidecar connects stellar-core to new members while it runs, so no report of loaded peers is needed.
         dials_peers: true,
         list: None,
         rendered: None,

@@ -1,7 +1,7 @@
 //! Tells whether replacing a user-managed pod would lose its ledger.
 //!
 //! The ledger is kept only if the pod and the template store it in the same place on a PVC. The webhook's
-//! [`AdmissionRecord`] names stellar-core's container. Its *hold record* saves settings of a protected StatefulSet.
+//! [`AdmissionRecord`] names stellar-core's container.
 
 use kube::{Resource, ResourceExt as _};
 
@@ -13,7 +13,8 @@ use crate::kubernetes::ledger_volume::MountedPvcs;
 use crate::kubernetes::watched::{Pod, PodSpec, StatefulSet, extra_fields};
 use crate::labels;
 
-/// Determines whether a replacement pod would find the current pod's ledger.
+/// Determines whether a replacement pod would find the current pod's ledger. `LeftBehind` means that the ledger
+/// survives, but on a PVC or `subPath` that the replacement does not use for its ledger.
 ///
 /// The pod's own volumes are compared with the template's, because the pod can be older than the template, and even
 /// older than the StatefulSet.
@@ -24,7 +25,8 @@ pub(super) fn ledger_retention(
     pod_admission: Option<&AdmissionRecord>,
 ) -> LedgerRetention {
     // Users can name the volume that holds the ledger. A rollback or the removal of the join label can delete that
-    // annotation, so the copies on the pod and in the hold record count too.
+    // annotation, so two copies count too: on the pod, and in the *hold record*, where the webhook saves the settings
+    // of a protected StatefulSet.
     let ledger_volume = user_setting(set, labels::LEDGER_VOLUME)
         .or_else(|| pod_annotation(pod, labels::LEDGER_VOLUME))
         .cloned()

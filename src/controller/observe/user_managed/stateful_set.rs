@@ -66,6 +66,7 @@ pub(super) fn stateful_set_state(
         min_ready: extra_fields::min_ready(set),
         protection: match hold_record {
             Some(_) if requests_protection => Some(Protection::Active),
+            // The user has turned protection off. The saved strategy returns once the last pod has been replaced.
             Some(hold_record) => Some(Protection::Ending(hold_record.strategy)),
             None => None,
         },

@@ -76,6 +76,7 @@ fn may_become_member(validator: &Validator, mode: AddressMode, options: &Options
 
     match mode {
         AddressMode::PodIp => serves_peer_port,
+        // A DNS name is known before the pod exists, so the validator can be listed in advance.
         AddressMode::Dns => validator.workload.is_some(),
     }
 }

@@ -39,7 +39,8 @@ impl RecoveryGroup<'_> {
         };
 
         // Any new volume name replaces the pod. An inspection's name also tells later cycles that the operator, and not
-        // the user, stopped the validator. Keep the same kind of name, so that this fact is not lost.
+        // the user, stopped the validator, so that they do not suspect a rolled-back volume. Keep the same kind of
+        // name.
         let next_name = if start.is_for_inspection() {
             inspected_volume_name(&pod.uid)
         } else {
@@ -69,8 +70,9 @@ impl RecoveryGroup<'_> {
         }
 
         let next_name = match participant.start {
-            // A pod from an older release (format 3) may lose its report, and so has to be replaced even if its spec is
-            // current. The suffix serves only to change the template.
+            // A pod from an older release keeps its report in a failed container, which the kubelet may
+            // garbage-collect. Replace such a pod even if its spec is current. The suffix serves only to change the
+            // template.
             Some(start) if !participant.is_running() && start.is_legacy => format!("{}.4", start.volume_name),
             // stellar-core has not started. With the same name, the pod is replaced only if its template is outdated.
             Some(start) if !participant.is_running() => start.volume_name.clone(),

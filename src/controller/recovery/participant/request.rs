@@ -4,7 +4,7 @@
 //! gets a start permit or votes. A *forced* request stops even a voting pod. A pod counts as *running* as soon as it
 //! has a permit, and the *stored* status is `status.recovery`.
 //!
-//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
+//! A `Clause` names a safety check. [`Clause::applies`] is false only in the test that proves the check necessary.
 
 use super::Participant;
 use crate::controller::model::starts::ComparisonRequest;
@@ -42,6 +42,7 @@ impl<'a> Participant<'a> {
         let permit = self.start.and_then(|start| start.permit.as_ref());
         let closed_earlier = stored.is_some_and(|stored| stored.digest == *digest && !stored.open);
         let closed_by_permit = permit.is_some_and(|permit| permit.request.as_ref() == Some(digest));
+        // A validator that votes again has recovered by itself.
         let closed_by_vote = self.is_active() && self.validator.is_voting() && !self.request_forces_stop();
         let is_open = !(closed_earlier || closed_by_permit || closed_by_vote);
         if !is_open && self.annotated_request().is_none() {

@@ -9,7 +9,7 @@
 //!
 //! `volumes` are the PVCs that may contain a ledger of this network.
 //!
-//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
+//! A `Clause` names a safety check. [`Clause::applies`] is false only in the test that proves the check necessary.
 
 use std::collections::BTreeSet;
 
@@ -75,7 +75,7 @@ fn highest_live_ledger(group: &RecoveryGroup<'_>) -> Option<u32> {
 
 /// Names the validators in the quorum sets whose volumes are not part of the comparison.
 ///
-/// Unless the coverage is known, this also names every other PVC that may contain a ledger.
+/// With `Coverage::Unknown`, later ledgers could be on any volume, so this also names the other uncompared `volumes`.
 fn not_compared(group: &RecoveryGroup<'_>, volumes: &[&Volume], is_coverage_known: bool) -> BTreeSet<String> {
     // The volume of every active validator is compared.
     let compared_keys = current_and_earlier_keys(group, |_participant| true);

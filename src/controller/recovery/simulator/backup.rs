@@ -55,6 +55,7 @@ impl World {
         }
 
         self.backup.remaining_uploads -= 1;
+        // Extending the newest ledger (`head`) is never a fork, so the cause is unused.
         let cause_if_fork = Fork::Violation;
         let closed = self.oracle.close(self.oracle.head, cause_if_fork);
         self.back_up(closed);

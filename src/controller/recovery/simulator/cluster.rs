@@ -5,7 +5,7 @@
 //! has the same volume name as the pod's template.
 //!
 //! Throughout, `index` selects a validator in [`World::instances`]. A `tip` is the last ledger on a volume, and the
-//! `oracle` knows every ledger's number and hash. A *frozen* pod has lost its machine, so its status no longer changes.
+//! `oracle` knows every ledger's number and hash.
 
 use super::keys::{Key, Keys};
 use super::operator::network;
@@ -99,6 +99,7 @@ impl World {
             return;
         };
         let pod = node.pod.as_ref();
+        // A *frozen* pod has lost its machine, so its status no longer changes and Kubernetes cannot replace it.
         if pod.is_some_and(|pod| pod.is_frozen || self.faults.is_controller_late) {
             return;
         }

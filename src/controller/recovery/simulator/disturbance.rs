@@ -22,7 +22,7 @@ const NEW_KEY_OFFSET: usize = 8;
 /// The number of ledgers in an archive that is left over from an earlier network.
 pub(super) const EARLIER_LENGTH: u32 = 200;
 
-/// Selects the members that a disturbance affects.
+/// Selects the *members* that a disturbance affects: the network's own validators, without tenants, copies or reserves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Who {
     First,
