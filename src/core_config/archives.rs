@@ -1,8 +1,8 @@
 //! Builds and checks the history archives in a validator's config.
 //!
-//! An archive is a `[HISTORY.name]` table with a `get` command and, if the validator publishes to it, `put` and `mkdir`
-//! commands. A `[[VALIDATORS]]` entry can also define a read-only archive. In a command, `{0}` and `{1}` stand for the
-//! source and destination files.
+//! An archive is a `[HISTORY.name]` table. It is *readable* if it has a `get` command, *writable* if the validator
+//! publishes to it with `put`, and *read-only* if it has only `get`. A `[[VALIDATORS]]` entry can also define a
+//! read-only archive. In a command, `{0}` and `{1}` stand for the source and destination files.
 //!
 //! stellar-core does not start without a readable archive (`HistoryArchiveManager::checkSensibleConfig`), and needs an
 //! up-to-date archive to catch up after a long absence. On public networks, the default is to read SDF's archives. On a
@@ -40,7 +40,7 @@ pub(crate) const COMMANDS: &str = "commands";
 
 /// curl options that abort a download after a minute without progress.
 ///
-/// A limit on the total time would fail a large bucket at every attempt, because stellar-core deletes a partial file
+/// A limit on the total time would fail a large file at every attempt, because stellar-core deletes a partial download
 /// (`GetRemoteFileWork`).
 const CURL_STALL_TIMEOUT: &str = "--speed-limit 1024 --speed-time 60";
 
@@ -114,9 +114,9 @@ pub fn published(config: &ValidatorConfig, network: &Network) -> Vec<String> {
     names
 }
 
-/// Returns the name and commands of each archive that the user has set up for publishing, in `history` or `coreConfig`.
+/// Returns the name and commands of each writable archive that the user defines in the spec.
 ///
-/// The operator's own archive on the volume is not included.
+/// `external_archives` answers the same question for a parsed config. Both omit the operator's archive on the volume.
 pub(crate) fn writable_archives(
     history: Option<&HistoryConfig>,
     core_config: Option<&str>,
@@ -146,7 +146,8 @@ pub(super) fn has_volume_archive(config: &Table) -> bool {
     config.get(HISTORY).and_then(|archives| archives.get(VOLUME)) == Some(&volume_archive(IN_POD.dir))
 }
 
-/// Returns the name and commands of each writable archive in a parsed config, except for the archive on the volume.
+/// Returns the name and commands of each *external* archive: a writable archive other than the operator's archive on
+/// the volume.
 pub(super) fn external_archives(config: &Table) -> impl Iterator<Item = (String, HistoryCommands)> {
     let external = archive_tables(config).filter(|(name, _)| {
         // The name alone is not enough, because a user's archive may also be called `volume`.
@@ -179,7 +180,8 @@ pub(super) fn from_settings(config: &ValidatorConfig, network: &Network) -> Tabl
             archives.insert(format!("h{}", number + 1), url_archive(url));
         }
     }
-    // Fall back to SDF's archives, which exist only for the public networks.
+    // Fall back to SDF's archives, which exist only for the public networks. A writable archive is no substitute: the
+    // validator fills that archive itself, so it lacks the ledgers that the validator has missed.
     if archives.is_empty() && !has_read_only_archive(&user_archive_settings(config)) {
         for (number, url) in history_archives(network).iter().enumerate() {
             archives.insert(format!("sdf{}", number + 1), url_archive(url));

@@ -102,7 +102,7 @@ pub fn captive_core_config(text: Option<&str>, network: &Network) -> Result<Stri
     }
 }
 
-/// Adds SDF's validators to a testnet config that has no quorum settings. Returns `None` for any other config.
+/// Adds SDF's validators to a testnet config that names no validators or home domains. Returns `None` for any other.
 fn with_testnet_quorum(user_config: &Table, network: &Network) -> Option<Table> {
     if !network.is_testnet() || has_validators(user_config) || user_config.contains_key("HOME_DOMAINS") {
         return None;

@@ -5,7 +5,9 @@
 //! for one run.
 //!
 //! A *target* is the argument of `stellar-core catchup`. It has the form `LEDGER/COUNT`, where `COUNT` is the number of
-//! ledgers to replay. The configs contain the seed, so errors never quote them.
+//! ledgers to replay. A `checkpoint` is the number of a checkpoint's last ledger.
+//!
+//! The configs contain the seed, so errors never quote them.
 
 use toml::{Table, Value};
 
@@ -17,7 +19,8 @@ use crate::ledger::start::{Role, Source, StartPermit};
 use crate::peers::{NodeId, PeerList};
 
 const LEDGERS_PER_CHECKPOINT: u32 = 64;
-/// 64 is a multiple of 8, so a ledger that ends a normal checkpoint also ends an accelerated checkpoint.
+/// The length of a checkpoint with `ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING`. A ledger that ends a normal checkpoint
+/// also ends an accelerated checkpoint, so targets can always use the normal length.
 const LEDGERS_PER_ACCELERATED_CHECKPOINT: u32 = 8;
 
 /// How far a validator may lag and still catch up from its peers. This must stay below
@@ -147,6 +150,7 @@ impl RenderedConfig {
                 let target = minimal_replay_target(restored_ledger);
                 return Some((target, self.catching_up_with(source, cluster_domain)));
             }
+            // `source.ledger` is `None` if the source is closing ledgers.
             if let Some(halted_at) = source.ledger {
                 let target = catchup_target(on_volume, halted_at, replay_all)?;
                 return Some((target, self.catching_up_with(source, cluster_domain)));

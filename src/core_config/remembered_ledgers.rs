@@ -13,15 +13,17 @@ use crate::crd::ValidatorConfig;
 
 pub(crate) const KEY: &str = "MAX_SLOTS_TO_REMEMBER";
 
-/// The value with which older releases have written their volumes.
+/// The value with which older operator releases have written their volumes.
 pub(crate) const FOR_OLD_VOLUMES: u32 = 120;
 
-/// A returning node takes its peers' oldest ledger for the current ledger after 35 seconds, and ignores messages that
-/// are over 101 ledgers newer. With this value and 5-second ledgers, the node still accepts the live messages. With a
-/// much higher value, stellar-core 27 advances by only one ledger every 35 seconds.
+/// The value for a new volume, which is low enough for a returning validator to catch up quickly.
 ///
-/// Accelerated time would need 64. But followers from older releases expect up to 90 ledgers from their source, and
-/// would leave a network halted.
+/// Peers send their oldest remembered ledgers. After 35 seconds, the validator takes the first of those for the current
+/// ledger, and ignores messages that are over 101 ledgers newer. With 5-second ledgers, the network is then 92 + 7
+/// ledgers ahead, which is still in range. Out of range, stellar-core 27 advances by one ledger every 35 seconds.
+///
+/// The 1-second ledgers of accelerated time would need 64. But followers from older operator releases expect up to 90
+/// ledgers from their source, and would leave a network halted.
 pub(crate) const FOR_NEW_VOLUMES: u32 = 92;
 
 /// The environment variable that tells a pod that the value in its config comes from the user.

@@ -1,9 +1,9 @@
 //! Works out whether a network can move from one stellar-core release to another, one validator at a time.
 //!
-//! During a rollout, old and new validators must connect, so their overlay protocol versions must overlap
-//! (`Peer::recvHello`). The new release must also be able to read the old database schema, which it then upgrades
-//! irreversibly (`Database::upgradeToCurrentSchema`). If either condition fails, the upgrade needs intermediate
-//! releases.
+//! During a rollout, old and new validators must connect, so they need a common version of the *overlay*,
+//! stellar-core's peer-to-peer protocol (`Peer::recvHello`). The new release must also be able to read the old database
+//! schema, which it then upgrades irreversibly (`Database::upgradeToCurrentSchema`). If either condition fails, the
+//! upgrade needs intermediate releases.
 //!
 //! The same two conditions decide whether a node can go back to an older release. Horizon and RPC have databases of
 //! their own, so this module also knows which of their releases share a schema.

@@ -143,7 +143,7 @@ impl MountedPvcs {
         self.mounts.is_empty()
     }
 
-    /// Returns `true` if the ledger is known to be on a PVC.
+    /// Returns `true` if the annotation, or else the mount paths, place the ledger on a PVC.
     ///
     /// `annotated_volume` is the value of the [`LEDGER_VOLUME`](crate::labels::LEDGER_VOLUME) annotation.
     pub(crate) fn persists_ledger(&self, annotated_volume: Option<&str>) -> bool {

@@ -3,8 +3,7 @@
 //! Each cycle calls the real [`make_plan`] and applies the planned writes to the simulated API server. Tests can give
 //! the operator stale caches or a wrong clock, make writes fail, and replace the leader.
 //!
-//! A *process* is a simulated stellar-core with its sidecar. `NEIGHBOUR` is the namespace of another tenant, whose
-//! problems the simulated user neither sees nor repairs.
+//! A *process* is a simulated stellar-core with its sidecar.
 
 mod polling;
 mod write_order;
@@ -69,7 +68,7 @@ struct Triggers {
     /// The budgets of a group that spans namespaces keep changing, so the simulation would never come to rest. No cycle
     /// is lost: only the operator writes budgets, and a cycle follows each of its writes anyway.
     api_writes: u64,
-    /// Each pod's state, and the keys of the validators whose votes it does not receive.
+    /// Each pod's state, and the keys whose votes it does not receive (`None` if it serves no quorum report).
     sidecar_responses: Vec<(State, Option<KeySet>)>,
     /// A counter that changes whenever an organisation's restart window, a range of ledgers, may open or close. `None`
     /// unless a restart is waiting for its window.
@@ -99,8 +98,9 @@ pub(super) struct Operator {
     /// Whether the leader has yet to run its first cycle, in which it has no responses from pods.
     is_new: bool,
     quorum_reports: Shared<QuorumReports>,
+    /// The polled ledger numbers of slot holders, which show whether a new pod is closing ledgers.
     holder_ledgers: Shared<HolderLedgers>,
-    /// The missing keys in each pod's last quorum report, by pod UID.
+    /// The missing keys in each observer's last quorum report, by pod UID. `None` if the pod served no report.
     missed: BTreeMap<String, Option<KeySet>>,
     last_triggers: Option<Triggers>,
     /// When the next cycle runs if no trigger changes.
@@ -165,6 +165,7 @@ impl Operator {
             }));
         }
 
+        // `NEIGHBOUR` is another tenant's namespace, whose problems the simulated user neither sees nor repairs.
         notices.retain(|notice| notice.node.namespace != NEIGHBOUR);
         notices
     }

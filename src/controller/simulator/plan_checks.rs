@@ -91,7 +91,8 @@ fn taken_down<'a>(snapshot: &'a Snapshot, plan: &'a Plan) -> Vec<(&'a Slot, &'a 
         .collect()
 }
 
-/// R3: a voter, or a validator whose peers changed, restarts only while enough other members are voting.
+/// R3: a voter, or a validator whose peers changed, restarts only while fewer than `--max-unavailable` others are down.
+/// A slot holder counts as down until its deadline, even if it is voting.
 ///
 /// Also checks that no paused validator restarts.
 fn restarts_stay_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups: &[Group<'_>], options: &Options) {
@@ -100,7 +101,8 @@ fn restarts_stay_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups
         assert!(!paused, "{} is paused and restarts", holder.id);
 
         let group = groups.iter().find(|group| group.id == holder.list).unwrap();
-        // Restarting a validator that is not voting costs no vote, and may repair the validator.
+        // Restarting a validator that is not voting costs no vote, and may repair the validator. A validator on another
+        // network is no member, so the group does not lose its vote either.
         let may_restore_voting = !holder.is_voting() && slot.cause != Cause::PeersChanged;
         if may_restore_voting || group.network != holder.network {
             continue;
@@ -296,9 +298,9 @@ fn assert_group_converged(world: &World, group: &Group<'_>) {
             panic!("{report:?}")
         };
 
-        // If a pod cannot report its view and the operator assumes that the view is current, the pod must really have
-        // loaded that view. Two cases are exempt: a lagging kubelet may have mounted an older list, and an empty view
-        // means that the operator assumes nothing.
+        // For a pod that cannot report its view, `loaded_view` is the operator's assumption, whereas `loaded` is the
+        // truth. If the operator assumes the current view, the two must agree. Two cases are exempt: a lagging kubelet
+        // may have mounted an older list, and an empty view means that the operator assumes nothing.
         let can_report_view = workload.reports;
         if !can_report_view
             && world.timing.kubelet_lag == 0

@@ -5,8 +5,7 @@
 //! other violation panics with a message that starts with the rule's number.
 //!
 //! A [`Process`] is the true state of a pod; its `set` is its StatefulSet, and its [`Program`] holds its template's
-//! settings. A *release* is a manifest that the user applied. Tests that set `needs_majority` replace quorum sets with
-//! a simple majority of the group, and so skip the checks that depend on quorum sets.
+//! settings. A *release* is a manifest that the user applied.
 
 mod failed_changes;
 mod spared;
@@ -114,7 +113,8 @@ impl World {
 
     /// Returns the release that owns `key`, or `None` for a validator outside the cluster.
     ///
-    /// Keys are small numbers. Each release owns seven of them, one per pod ordinal, starting at its `seed`.
+    /// Keys are small numbers. Each release owns seven of them, one per pod ordinal, starting at its `seed`. `original`
+    /// maps a replacement key back into that range.
     fn find_release(&self, key: Key) -> Option<&Values> {
         self.releases
             .iter()
@@ -196,6 +196,7 @@ impl World {
                 .slots
                 .iter()
                 .filter(|slot| !self.tally.overdue.contains(&slot_id(slot)));
+            // Deadlines are judged by the operator's clock, so the count is unreliable while that clock is wrong.
             let has_clock_skew = self.operator.skew != 0;
             assert!(
                 has_clock_skew || active.count() <= options.max_unavailable as usize,
@@ -209,6 +210,7 @@ impl World {
     /// R3: a reconcile, which holds no slot, never changes the template of a running pod.
     pub(super) fn check_reconcile(&self, id: &NodeId, before: Option<&Object<StatefulSet>>) {
         let Some(after) = self.api.sets.get(id) else { return };
+        // `None` means that no pod is running or due to run, so any template may be written.
         let running_template = match before {
             Some(set) if replicas(set) > 0 || self.api.pods.all.values().any(|pod| pod.owner() == Some(set.uid())) => {
                 Some(&set["spec"]["template"])
@@ -255,6 +257,8 @@ impl World {
             }
             return;
         }
+        // Some tests replace the quorum sets with a majority of the group. `check_spared` skips those tests, so the
+        // voters are counted instead.
         if self.consensus.needs_majority {
             assert_that_the_others_vote(self, slot);
         }
@@ -265,6 +269,8 @@ impl World {
             self.tally.excused.insert(Excuse::Approved);
             return;
         }
+        // Such a restart may be what removes an absent validator from the quorum set, so it cannot wait for that
+        // validator. Only StellarNodes qualify, because the operator cannot read a user-managed node's next config.
         let changes_only_peers_or_quorum_set = process.is_stellar_node && process.program == *next;
         let keys_allowed_down = if changes_only_peers_or_quorum_set {
             self.unawaited_keys(&process, slot.cause)
@@ -300,10 +306,11 @@ impl World {
         self.tally.max_down = self.tally.max_down.max(down.count());
     }
 
-    /// Records the version that the user applied, if this restart omits that version and halts the network.
+    /// Records the user's pending version as *held back*, if the pod restarts without that version and is needed for a
+    /// quorum only because the user has removed other validators.
     ///
-    /// For example, the quorum set needs three of four validators, and the user has deleted one. The other three may
-    /// restart for their peers, but a new version is *held back*, because a bad version would make the halt permanent.
+    /// For example, the quorum set needs three of four validators, and the user has deleted one. Each restart now halts
+    /// the network. That is acceptable for reloading peers, but a bad version would make the halt permanent.
     fn record_held_version(&mut self, pod: &NodeId, process: &Process, next: Version) {
         let quorum_set = process.quorum_set.as_ref().unwrap();
         let others = quorum_set.keys().without(KeySet::single(process.key));

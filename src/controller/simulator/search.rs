@@ -37,7 +37,7 @@ pub(super) struct Bounds<'a> {
     /// The networks to start from, each with the version to roll out.
     pub(super) rollouts: &'a [(Layout, Version)],
     pub(super) events: &'a [Event],
-    /// The pause before each event, which also sets the search depth. The first pause starts with the first restart.
+    /// The pause before each event, so the length is the search depth. The first pause starts with the first restart.
     pub(super) pauses: &'a [Pause],
 }
 
@@ -158,7 +158,7 @@ impl Search<'_> {
     /// R2: each validator restarts once for the rollout, and once for each later change.
     fn allowed_restarts(&self) -> usize {
         let (layout, version) = self.rollout;
-        // Both layouts start without the join label.
+        // Both layouts start without the join label. Adding the label injects a sidecar, which takes a restart.
         let adds_label = matches!(layout, Layout::Unlabelled | Layout::WithoutClaim);
         let for_rollout = usize::from(version != INITIAL_VERSION || adds_label);
         let for_events: usize = self.path.iter().map(|event| event.allowed_restarts()).sum();
@@ -169,7 +169,8 @@ impl Search<'_> {
     fn must_finish_unaided(&self) -> bool {
         let (layout, version) = self.rollout;
 
-        // If pods get the join label together with another change, the user has to confirm their keys.
+        // A pod without the join label has no sidecar to report its key. If the label arrives together with another
+        // change, the operator cannot tell whether the key is still the same, and asks the user.
         let changes_version =
             version != INITIAL_VERSION || self.path.iter().any(|event| matches!(event, Event::Upgrade(_)));
         let needs_key_approval = layout == Layout::Unlabelled && changes_version;
@@ -185,7 +186,8 @@ impl Search<'_> {
         };
         let stays_healthy = can_shrink || remaining_events.iter().all(|event| event.is_harmless());
 
-        // A newcomer copies the quorum set, which already lacks a member, and so cannot spare the first validator.
+        // In `Alone`, one of the four trusted validators is already down. A newcomer copies that quorum set, so the
+        // first validator can no longer restart without halting the newcomer.
         let is_needed_by_newcomer = layout == Layout::Alone && self.path.contains(&Event::AddValidator);
 
         version.is_good() && !needs_key_approval && stays_healthy && !is_needed_by_newcomer

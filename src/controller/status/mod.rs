@@ -83,12 +83,13 @@ pub fn node_part(node: &StellarNode, report: &NodeReport, now: Timestamp) -> Opt
     Some(part)
 }
 
-/// Returns the `Reconciling` or `Stalled` condition of a Horizon or RPC node.
+/// Returns the `Reconciling` or `Stalled` condition of a Horizon or RPC node, or `None` if neither applies.
 ///
 /// The rollout's own condition is used, unless a lasting fault in the pods is more severe.
 fn consumer_progress<'a>(node: &'a StellarNode, rollout: Option<&'a Finding>, now: Timestamp) -> Option<Condition<'a>> {
     let rollout = rollout.map(Condition::from);
 
+    // Peer discovery stores the fault in its part of the status. `as_kstatus` turns the fault into `Stalled`.
     if let Some((fault, stalled_from)) = readiness::consumer_stall(node)
         && stalled_from <= now
     {

@@ -155,7 +155,8 @@ fn slot_state<'a>(
         is_for_peers: slot.is_some_and(|slot| slot.cause != Cause::SpecChanged),
         is_for_older_spec: slot
             .is_some_and(|slot| slot.cause == Cause::SpecChanged && slot.spec_hash != validator.spec_hash),
-        // The validator recently returned a slot unused, and the write that starts this restart is not visible yet.
+        // A slot is returned unused if, for example, the API server refuses the write that starts the restart. The
+        // retry lasts until that write is visible (`is_triggered`).
         is_retrying_write: slot
             .is_some_and(|slot| progress::failed_recently(validator, now) && !progress::is_triggered(slot, validator)),
         wait_reason: wait_reason.map(String::as_str),

@@ -37,7 +37,7 @@ pub(crate) fn consumer_stall(node: &StellarNode) -> Option<(Condition<'_>, Times
     Some((fault, later(since, BLOCKED_POD_TIMEOUT)))
 }
 
-/// Returns `true` unless the validator has a pending update or an outdated pod.
+/// Returns `true` unless the validator has a pending update, or a pod that may be outdated.
 ///
 /// A fault in an outdated pod should not stall the validator, because the new pod may fix it.
 pub(crate) fn pod_matches_spec(validator: &Validator, findings: &[Finding]) -> bool {
@@ -94,6 +94,7 @@ pub(super) fn validator_condition(
         return Some(condition);
     }
 
+    // The controller also reports `Done` while its objects only wait for a restart slot.
     let is_being_replaced = has_slot || !is_pod_current;
     if matches!(controller_progress, Progress::Done) && is_being_replaced {
         let message = "the pod is being replaced, and the restart has not finished";

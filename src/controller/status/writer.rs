@@ -4,8 +4,7 @@
 //! *rounds*, each of which writes the reports of the latest *decision*, the result of a discovery cycle. If a newer
 //! decision arrives during a round, the remaining reports are skipped.
 //!
-//! *Count-only writes* change nothing but the number of known peers, and are subject to a quota. *Former managers* are
-//! field managers of an older operator that still own part of a status.
+//! *Count-only writes* change nothing but the number of known peers, and are subject to a quota.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -205,6 +204,7 @@ impl StatusWriter {
         let Some(cached) = self.caches.cached_node(id) else {
             return Outcome::Unchanged;
         };
+        // The StellarNode controller reports on a node that cannot be parsed.
         let Ok(node) = &cached.base.0 else {
             return Outcome::Unchanged;
         };
@@ -214,7 +214,8 @@ impl StatusWriter {
         let stored_added = self.status_cache.freshest_added(&cached);
         let report = with_newest_state(node, &stored_added, report);
 
-        // While there are former managers, write even an unchanged status in order to take their fields over.
+        // *Former managers* are field managers of an older operator that still own part of the status. Even an
+        // unchanged status is written in order to take their fields over.
         if cached.former_managers.is_empty() {
             if report.is_stored(node, &stored_added) {
                 return Outcome::Unchanged;

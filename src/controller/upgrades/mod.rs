@@ -47,6 +47,7 @@ pub(crate) fn plan(snapshot: &Snapshot, roster: &Roster, versions: &[NodeVersion
         let details = roster.get(id);
         let state = &*details.upgrades;
         let has_pod = validator.pod.as_ref().is_some_and(|pod| !pod.deleting);
+        // `state.can_arm` is false if the pod has no sidecar that supports upgrades, as with an older template.
         let can_arm = has_pod && state.can_arm;
         let report = if has_pod {
             details.polled.ledger_report.as_ref()
@@ -58,6 +59,7 @@ pub(crate) fn plan(snapshot: &Snapshot, roster: &Roster, versions: &[NodeVersion
         let requests_upgrades = state.desired.is_some();
         let has_status = state.stored_status != UpgradeStatus::default();
         let has_annotation = can_arm && current_annotation.is_some();
+        // Even without a request, there may be a protocol to report, or an old status or annotation to remove.
         if !requests_upgrades && report.is_none() && !has_status && !has_annotation {
             continue;
         }

@@ -34,7 +34,9 @@ const SLOTS_UNREADABLE: &str = "whose restart status is unknown because the oper
     records restarts: see that node's RolloutStalled condition";
 const RESTARTING: &str = "which is still restarting: if the restart does not complete, fix or revert that node's spec";
 
-/// The protocols that the nodes of one network can run. Nodes are listed only if the network is private.
+/// The protocols that the nodes of one network can run.
+///
+/// On a public network, no nodes are listed, so a vote for a protocol number never waits.
 #[derive(Debug)]
 pub(super) struct ProtocolSupport {
     /// The newest protocol that each node supports, or a clause that explains why it is unknown.
@@ -116,6 +118,8 @@ impl ProtocolSupport {
 
     /// Names the nodes that delay the desired protocol. Returns `None` if there are none, or the upgrade is done.
     pub(super) fn describe_wait(&self, desired: Protocol, ledger_protocol: Option<u32>) -> Option<String> {
+        // With `Newest`, the most advanced node sets the target, so that the message names the nodes that lag behind.
+        // The target is `None` if no node's release is known.
         let target = match desired {
             Protocol::Number(number) => Some(number),
             Protocol::Newest => self.supported.values().flatten().copied().max(),
@@ -158,7 +162,7 @@ impl ProtocolSupport {
         self.baseline == Baseline::Unknown
     }
 
-    /// Resolves `desired` to a protocol that every node's release supports.
+    /// Resolves `desired` to a protocol that every node's release supports. `None` if a release is too old or unknown.
     fn supported_by_all(&self, desired: Protocol) -> Option<u32> {
         let mut protocols = self.supported.values().map(|protocol| protocol.as_ref().ok().copied());
 

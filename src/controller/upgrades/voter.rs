@@ -3,8 +3,8 @@
 //! The operator writes the vote's `Parameters` to a pod annotation. The sidecar arms stellar-core with them, and
 //! reports its progress together with a digest of the parameters that it has read.
 //!
-//! On a private network, a new protocol is withheld from the parameters until every node can run it. Meanwhile, the
-//! message `protocol_wait` names the nodes that cause the delay.
+//! On a private network, a new protocol is withheld from the parameters until every node can run it. On a public
+//! network, a vote *expires* 15 minutes after its start.
 
 use jiff::Timestamp;
 
@@ -25,6 +25,7 @@ const APPLIED_MESSAGE: &str = "the requested upgrades have been applied to the l
 pub(super) struct Voter<'a> {
     pub(super) now: Timestamp,
     pub(super) validator: &'a Validator,
+    /// The stored status, and the spec's upgrades as `desired`: `None` if absent, and `Err` if unreadable.
     pub(super) state: &'a UpgradeInputs,
     /// The protocols that the network's nodes can run.
     pub(super) support: &'a ProtocolSupport,
@@ -155,6 +156,7 @@ impl Voter<'_> {
         }
 
         let parameters = self.parameters(upgrades);
+        // `protocol_wait` is a message that names the nodes which delay the protocol, if there are any.
         let protocol_wait = upgrades
             .protocol_version
             .and_then(|desired| self.support.describe_wait(desired, ledger_protocol));
@@ -184,11 +186,11 @@ impl Voter<'_> {
         }
     }
 
-    /// Returns `true` if the status may say that the vote for a protocol is still to come.
+    /// Returns `true` if `parameters` omit the protocol, unless an earlier vote for it may have passed unnoticed.
     ///
-    /// That is normally so if `parameters` have no protocol. However, a vote can pass while the sidecar is unreachable,
-    /// and a restart then erases the pod's annotation, the operator's only record of that vote. A stored `NotReported`
-    /// therefore stays until the ledger's protocol is known.
+    /// A vote can pass while the sidecar is unreachable (`NotReported`). A restart then erases the pod's annotation,
+    /// the operator's only record of that vote. `Waiting` would wrongly suggest that the upgrade is still to come, so
+    /// the status stays `NotReported` until the ledger's protocol is known.
     fn is_protocol_withheld(&self, parameters: &Parameters) -> bool {
         if self.support.is_ledger_protocol_unknown() && self.stored_condition(UpgradedReason::NotReported).is_some() {
             return false;
@@ -226,6 +228,7 @@ impl Voter<'_> {
         }
     }
 
+    /// Describes a vote that the sidecar has not confirmed. An applied vote stays applied while a pod restarts.
     fn describe_unreported_vote(&self, upgrades: &Upgrades, protocol_wait: Option<String>) -> (UpgradedReason, String) {
         if self.stored_condition(UpgradedReason::Applied).is_some() {
             return self.describe_applied_vote(upgrades, protocol_wait);

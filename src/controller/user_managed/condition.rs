@@ -86,7 +86,8 @@ pub(super) fn evaluate(
 ) -> (ConnectedCondition, Option<Timestamp>) {
     let snapshot = &observed.snapshot;
 
-    // The status of a pod on an unreachable machine is stale.
+    // The status of a pod on an unreachable machine is stale. This comes before the StatefulSet's state, because
+    // stopping or changing the node does not free the stuck pod.
     if let Some(problem) = observed.lost_machines.problems.get(&validator.id) {
         let lost_machine = ConnectedCondition::new(NeedsUser, problem.reason.as_str(), &problem.message);
         return (check_shared_key(observed, validator).unwrap_or(lost_machine), None);
@@ -110,7 +111,7 @@ pub(super) fn evaluate(
     {
         core_state.message += &format!("; {hint}");
     }
-    // `escalates_at` is set only while the pod still has time to start.
+    // Mention a restart for peers only once the pod has had time to start. Until then, `escalates_at` is set.
     let may_be_starting = escalates_at.is_some();
     if !may_be_starting
         && let Some(pending) = findings
@@ -208,7 +209,8 @@ fn describe_blocked_drain(
 
     let stored_min_available = observed.user_managed_budgets.get(&validator.list);
     let allows_no_eviction = stored_min_available.is_some_and(|min_available| *min_available >= budget.pods);
-    // `awaited` has to recover before a drain continues. Do not tell a voting validator that its own vote is missing.
+    // `awaited` is a validator that is not yet both voting and Ready, and so holds up drains. If that is this validator
+    // and it is already voting, a message about its vote would mislead.
     let awaits_own_vote = budget.awaited.as_ref() == Some(&validator.id) && validator.is_voting();
     let until = match &budget.awaited {
         Some(awaited) if !awaits_own_vote => format!("{awaited} votes and is Ready"),

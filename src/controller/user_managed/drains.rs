@@ -118,7 +118,7 @@ fn is_selected(pod: &UserManagedPod<'_>, list: &UserManagedList<'_>) -> bool {
     let has_label = pod.node.budget_label.is_some();
     match pod.availability {
         Availability::Up(_) => true,
-        // It is not known whether the pod is voting, so its label stays as it is.
+        // The poll was inconclusive, or is still to come. The pod may be voting, so its label stays as it is.
         Availability::Uncertain | Availability::NotPolled => has_label,
         // A pod that is not voting must not block the drain of its machine. During a halt, however, no pod is voting,
         // and they all keep their label.

@@ -155,8 +155,8 @@ pub(crate) fn plan(
         }
 
         let label_write = label_unwatched_pod(validator, node);
-        // Plan again soon to retry the label, or to annotate the pod again. A changed annotation prompts the kubelet
-        // to mount the new peer list early.
+        // Plan again soon while a pod is unwatched, because its changes trigger no cycle. Also do so while the kubelet
+        // has to be prompted, by a changing annotation, to mount a new peer list.
         let retry_at = if label_write.is_some() || is_prompting_kubelet(node) {
             Some(later(snapshot.now, REMINDER_INTERVAL))
         } else {
@@ -191,6 +191,7 @@ fn plan_stateful_set_write(
     changes: &StatefulSetChanges<'_>,
 ) -> Option<UserManagedWrite> {
     let StatefulSetChanges { nodes, annotations } = changes;
+    // All nodes share the StatefulSet's state, so the first node can stand for the others.
     let &(validator, node) = nodes.first()?;
 
     if !annotations.is_empty() {

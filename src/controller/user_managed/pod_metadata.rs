@@ -1,9 +1,13 @@
 //! Plans the labels and annotations that the operator writes directly on a user-managed pod, without restarting it.
 //!
-//! The labels make the operator's watch and PodDisruptionBudget select the pod. An annotation changes with the peer
-//! list, which prompts the kubelet to mount the new list early. In [`Edits`], `None` removes an entry.
+//! - The *watch label*, `JOINED`, makes the operator's watch see the pod. The webhook normally adds it to the pod
+//!   template, as a copy of the user's label `stellar.org/join`.
+//! - The *budget label*, `PEERS`, makes the group's PodDisruptionBudget select the pod.
+//! - The annotation `LABELLED` names the labels that the operator added to the pod, so that only those are removed.
+//! - The annotation `LIST_VERSION` changes with the peer list, which prompts the kubelet to mount the new list early.
 //!
-//! `validator` and `node` describe the same node, and `report` is its sidecar's latest response.
+//! `validator` and `node` describe the same node, and `report` is its sidecar's latest response. In [`Edits`], `None`
+//! removes an entry.
 
 use std::time::Duration;
 
@@ -23,9 +27,9 @@ use crate::peers::PeerList;
 /// The longest that a kubelet takes to mount a changed ConfigMap unprompted: its sync period, plus jitter.
 const KUBELET_SYNC: Duration = Duration::from_secs(90);
 
-/// Labels a protected pod that the operator cannot see, because its template lacks the join label.
+/// Adds the watch label to a protected pod that the StatefulSet's status counts, but that the operator cannot see.
 ///
-/// This happens while a StatefulSet is joining or leaving. Labelling the pod directly does not restart it.
+/// Such a pod has a template from before the StatefulSet joined, or from after the user removed `stellar.org/join`.
 pub(super) fn label_unwatched_pod(validator: &Validator, node: &UserManagedNode) -> Option<UserManagedWrite> {
     if !node.is_protected() || !node.stateful_set.has_unseen_pods || validator.pod.is_some() {
         return None;
@@ -86,21 +90,20 @@ struct MetadataEdits {
     annotation_edits: Edits,
 }
 
-/// Plans the labels that the operator adds to a pod.
+/// Adds or removes the budget label, and removes the watch label that the operator added once protection has ended.
 ///
-/// [`labels::PEERS`] makes the PodDisruptionBudget select the pod, and [`labels::JOINED`] makes the operator's watch
-/// see a protected pod. The annotation [`labels::LABELLED`] lists the added labels, and is written whenever they
-/// change.
+/// `drains.selected` has the nodes that should have the budget label, and `node.budget_label` is the label's current
+/// value. `node.operator_labels` is the current content of [`labels::LABELLED`].
 fn plan_pod_labels(validator: &Validator, node: &UserManagedNode, drains: &DrainPlan) -> MetadataEdits {
-    let is_in_budget = drains.selected.contains(&validator.uid);
+    let needs_budget_label = drains.selected.contains(&validator.uid);
     let mut label_edits = Edits::new();
     let mut operator_labels = Vec::new();
 
     for &label in &node.operator_labels {
         let is_needed = if label == labels::PEERS {
-            is_in_budget
+            needs_budget_label
         } else {
-            // The label is `labels::JOINED`.
+            // The only other label is the watch label.
             node.is_protected()
         };
         if is_needed {
@@ -110,7 +113,7 @@ fn plan_pod_labels(validator: &Validator, node: &UserManagedNode, drains: &Drain
         }
     }
 
-    if is_in_budget {
+    if needs_budget_label {
         let value = labels::peers_value(&validator.list.name);
         if node.budget_label.as_ref() != Some(&value) {
             label_edits.insert(labels::PEERS.to_owned(), Some(value));

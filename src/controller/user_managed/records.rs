@@ -106,7 +106,8 @@ fn next_proven_state(validator: &Validator, node: &UserManagedNode, is_status_cu
         proven.role = node.role();
     }
 
-    // Record the revisions while the node is up. After a later failure, they show whether the user has reverted or
+    // Record three revisions while the node is up: the pod's (`revision`), the one that worked before that (`earlier`),
+    // and the StatefulSet's latest (`template`). After a failure, they show whether the user has since reverted or
     // corrected the template.
     let is_up = is_status_current && node.availability(pod).is_up();
     let controller_has_seen_spec = workload.observed;
@@ -139,7 +140,8 @@ fn next_status(
 ) -> RecordedStatus {
     let reported_identity = report.core.as_ref().filter(|identity| identity.is_valid());
 
-    // A serving stellar-core has an identity, so a report without a valid identity counts as no response.
+    // A stellar-core that serves its ports always has an *identity*, with its public key and network. If the report
+    // lacks a valid identity, it counts as no response.
     let state = if report.state.is_serving() && reported_identity.is_none() {
         State::Unanswered
     } else if peer_list.is_some_and(|peer_list| is_waiting_for_peer_list(validator, report, peer_list)) {
@@ -179,6 +181,7 @@ fn merge_identity(node: &UserManagedNode, reported: &Identity) -> Identity {
     if let Some(recorded) = node.identity()
         && recorded.network == reported.network
     {
+        // `None` means that stellar-core has not yet shown whether it is a validator or a watcher.
         identity.is_validator = reported.is_validator.or(recorded.is_validator);
         // A node that had closed ledgers still has them, unless its ledger is lost with each pod.
         identity.has_ledgers |= recorded.has_ledgers && node.ledger_retention != LedgerRetention::Lost;

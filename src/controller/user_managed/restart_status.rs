@@ -2,6 +2,9 @@
 //!
 //! Each description says why the pod is being replaced, what the restart is waiting for, and how the user can unblock
 //! it. The description is one of the candidates for the node's `Connected` condition.
+//!
+//! A pod is *up* while it votes or, as a watcher, follows the ledger. Its *role* is its network and, for a validator,
+//! its key.
 
 use std::collections::BTreeMap;
 

@@ -135,6 +135,7 @@ fn replacement_need(
 
     let hash = pod.pending_hash()?;
     // The ledger is *lost* if it is on no PVC, and *left behind* if the new pod would mount a different PVC or path.
+    // Only the first wait is reported, so those that need the user come first.
     let wait = wait_for_user(snapshot, options, validator, node, &hash)
         .or_else(|| wait_if_ledger_lost(validator, node))
         .or_else(|| wait_if_ledger_left_behind(validator, node, &hash))
@@ -159,6 +160,7 @@ fn wait_until_recorded(pod: &UserManagedPod<'_>) -> Option<Wait> {
     // The record is current if it names both the revision that the pod runs and the latest revision.
     let is_record_current = pod.has_same_revisions_as_when_up();
     let is_record_pending = needs_record && !is_record_current;
+    // `NotPolled` means that the first poll is still to come. A sidecar that fails to respond causes no wait here.
     if pod.availability == Availability::NotPolled || is_record_pending {
         return Some(Wait::For("waiting for a status report from the pod".into()));
     }

@@ -2,7 +2,7 @@
 //!
 //! stellar-core picks a read-only archive (without a `put` command) at random, but not every archive has the newest
 //! ledgers. Each function therefore leaves a single read-only `[HISTORY.name]` table in `config`, a parsed
-//! `stellar-core.cfg`.
+//! `stellar-core.cfg`. Archives in `[[VALIDATORS]]` entries are left in place.
 
 use toml::{Table, Value};
 
@@ -47,7 +47,7 @@ pub(crate) fn catch_up_from_external(config: &mut Table, name: &str, keep_publis
     replace_read_only_archives(config, source);
 }
 
-/// Makes `source` the only read-only archive. stellar-core prefers read-only archives for catching up.
+/// Makes `source` the only read-only table. Writable archives can stay, as stellar-core prefers read-only archives.
 fn replace_read_only_archives(config: &mut Table, source: Value) {
     if let Some(Value::Table(archives)) = config.get_mut(HISTORY) {
         archives.retain(|_, archive| archive.get("put").is_some());

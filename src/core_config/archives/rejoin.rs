@@ -21,6 +21,7 @@ pub(crate) fn add_rejoin_defaults(config: &mut Table, network: &Network, version
         return;
     }
 
+    // Lowering this value would hide an existing volume's saved votes, so only a pod with a new volume lowers it.
     config
         .entry(remembered_ledgers::KEY)
         .or_insert(remembered_ledgers::FOR_OLD_VOLUMES.into());

@@ -5,9 +5,8 @@
 //! continues after an error, so that the user sees all problems at once.
 //!
 //! stellar-core adds the validator itself to `[[VALIDATORS]]`. A whole group usually shares one text that lists every
-//! validator, so each pod first removes its own entry. Outside the pod, the validator's public key is often unknown,
-//! and the parser tries the entries that could be the validator's own. This file calls those entries *members*.
-//! Where several members would give the same result, only one *representative* is tried.
+//! validator, so each pod first removes its own entry. Outside the pod, the validator's public key is often unknown, so
+//! the parser tries the entries of the validator's home domain, the *members* of its organisation.
 
 pub(crate) mod generated;
 mod names;
@@ -41,6 +40,7 @@ const SELF: &str = "$self";
 /// The quorum set of a config, and its problems.
 #[derive(Debug)]
 pub(crate) struct ParsedQuorum {
+    /// `None` if no set could be built. A set that is present may still have problems.
     pub(crate) set: Option<QuorumSet>,
     pub(crate) problems: Problems,
     /// Whether each individual entry is valid. If so, any problems concern the set as a whole.
@@ -111,7 +111,9 @@ pub(crate) fn parse_member_quorum(document: &Table) -> ParsedQuorum {
         .unwrap_or_else(|| parse_quorum(document, None))
 }
 
-/// Parses the config as each representative member would, and returns the results that have no problems.
+/// Parses the config as each member would, and returns the results that have no problems.
+///
+/// Where several members would give the same result, only one *representative* is tried.
 fn valid_member_quorums(document: &Table) -> impl Iterator<Item = ParsedQuorum> {
     let own_name = None;
     representative_members(document, own_name)
@@ -193,7 +195,8 @@ impl<'a> Parser<'a> {
     fn build_set(&mut self, entries: &[ValidatorEntry]) -> Option<QuorumSet> {
         let derived = self.derive_set(entries);
 
-        // `level` is the lowest safe threshold: more than two thirds (`Byzantine`), or more than half.
+        // `level` is the lowest threshold that stellar-core considers safe. That is more than two thirds (`Byzantine`),
+        // except that a majority is enough for a set derived from a single home domain.
         let (set, level) = match self.document.get("QUORUM_SET") {
             Some(table) => {
                 let depth = 0;

@@ -29,14 +29,16 @@ pub(crate) fn is_synthetic_annotation(annotation: &str) -> bool {
     [PVCS_ANNOTATION, MIN_READY_ANNOTATION, MACHINE_ANNOTATION].contains(&annotation)
 }
 
-/// Returns the PVCs that a container of a user-managed pod or StatefulSet can write to.
+/// Returns the PVCs that a container can write to, or `None` if it has none or the object is not user-managed.
 pub(crate) fn mounted_pvcs(object: &impl Resource, container: &str) -> Option<MountedPvcs> {
     let mut by_container: BTreeMap<String, MountedPvcs> =
         serde_json::from_str(object.annotations().get(PVCS_ANNOTATION)?).ok()?;
     by_container.remove(container)
 }
 
-/// Returns the machine that runs the pod. To save memory, it is kept only while the pod is unready or terminating.
+/// Returns the machine that runs the pod, if the pod is unready or terminating.
+///
+/// The name only serves to find lost machines, so it is dropped from healthy pods to save memory.
 pub(crate) fn machine_name(pod: &Pod) -> Option<&String> {
     pod.annotations().get(MACHINE_ANNOTATION)
 }

@@ -122,7 +122,8 @@ fn hide_inputs_of_disabled_checks(observed: &mut Observed) {
         }
     }
 
-    // The veto of an unreachable sidecar ends if the missing validator has become Ready since the last response.
+    // An observer that reports a missing validator and then becomes unreachable keeps blocking restarts, until that
+    // validator becomes Ready after `stale_since`. With the latest possible time, this veto never ends.
     if is_disabled("stale veto")
         && let Some(reports) = &mut observed.quorum_reports
     {

@@ -98,6 +98,7 @@ impl World {
         };
         if is_written {
             let peer_list = PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap();
+            // Keep every version, because a lagging kubelet mounts an older list.
             self.lists.push((self.now, id, Arc::new(peer_list)));
         }
     }
@@ -195,6 +196,8 @@ impl World {
     }
 
     /// Restarts the slot's holder, unless the write conflicts or is refused, and checks the restart against the rules.
+    ///
+    /// A restart changes the pod template, unless the slot `deletes_pod`, as it does for a protected StatefulSet.
     fn restart_holder(&mut self, step: &Step, slot: &Slot, caches: &Api, observed: &Observed, plan: &Plan) {
         let holder = holder(observed, slot);
         let set = NodeId::new(&slot.node.namespace, holder.stateful_set());
@@ -205,6 +208,7 @@ impl World {
 
         let Some(stored) = self.api.sets.get(&set) else { return };
         let seen_version = &holder.workload.as_ref().unwrap().resource_version;
+        // Deleting a pod does not write the StatefulSet, so only a template change can conflict with a newer version.
         let is_conflict = !slot.deletes_pod() && stored["metadata"]["resourceVersion"] != *seen_version;
         let is_refused_by_admission = self.hosts.get(&pod).is_some_and(|host| host.refused);
         if is_conflict || is_refused_by_admission || !self.is_step_confirmed(step, slot, caches) {

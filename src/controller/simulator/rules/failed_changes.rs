@@ -26,6 +26,7 @@ impl World {
             self.check_other_trials(pod);
         }
 
+        // An update can cost a vote only if the pod was voting before.
         if !process.votes() {
             return;
         }
@@ -51,7 +52,7 @@ impl World {
                 continue;
             }
 
-            // A StellarNode's spec names its seed, so a new key is intended.
+            // A StellarNode's spec names its seed, so a new key is intended. A user-managed node must keep its key.
             let new_pod = self.processes.get(other);
             let expected_key = match new_pod {
                 Some(new) if new.is_stellar_node => new.key,
@@ -85,7 +86,8 @@ impl World {
             .pods
             .get(pod)
             .is_some_and(|new| new.label(labels::JOINED).or(new.label(labels::INSTANCE)).is_none());
-        // `FailsEarly` hangs before `--min-ready` has passed, which the operator must notice however the pod looks.
+        // A sidecar may still report being in sync after its validator has failed. That is no excuse with `FailsEarly`,
+        // which hangs within `--min-ready`, while the operator is still checking the new pod.
         let hides_failure = self
             .processes
             .get(pod)

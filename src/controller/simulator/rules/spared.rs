@@ -4,7 +4,7 @@
 //! have helped, or the operator could not have known that another validator was absent.
 //!
 //! A [`Process`] is the true state of a pod, and a *release* is a manifest that the user applied. A validator is
-//! *removed* if the user has suspended, scaled away or deleted it. `voters` returns the largest quorum among some pods.
+//! *removed* if the user has suspended, scaled away or deleted it.
 
 use super::Excuse;
 use crate::controller::model::options::QuorumGuard;
@@ -18,6 +18,8 @@ use crate::peers::NodeId;
 
 impl World {
     /// Returns the keys that a restart need not wait for if it changes only the peers or the quorum set.
+    ///
+    /// These validators may never vote again, or are no longer trusted once the pod has loaded its next config.
     pub(super) fn unawaited_keys(&self, process: &Process, cause: Cause) -> KeySet {
         let trusted_keys = self
             .processes
@@ -51,8 +53,10 @@ impl World {
 
     /// R15 and R17: the pod's organisation and its network can both spare it.
     ///
-    /// The stop need not wait for the `unawaited` keys. `lag` is how out of date the decision is allowed to be.
+    /// The stop need not wait for the `unawaited` keys. `lag` is how out of date the decision may be: zero for a
+    /// restart, and one step for an eviction, which relies on the budget from the previous cycle.
     pub(super) fn check_spared(&mut self, pod: &NodeId, process: &Process, unawaited: KeySet, lag: Millis) {
+        // Nothing is promised if the test ignores quorum sets, or `--quorum-guard` is `warn` or `off`.
         if self.consensus.needs_majority || self.operator.options.quorum_guard != QuorumGuard::Hold {
             return;
         }
@@ -68,6 +72,7 @@ impl World {
             .copied()
             .filter(|other| other.uid != process.uid)
             .collect();
+        // `voters` returns the keys of the largest quorum that forms with these pods.
         let voters_before = self.voters(&in_sync);
         let voters_after = self.voters(&others);
         if !voters_before.contains(process.key) {
@@ -118,6 +123,7 @@ impl World {
         if self.is_absence_visible_in_cluster(key, lag) {
             return None;
         }
+        // Only a quorum report can reveal the absence, and stellar-core takes `MISSED_AFTER` to miss a validator.
         if self.has_voted_within(key, MISSED_AFTER + lag) {
             return Some(Excuse::NotShownYet);
         }
@@ -141,11 +147,13 @@ impl World {
 
         let is_tracked = if self.is_removed(key) {
             // The operator tracks a removed validator only if it can read the quorum sets, which requires StellarNodes,
-            // and if the validator was still voting when the current leader took over.
+            // and if the validator was still voting when the current leader took over. `away_until` is 0 if the leader
+            // has never changed.
             let leader_since = self.operator.away_until;
             let leader_saw_it_vote = leader_since == 0 || self.has_voted_within(key, self.now - leader_since);
             leader_saw_it_vote && self.releases.iter().all(|release| release.kind == Kind::StellarNode)
         } else {
+            // The operator sees a user's StatefulSet only if it has the join label.
             release.kind == Kind::StellarNode || release.joins
         };
         // Comparing original keys finds the validator's pod even after its seed was replaced.

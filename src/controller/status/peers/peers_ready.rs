@@ -55,6 +55,7 @@ impl Reporter<'_> {
             );
         }
 
+        // A restart for a spec change is reported in `UpdatePending` instead.
         if let Some(need) = self.needs.iter().find(|need| need.cause != Cause::SpecChanged) {
             return Finding::new(PeersReady::RestartPending, false, self.describe_pending_restart(need));
         }

@@ -15,6 +15,8 @@ use crate::labels;
 use crate::ledger::identity_report::State;
 
 /// Describes the state of stellar-core that the sidecar last reported, with the time at which that state will escalate.
+///
+/// The time is `None` if there is no report, or the state is healthy or has already escalated.
 pub(super) fn describe_core_state(
     snapshot: &Snapshot,
     options: &Options,
@@ -22,8 +24,7 @@ pub(super) fn describe_core_state(
     node: &UserManagedNode,
 ) -> (ConnectedCondition, Option<Timestamp>) {
     let status = node.recorded_status_for(validator.pod.as_ref());
-    // `template_additions` records what the webhook added to the pod template, including the ports that the sidecar
-    // uses.
+    // `template_additions` is the webhook's record, which has the ports at which the sidecar expects stellar-core.
     let (Some(status), Some(injected)) = (status, &node.stateful_set.template_additions) else {
         let message = describe_missing_report(validator, node);
         return (ConnectedCondition::new(Waiting, "Starting", message), None);
@@ -84,6 +85,7 @@ pub(super) fn describe_core_state(
             let message = "the validator is closing ledgers with its network";
             return (ConnectedCondition::new(Healthy, "Voting", message), None);
         }
+        // A node that is in sync does not count as voting while its role or key is unknown or has changed.
         State::Behind | State::InSync => (
             NOT_IN_SYNC,
             long_timeout,
