@@ -1,4 +1,5 @@
-//! `stellar-operator soroban-limits`: raises the Soroban limits of a private network to those of testnet, or of a file.
+//! `stellar-operator soroban-limits`: raises the Soroban (smart contract) limits of a private network to those of
+//! testnet, or of a file.
 //!
 //! Validators vote on settings that a contract has written to the ledger (see `docs/software/soroban-settings.md` in
 //! stellar-core). The command therefore:
@@ -171,6 +172,7 @@ impl SorobanLimitsArgs {
 
         let seed = match &self.seed_file {
             Some(file) => Seed::parse(&std::fs::read_to_string(file).map_err(LimitsError::SeedFile)?)?,
+            // The root account starts with all of a network's funds, and its seed follows from the passphrase.
             None => Seed::for_root_account(&group.network)?,
         };
         writeln!(
@@ -224,6 +226,7 @@ fn key_removal_patch(original: Option<Upgrades>) -> Value {
     };
 
     let had_key = upgrades.soroban_settings_key.take().is_some();
+    // An `upgrades: {}` without a key was written by the user, and stays.
     if had_key && upgrades == Upgrades::default() {
         return Value::Null;
     }

@@ -14,8 +14,8 @@ use crate::crd::{CompleteNode, NodeType};
 use crate::util::http::client::encode_query_value;
 use crate::util::text::truncate;
 
-/// How many sequence numbers are tried for the paying account. Without a Horizon or RPC node to look up the account's
-/// current number, the command has to guess.
+/// How many sequence numbers are tried. A transaction is valid only with the paying account's next number. Without a
+/// Horizon or RPC node to look up the account's current number, the command has to guess.
 const MAX_SEQUENCE_GUESSES: i64 = 50;
 
 impl Group {
@@ -62,7 +62,8 @@ impl Group {
         Err(LimitsError::Sequence(seed.public_key().to_owned()))
     }
 
-    /// Submits a transaction, retrying while the account has another transaction pending.
+    /// Submits a transaction, retrying while the account has another transaction pending. The result is either
+    /// `Accepted` or `WrongSequence`, because any other rejection is an error.
     async fn submit(&self, transaction: &str) -> Result<SubmitStatus, LimitsError> {
         let command = format!("tx?blob={}", encode_query_value(transaction));
         loop {

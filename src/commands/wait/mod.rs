@@ -1,7 +1,8 @@
 //! `stellar-operator wait`: waits until a network is usable, and shows each stage with its time.
 //!
-//! The command first waits for any user-managed nodes, then polls the StellarNodes and friendbot. It only reads objects
-//! from the API server and contacts no pod, so the `view` role is sufficient.
+//! The command first waits for any user-managed nodes, then polls the StellarNodes and friendbot (the service that
+//! funds test accounts). It only reads objects from the API server and contacts no pod, so the `view` role is
+//! sufficient.
 
 mod report;
 mod stages;

@@ -38,7 +38,7 @@ pub(super) enum Goal {
     Operator,
     /// The validators are voting.
     Consensus,
-    /// The network has upgraded from protocol 0.
+    /// The network has upgraded from protocol 0, on which every new network starts.
     Protocol,
     /// At least one component with this role is serving requests.
     Serves(Role),
@@ -80,7 +80,8 @@ impl Blocker {
 }
 
 impl Namespace {
-    /// Returns the StellarNodes and friendbots, reduced to the facts that identify their networks.
+    /// Returns the StellarNodes and friendbots, reduced to the facts that identify their networks. A *friendbot* is a
+    /// Deployment that funds test accounts.
     pub(super) fn components(&self) -> Vec<Component> {
         let nodes = self.nodes.iter().map(|node| Component::from_node(&node.base));
         nodes.chain(self.deployments.iter().filter_map(as_friendbot)).collect()

@@ -245,6 +245,9 @@ pub(super) async fn write_slots_with_record(
 }
 
 /// Builds a new Lease, or a merge patch if the Lease already exists.
+///
+/// The slots are stored in an annotation. `last_slot_by_namespace` lets namespaces take turns fairly, and
+/// `joined_peer_lists` has the pairs of peer lists that form one group.
 pub(crate) fn lease_body(
     network: &str,
     seen: Option<&SlotLease>,
@@ -316,6 +319,7 @@ pub(crate) fn restart_patch(snapshot: &Snapshot, plan: &Plan, slot: &Slot) -> Re
     }
 
     let mut set_annotations = json!({ labels::LAST_RESTART: json_annotation(Some(&last_restart))? });
+    // If stellar-core hangs, record the restart so that a repeated hang backs off.
     if let Some(hang_restart) = plan.recovery.hang_restart(&slot.node) {
         set_annotations[labels::HANG_RESTART] = json_annotation(Some(hang_restart))?;
     }
@@ -438,6 +442,7 @@ pub(super) async fn stop_for_inspection(
     let pod = validator.pod.as_ref().ok_or(ApplyError::Outdated)?;
 
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    // The plan assumes that the pod is not voting. A pod that has changed since may have become Ready.
     let is_pod_unchanged = deadline(pods.get_metadata_opt(&pod.name))
         .await?
         .is_some_and(|current| current.metadata.resource_version.as_ref() == Some(&pod.resource_version));
@@ -460,6 +465,8 @@ pub(super) async fn stop_for_inspection(
         return Ok(true);
     }
 
+    // `is_outdated` relies on the snapshot's copy of the StatefulSet, so that copy must be current. With a manual
+    // update strategy such as `OnDelete`, the deletion is left to the user.
     let is_workload_unchanged = stored.metadata.resource_version.as_ref() == Some(&workload.resource_version);
     let has_manual_update_strategy = workload.waits_for_person;
     if is_workload_unchanged && workload.is_outdated(pod) && !has_manual_update_strategy {

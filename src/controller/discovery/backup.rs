@@ -71,6 +71,7 @@ pub(super) fn find_problem(node: &NodeId, progress: Progress) -> Option<Problem>
             return Some(Problem::new(ProblemReason::BackupMisconfigured, &message));
         }
         Some(UploadError::Damaged) => {
+            // `fetched` counts the bytes that a restore has downloaded.
             let is_restoring = progress.fetched.is_some();
             let message = describe_damaged_file(node, &culprit, is_restoring);
             return Some(Problem::new(ProblemReason::BackupDamaged, &message));

@@ -23,7 +23,7 @@ use crate::peers::NodeId;
 pub(super) type QuorumBlockers = BTreeMap<NodeId, String>;
 
 /// The first broken validator of each peer list and network, and a description of its failure.
-type Failures<'a> = BTreeMap<(&'a ListId, &'a str), (&'a NodeId, String)>;
+type BrokenValidators<'a> = BTreeMap<(&'a ListId, &'a str), (&'a NodeId, String)>;
 
 pub(super) fn report(
     observed: &Observed,
@@ -31,7 +31,7 @@ pub(super) fn report(
     startup_messages: &StartupMessages,
     plan: &mut Plan,
 ) {
-    let mut failures = Failures::new();
+    let mut broken_validators = BrokenValidators::new();
 
     for validator in observed
         .snapshot
@@ -55,19 +55,19 @@ pub(super) fn report(
         if let Some(Cause::Failure(message)) = cause
             && validator.is_wanted()
         {
-            record_failure(&mut failures, validator, message);
+            record_failure(&mut broken_validators, validator, message);
         }
     }
 
-    explain_halts(observed, &failures, plan);
+    explain_halts(observed, &broken_validators, plan);
 }
 
 /// Keeps the failure with the lowest validator ID in each group, so that the cache's order has no effect (rule R6).
-fn record_failure<'a>(failures: &mut Failures<'a>, validator: &'a Validator, message: String) {
+fn record_failure<'a>(broken_validators: &mut BrokenValidators<'a>, validator: &'a Validator, message: String) {
     let group = group_key(validator);
     let id = &validator.id;
-    if failures.get(&group).is_none_or(|(first, _)| id < *first) {
-        failures.insert(group, (id, message));
+    if broken_validators.get(&group).is_none_or(|(first, _)| id < *first) {
+        broken_validators.insert(group, (id, message));
     }
 }
 
@@ -152,7 +152,8 @@ fn voting_condition<'a>(plan: &'a mut Plan, id: &NodeId) -> Option<&'a mut Findi
 fn explain_voting(voting: &mut Finding, cause: Option<&Cause>, response: CoreResponse, startup_step: Option<&String>) {
     let is_voting = false;
 
-    // `CatchingUp` was inferred from the pod's readiness alone. Withdraw that claim if the sidecar does not confirm it.
+    // `CatchingUp` was inferred only from an open peer port in a pod that is not Ready. Withdraw that claim if the
+    // sidecar does not confirm it.
     let is_unconfirmed = matches!(response, CoreResponse::Missing | CoreResponse::Unknown);
     if voting.reason == Voting::CatchingUp.into() && is_unconfirmed {
         *voting = Finding::new(Voting::PodNotReady, is_voting, ONLY_PORT_IS_OPEN);
@@ -168,6 +169,7 @@ fn explain_voting(voting: &mut Finding, cause: Option<&Cause>, response: CoreRes
     }
 
     if let Some(step) = startup_step {
+        // The step replaces the generic message of `PodNotReady`, and precedes any other message.
         let has_specific_message = cause.is_some() || voting.reason != Voting::PodNotReady.into();
         voting.message = if has_specific_message {
             format!("{step}; {}", voting.message).into()
@@ -178,9 +180,9 @@ fn explain_voting(voting: &mut Finding, cause: Option<&Cause>, response: CoreRes
 }
 
 /// Puts a broken validator ahead of the advice to recover its halted group, because a recovery would not repair it.
-fn explain_halts(observed: &Observed, failures: &Failures<'_>, plan: &mut Plan) {
+fn explain_halts(observed: &Observed, broken_validators: &BrokenValidators<'_>, plan: &mut Plan) {
     for validator in &observed.snapshot.validators {
-        let Some((broken, failure)) = failures.get(&group_key(validator)) else {
+        let Some((broken, failure)) = broken_validators.get(&group_key(validator)) else {
             continue;
         };
 

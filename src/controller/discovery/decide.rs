@@ -66,10 +66,11 @@ pub struct Plan {
     pub removals: Vec<ListRemoval>,
     /// PodDisruptionBudgets to write or delete.
     pub budgets: Vec<BudgetStep>,
-    /// The budgets that also protect pods that are not Ready.
+    /// The budgets that also protect pods that are not Ready, because their groups have members of an organisation.
     pub(crate) strict_budgets: BTreeSet<ListId>,
     /// The restart slots and the next steps for their holders, keyed by the network's short hash.
     pub slots: BTreeMap<String, SlotPlan>,
+    /// The rest of the restart plan, such as the gate's holds and the pods to poll.
     pub(crate) rollout: RolloutPlan,
     /// For each peer list, the peers that each member would load if it started now.
     pub(super) views: BTreeMap<ListId, Arc<Views>>,
@@ -77,7 +78,7 @@ pub struct Plan {
     pub(crate) user_managed: UserManagedPlan,
     pub(crate) upgrades: UpgradePlan,
     pub(crate) organisations: OrganisationPlan,
-    /// Storage, protocol and backup problems, which are written to the status along with `reports`.
+    /// Problems such as a full volume or a hung stellar-core, which are written to the status along with `reports`.
     pub(crate) problems: BTreeMap<NodeId, Vec<Problem>>,
     /// Discovery's part of each node's status.
     pub reports: BTreeMap<NodeId, PeersReport>,
@@ -211,7 +212,7 @@ struct PlannedGroups {
     plan: Plan,
     /// The input for planning the writes to user-managed nodes.
     group_decisions: GroupDecisions,
-    /// The input for explaining why a validator is not voting.
+    /// The validators whose generated quorum set waits for the user, which may explain why they are not voting.
     quorum_blockers: QuorumBlockers,
 }
 
@@ -253,6 +254,9 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
         options,
     };
     let mut recovery = recovery::plan(input, &groups);
+    // `recovery.compared` has the groups whose generated set may shrink, because a comparison has checked their
+    // volumes. Each entry of `quorum_sets` is a set, the reason why there is none yet, or `None` if no set is
+    // requested.
     let generator = Generator::new(snapshot, roster, volumes, &departing, &recovery.compared, options);
     let quorum_sets: Vec<_> = groups.iter().map(|group| generator.generate(group)).collect();
 
@@ -393,7 +397,8 @@ impl Plan {
         self.reports = reports.into_iter().collect();
     }
 
-    /// Builds the PodDisruptionBudget for an entry of `budgets` that lets `evictions` pods be unavailable.
+    /// Builds the PodDisruptionBudget for an entry of `budgets` that lets `evictions` pods be unavailable. A budget
+    /// that covers user-managed nodes takes its limit from `self.user_managed` instead.
     pub(crate) fn build_budget(&self, snapshot: &Snapshot, list: &ListId, evictions: u32) -> serde_json::Value {
         let pods = ExpectedPods::new(&snapshot.validators).count(list);
         match self.user_managed.drains.budgets.get(list) {
@@ -417,7 +422,8 @@ impl Plan {
     }
 }
 
-/// Explains the pending restart of each follower with the message of its `Ledger` condition.
+/// Explains the pending restart of each follower with the message of its `Ledger` condition. A follower needs that
+/// restart to return to its normal quorum set.
 fn report_followers(recovery: &Recovery, observed: &Observed, reports: &mut BTreeMap<NodeId, PeersReport>) {
     for (node, condition) in &recovery.conditions {
         // The restart of an organisation's validator may also be waiting for the other members. Its original message

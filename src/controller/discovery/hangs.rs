@@ -4,7 +4,8 @@ use super::decide::Plan;
 use crate::controller::model::conditions::{PeersReady, Reason, Reconciling, Stalled};
 use crate::controller::model::problems::{Problem, ProblemReason};
 
-/// The conditions that describe a pending restart. By default, they would blame the validator's connections.
+/// The conditions that describe a pending restart. A hang's restart is queued with the cause `NotLinked`, so their
+/// default messages would blame the validator's connections.
 const PENDING_RESTART_REASONS: [Reason; 3] = [
     Reason::PeersReady(PeersReady::RestartPending),
     Reason::Reconciling(Reconciling::PeersReady),
@@ -13,6 +14,8 @@ const PENDING_RESTART_REASONS: [Reason; 3] = [
 
 pub(super) fn report(plan: &mut Plan) {
     for (node, hang) in &plan.recovery.hangs {
+        // If the restart is due (`hang.restart`), add what the gate is waiting for. Otherwise, the message already says
+        // why the validator is not restarted.
         let message = match plan.rollout.holds.get(node) {
             Some(hold) if hang.restart.is_some() => format!("{}; {}", hang.message, hold.wait.reason()),
             _ => hang.message.clone(),

@@ -1,4 +1,5 @@
-//! Polls the ledger number of each validator that has restarted in a slot, to confirm that the ledger advances.
+//! Polls the ledger number of each validator that has just restarted (normally the *holder* of a slot), to confirm that
+//! the ledger advances.
 
 use std::time::Duration;
 

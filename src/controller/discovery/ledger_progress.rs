@@ -116,6 +116,7 @@ impl ProgressTracker {
     }
 
     fn progress(&self, target: &Target, now: Instant) -> LedgerProgress {
+        // A pod without a history has never responded.
         let Some(history) = self.pods.get(&target.pod_uid) else {
             return LedgerProgress::Stalled;
         };

@@ -94,6 +94,7 @@ struct Background {
     unsynced_namespaces: watch::Receiver<BTreeSet<String>>,
     events: Events,
     status_reports: watch::Sender<CompleteReports>,
+    /// The pods whose peer port is probed (`--probe-peers`).
     probe_targets: watch::Sender<Vec<Target>>,
     ledgers: Scheduler<ledger_reports::LedgerPoller>,
     /// Polls whether the other validators of each pod's organisation are in consensus.
@@ -185,9 +186,9 @@ async fn track_cache_sync(executor: &Executor, scopes: &[ScopePart], unsynced: &
     std::future::pending::<()>().await;
 }
 
-/// Runs cycles forever. A change starts the next cycle after the `settle` delay. Without a change, the loop backs off
-/// after a panic or failed write, retries soon after a conflict, and otherwise waits for the plan's next timer or the
-/// discovery interval, whichever ends first.
+/// Runs cycles forever. A change starts the next cycle after `--settle`, so that a burst of changes needs one cycle.
+/// Without a change, the loop backs off after a panic or failed write, retries soon after a conflict, and otherwise
+/// waits for the plan's next timer or the discovery interval, whichever ends first.
 async fn run_cycles(executor: &Executor, background: &Background) {
     // Wait until at least one namespace is in sync. This cannot fail, because the sender outlives this function.
     let scope_count = executor.config.scope.parts().len();

@@ -17,7 +17,8 @@ use crate::peers::NodeId;
 /// A warning is raised when the free space falls below this percentage.
 const LOW_PERCENT: u128 = 20;
 
-/// The warning is cleared at this higher percentage. Free space fluctuates, because bucket merges use temporary files.
+/// The warning is cleared at this higher percentage. Free space fluctuates, because stellar-core uses temporary files
+/// to merge its *buckets* (the files of ledger entries).
 const RECOVERED_PERCENT: u128 = 25;
 
 /// Below this percentage, the volume is blamed if the pod is not Ready. It is not zero because a crash frees a few files.
@@ -230,6 +231,9 @@ fn release_problem(
 }
 
 /// Checks whether the pod is not Ready because its release does not support the network's protocol.
+///
+/// `protocols` comes from the pod's own stellar-core, and is `None` if that has not responded. `network_protocol` is
+/// `None` if no Ready pod of the network has reported a protocol.
 fn protocol_problem(
     target: &DiagnosticsTarget,
     protocols: Option<Protocols>,

@@ -36,6 +36,7 @@ pub(super) struct RolloutPlanner<'r, 'a> {
 impl RolloutPlanner<'_, '_> {
     /// Grants and ends slots. `needs` lists the reasons why each validator needs a restart.
     pub(super) fn plan_slots(&self, recovery: &Recovery, needs: &BTreeMap<NodeId, Vec<Need>>, plan: &mut Plan) {
+        // This stands in for a Lease that does not exist yet. An unreadable Lease would block all restarts.
         let empty_lease = SlotLease {
             readable: true,
             ..SlotLease::default()
@@ -68,8 +69,8 @@ impl RolloutPlanner<'_, '_> {
         }
     }
 
-    /// Returns the keys of the Leases to plan: the Lease of each network, the Leases that user-managed nodes use, and
-    /// any other existing Lease that still has the history of a rollout.
+    /// Returns the keys of the Leases to plan: the Lease of each network, the Lease of each peer list whose
+    /// user-managed nodes have not reported a network yet, and any other Lease that still has the history of a rollout.
     fn lease_keys(&self) -> BTreeSet<&str> {
         let mut keys = groups::networks(self.snapshot, self.groups);
         keys.extend(self.gate.user_managed.lists.values().map(|list| list.lease.as_str()));

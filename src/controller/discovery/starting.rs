@@ -33,7 +33,7 @@ pub(super) fn find<'a>(
     messages
 }
 
-/// Puts the progress message into the `Joined` condition of each validator that has never been ready.
+/// Puts the progress message into the `Joined` condition of each validator that has not become a member yet.
 pub(super) fn report(messages: &StartupMessages, reports: &mut BTreeMap<NodeId, PeersReport>) {
     for (node, message) in messages {
         let Some(report) = reports.get_mut(node) else {

@@ -57,7 +57,8 @@ fn earliest_safe_wipe(observed: &Observed, plan: &Plan, broken: &Validator) -> O
 
     let validators = observed.snapshot.validators.iter();
     let mut group = validators.filter(|other| other.list == broken.list && other.network == broken.network);
-    // A validator has a `Ledger` condition during a halt, a fork or a recovery. Only `NewSeed` is purely informative.
+    // A validator has a `Ledger` condition during a halt, a fork or a recovery. The exception is `NewSeed`, which only
+    // announces that a validator's key has changed.
     let is_ledger_in_doubt = group
         .clone()
         .filter_map(|validator| plan.recovery.conditions.get(&validator.id))

@@ -82,7 +82,7 @@ impl fmt::Display for Holder {
 /// Secret (rule R9).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum ExclusiveResource {
-    /// The seed, and the network that it signs for.
+    /// The seed, and the network that it signs for. Validators on different networks may share a seed.
     Seed {
         namespace: String,
         source: SeedSource,

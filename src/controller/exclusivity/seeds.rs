@@ -247,7 +247,7 @@ pub fn seed_file_of(arguments: Option<&[String]>) -> Option<Vec<String>> {
     Some(pairs.find(|pair| pair[0] == pod_paths::SEED_FILE_FLAG)?.to_vec())
 }
 
-/// Returns the file on a CSI volume from which `render-config` reads the seed, if there is one.
+/// Returns the file on a CSI volume from which the `render-config` init container reads the seed, if there is one.
 fn csi_seed(pod: &PodSpec) -> Option<SeedSource> {
     let mut containers = pod.init_containers.iter().flatten();
     let render = containers.find(|container| container.name == labels::RENDER_CONTAINER)?;

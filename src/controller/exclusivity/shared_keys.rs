@@ -57,18 +57,21 @@ pub fn find(
 
     for (key, mut pods_with_key) in duplicates {
         pods_with_key.sort_by_key(|pod| qualified_name(pod));
+        // Sharing a key is harmless across networks. `networks` has each pod's network, or `None` if that is unknown,
+        // and `pods_to_name` picks a few pods of each network for the messages. Both use the indices of
+        // `pods_with_key`.
         let networks: Vec<_> = pods_with_key
             .iter()
             .map(|pod| seeds::network_hash(&pod.metadata, node_uid(pod, &node_uids_by_set), nodes))
             .collect();
-        let examples = ExamplePods::new(&networks);
+        let pods_to_name = PodsToName::new(&networks);
 
         for (index, (pod, network)) in pods_with_key.iter().zip(&networks).enumerate() {
             let Some(id) = node_uid(pod, &node_uids_by_set).and_then(|uid| ids_by_uid.get(uid)) else {
                 continue;
             };
 
-            let other_pods: Vec<String> = examples
+            let other_pods: Vec<String> = pods_to_name
                 .possibly_on(network.as_deref())
                 .into_iter()
                 .filter(|other_index| *other_index != index)
@@ -113,9 +116,9 @@ fn node_uid<'a>(pod: &Pod, owners: &'a HashMap<String, String>) -> Option<&'a St
 /// The indices of the first few pods on each network, by network hash. The key `None` stands for an unknown network.
 ///
 /// A message names only a few pods, so this avoids comparing every pair of pods that share a public key.
-struct ExamplePods<'a>(BTreeMap<Option<&'a str>, Vec<usize>>);
+struct PodsToName<'a>(BTreeMap<Option<&'a str>, Vec<usize>>);
 
-impl<'a> ExamplePods<'a> {
+impl<'a> PodsToName<'a> {
     /// One more than `MAX_NAMED_PODS`, because a validator's own pod is left out of its message.
     const PER_NETWORK: usize = MAX_NAMED_PODS + 1;
 
@@ -164,7 +167,7 @@ pub(crate) fn reported_key(pod: &Pod) -> Option<&str> {
     raw_key_of_running_pod(pod).filter(|key| is_valid(key))
 }
 
-/// Returns the valid public key of a pod that is deliberately kept from running, which [`reported_key`] would ignore.
+/// Like [`reported_key`], but for a *waiting* pod, which the operator keeps in its init containers.
 ///
 /// Such a pod either exists only to report its key for a generated quorum set, or may be waiting for a start permit.
 pub(crate) fn announced_key(pod: &Pod) -> Option<&str> {
@@ -190,8 +193,8 @@ fn raw_key_of_waiting_pod(pod: &Pod) -> Option<&str> {
     let render_config = init_container(pod, labels::RENDER_CONTAINER)?;
     let may_wait_for_permit = init_container(pod, labels::AWAIT_CONTAINER).is_some();
 
-    // In a pod that only reports its key, `render-config` exits with the non-zero code `KEY_REPORTED`. The kubelet then
-    // restarts the container, so the message may be in its previous state.
+    // In a pod that exists only to report its key, `render-config` exits with a non-zero code (`KEY_REPORTED`), so that
+    // stellar-core never starts. The kubelet then restarts the container, so the message may be in its previous state.
     let terminated = [&render_config.state, &render_config.last_state]
         .into_iter()
         .flatten()

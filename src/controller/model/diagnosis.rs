@@ -82,7 +82,7 @@ pub(crate) fn is_node_failure(condition: &Condition<'_>) -> bool {
 pub(crate) fn not_ready_hint(node: &StellarNode) -> Option<String> {
     let conditions = Condition::stored(node).map(|(condition, _)| condition);
     let cause = diagnose(conditions.filter(explains_unready_pod))?;
-    // Waits are part of a validator's normal start, and are not worth a reconcile.
+    // A condition that resolves by itself is part of a validator's normal start, and is not worth a reconcile.
     if cause.severity == Severity::Waiting && node.spec.node_type == NodeType::Validator {
         return None;
     }
@@ -102,7 +102,8 @@ fn blocks_spec(condition: &Condition<'_>) -> bool {
     condition.has_type(ConditionType::ConfigInvalid) || (condition.has_type(ConditionType::Degraded) && !is_consequence)
 }
 
-/// Matches the problems that keep a pod from being Ready, except `PeersAreNewer`, which is only a guess.
+/// Matches the problems that keep a pod from being Ready, such as a full volume. `PeersAreNewer` is left out, because
+/// it only guesses from the peers' versions that the release is too old.
 fn is_definite_failure(condition: &Condition<'_>) -> bool {
     problem_reason(condition)
         .is_some_and(|reason| reason.not_ready_cause().is_some() && reason != ProblemReason::PeersAreNewer)

@@ -27,7 +27,8 @@ pub(crate) struct HolderLedger {
 }
 
 impl HolderLedger {
-    /// Combines the ledger number from a successful poll with the previous state.
+    /// Combines the ledger number from a successful poll with the previous state. The first number, or a lower number,
+    /// proves no advance and starts the history over.
     pub(crate) fn after_poll(previous: Option<Self>, number: u32, now: Timestamp) -> Self {
         match previous {
             Some(previous) if number == previous.number => previous,

@@ -35,7 +35,7 @@ pub(crate) enum LedgerReason {
     ArchiveUnreadable,
     /// The validator's archive is ahead of the running network, or the backup has a different history than the volumes.
     ForeignArchive,
-    /// The pod started with a new seed.
+    /// The pod started with a new seed, so the user must replace the old public key in any written quorum set.
     NewSeed,
     /// A Horizon or RPC node is waiting for the network's first checkpoint.
     AwaitingCheckpoint,

@@ -34,6 +34,7 @@ pub(crate) fn describe_risks(plan: &RecoveryPlan) -> Vec<String> {
     if starts_from_genesis(plan) {
         risks.push("The network starts over from the genesis ledger, and all its accounts are lost.".to_owned());
     }
+    // `lost_up_to` is set only if ledgers after the plan's are known to have closed.
     match plan.lost_up_to {
         Some(last) => risks.push(format!(
             "Ledgers {next} to {last} were closed and are lost, as are any later ledgers. Their numbers will be \

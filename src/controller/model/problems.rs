@@ -1,7 +1,7 @@
 //! The conditions for problems with a node's machine, process, volume, release or backup, and their inputs.
 //!
-//! Each condition is `False` while there is a problem, and absent otherwise. The conditions only inform the user, so
-//! a forged report from a pod cannot cause a restart.
+//! Each condition is `False` while there is a problem, and absent otherwise. The conditions only inform the user. The
+//! restart of a hung stellar-core is decided separately, in `recovery::hangs`.
 //!
 //! Their reasons are not part of [`super::conditions::Reason`], because adding a variant to that public enum would
 //! break programs that match on it exhaustively.

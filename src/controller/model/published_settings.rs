@@ -3,7 +3,7 @@
 //! `stellar-operator peers` explains the operator's decisions by computing them again, so it needs the same settings.
 //! Peer lists are in the validators' namespaces, where users can read them without access to the operator's namespace.
 //!
-//! Anyone who may edit a peer list can forge the annotation. Only `peers` acts on it, and only for that namespace.
+//! Anyone who may edit a peer list can forge the annotation. Only commands plan with it, and only for that namespace.
 
 use serde::{Deserialize, Serialize};
 

@@ -39,7 +39,8 @@ impl TrackedQuorumReport {
         Some(self.returned_at.get(key).copied().unwrap_or(Timestamp::UNIX_EPOCH))
     }
 
-    /// Combines the result of a poll with the previous state. An invalid response is treated as no response.
+    /// Combines the result of a poll with the previous state. An invalid response is treated as no response. Returns
+    /// `None` if no report is in force.
     pub(crate) fn after_poll(previous: Option<&Self>, response: Option<QuorumReport>, now: Timestamp) -> Option<Self> {
         let Some((quorum_set, missing)) = response.and_then(validate) else {
             // A report of missing votes stays in force, so that a pod cannot unblock a restart by becoming

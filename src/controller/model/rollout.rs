@@ -25,8 +25,9 @@ pub(crate) struct RolloutRecord {
     /// does not update the record.
     pub(crate) slots: Vec<Timestamp>,
     /// For each validator that holds a slot to load a generated quorum set, the
-    /// [`SOFTWARE_HASH`](crate::labels::SOFTWARE_HASH) of its template before the restart. Keyed by the validator's UID.
-    /// If the hash is the same afterwards, the next validator may restart sooner.
+    /// [`SOFTWARE_HASH`](crate::labels::SOFTWARE_HASH) of its template before the restart. Keyed by the validator's
+    /// UID. That hash covers everything but the peers and the quorum set. If it is the same afterwards, the restart
+    /// cannot have introduced a bad version, so the next validator may restart sooner.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) software: BTreeMap<String, String>,
 }

@@ -89,13 +89,14 @@ impl Details {
             .is_some_and(|update| update.changes_generated_set && update.changes_software())
     }
 
-    /// Returns `true` if a restart for `cause` loads the new generated set, and leaves the spec change for later.
+    /// Returns `true` if a restart for `cause` loads the new generated set, and leaves the spec change for later. Such
+    /// a restart has no cause of its own, and counts as `PeersChanged`.
     pub(crate) fn loads_only_quorum_set(&self, cause: Cause) -> bool {
         cause == Cause::PeersChanged && self.loads_quorum_set_first()
     }
 }
 
-/// What a validator's spec, pod and status say about the storage of its ledger.
+/// What a validator's spec, pod and status say about the storage, backup and recovery of its ledger.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VolumeState {
     /// Whether the data is deleted together with the pod.
@@ -119,12 +120,13 @@ pub(crate) struct VolumeState {
 pub(crate) struct PollResults {
     /// The report from the last polling round. `None` means that the ledger is unknown.
     pub(crate) ledger_report: Option<Report>,
-    /// `None` if the pod was not polled.
+    /// Whether the pod is closing ledgers. `None` if the pod was not polled.
     pub(crate) progress: Option<LedgerProgress>,
     /// The last ledger that the validator reported. It is remembered after the pod is gone.
     pub(crate) last_ledger: Option<Ledger>,
+    /// Whether the other validators of the organisation are voting, as this pod sees them.
     pub(crate) maintenance: MaintenancePoll,
-    /// Set only for a user-managed node, once it has been polled.
+    /// The network, public key and sync state of a user-managed node, once it has been polled.
     pub(crate) identity_report: Option<IdentityReport>,
 }
 

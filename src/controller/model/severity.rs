@@ -40,7 +40,8 @@ pub(crate) struct Condition<'a> {
 }
 
 impl<'a> Condition<'a> {
-    /// Returns each condition in the node's status that the operator could have written, paired with its raw form.
+    /// Returns each condition in the node's status that the operator could have written, paired with its raw form. A
+    /// status does not store `Finding::warns`, so a transient `PodBlocked` is rated like a lasting one here.
     pub(crate) fn stored(node: &'a StellarNode) -> impl Iterator<Item = (Self, &'a crd::Condition)> {
         let conditions = node.status.iter().flat_map(|status| &status.conditions);
         conditions.filter_map(|stored| {

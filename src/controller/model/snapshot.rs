@@ -25,7 +25,7 @@ use crate::labels;
 use crate::peers::{NodeId, PeerList, Report, Views};
 use crate::util::shared::Shared;
 
-/// Everything that a decision depends on, as stored in the API server.
+/// The validators and the objects that they share, as stored in the API server.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Snapshot {
     /// The time at which the snapshot was taken.
@@ -141,7 +141,8 @@ impl Validator {
             .is_some_and(|pod| !pod.deleting && pod.voting_since.is_some())
     }
 
-    /// Returns `true` if the StatefulSet has neither the operator's label nor the operator's containers.
+    /// Returns `true` if another program built the pod: its StatefulSet has neither the operator's label nor the
+    /// operator's containers.
     pub(crate) fn has_foreign_pod(&self) -> bool {
         self.workload.as_ref().is_some_and(|workload| {
             let has_operator_containers = workload.reports;
@@ -177,7 +178,7 @@ impl Validator {
         // The refusal to create the pod is read from an Event, which outlives its cause. For a member, it counts only
         // if it came after the member lost its last pod. Event timestamps have a resolution of one second.
         if let Some(member) = &workload.member {
-            // `lost` is unset until the loss of the pod has been recorded.
+            // Until the loss of the pod has been recorded in `lost`, the Event cannot be told from an old one.
             let pod_lost_at = member.lost?;
             if refused_at.as_second() < pod_lost_at.as_second() {
                 return None;
@@ -199,7 +200,8 @@ impl Validator {
         if deadline > now { Some(deadline) } else { None }
     }
 
-    /// Returns the time from which a validator that serves its peer port without voting counts as left behind.
+    /// Returns the time from which a validator that serves its peer port without voting counts as *left behind*, and no
+    /// longer as catching up.
     ///
     /// The limit is twice `catch_up`, because an archive that was just added to a running network needs that long to
     /// publish its first checkpoint.
@@ -232,7 +234,7 @@ pub struct Workload {
     pub convertible: bool,
     /// Whether the pods have the operator's `render-config` container, which reports the peers that they loaded.
     pub reports: bool,
-    /// The port on which the pods serve their history archive.
+    /// The port on which the pods serve their history archive, or `None` if they serve no archive.
     pub history: Option<u16>,
     /// Identifies the stored pod template.
     pub spec_hash: Option<String>,
@@ -411,11 +413,12 @@ impl Slot {
 /// Why a validator is restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Cause {
-    /// The pod template changed.
+    /// The pod template changed, or the user requested a restart.
     SpecChanged,
     /// The group's members changed after the pod loaded its peer list.
     PeersChanged,
-    /// The group is not connected, and this validator lacks links to other members.
+    /// The group is not connected, and this validator lacks links to other members. The restart of a hung stellar-core
+    /// has this cause too.
     NotLinked,
 }
 

@@ -52,9 +52,10 @@ pub(crate) struct StartState {
     pub(crate) report: Option<(VolumeReport, Timestamp)>,
     /// The permit that the operator issued for that report.
     pub(crate) permit: Option<StartPermit>,
-    /// How and when the `await-ledger` container let the pod continue.
+    /// How and when the `await-ledger` init container, which waits for the permit, let the pod continue.
     pub(crate) started: Option<(Started, Timestamp)>,
-    /// Whether the pod predates the `report-ledger` container, in which case the kubelet can lose its report.
+    /// Whether an older release (format 3) built the pod. The kubelet can lose such a pod's report, so a recovery
+    /// replaces the pod.
     pub(crate) is_legacy: bool,
 }
 

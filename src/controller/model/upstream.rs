@@ -55,6 +55,7 @@ impl CaptiveQuorumSet {
         // The consumer cannot follow a minority: a quorum of the old set is still a majority of the new set after
         // discounting the removed validators.
         let is_safe = 2 * self.threshold().saturating_sub(removed) > new_keys.len();
+        // The old set is read from an annotation that tenants can edit, and a repeated key would inflate its threshold.
         let has_duplicates = old_keys.len() != self.validators.len();
 
         is_live && is_safe && !has_duplicates
@@ -202,6 +203,7 @@ pub(crate) fn public_key(node: &StellarNode) -> Option<&String> {
 }
 
 /// Returns the validators' newest generated quorum set if they use one, and otherwise a majority of the validators.
+/// Returns `None` while their statuses have no such set, or no public key.
 fn derive_quorum_set(validators: &[Candidate<'_>]) -> Option<CaptiveQuorumSet> {
     let uses_generated_set = validators.iter().any(|validator| validator.config.quorum.is_some());
     if uses_generated_set {

@@ -106,7 +106,8 @@ pub(crate) enum Availability {
     /// The node's state is uncertain, for example because its sidecar does not respond. The node may be voting, but
     /// other restarts must not rely on that.
     Uncertain,
-    /// The sidecar has not been polled yet.
+    /// The sidecar is running, but no poll of this pod has been recorded yet. Unlike `Uncertain`, this state ends with
+    /// the first result, so the pod is not restarted meanwhile.
     NotPolled,
 }
 
@@ -154,12 +155,13 @@ impl UserManagedNode {
             .is_some_and(|injected| injected.distinct_seeds)
     }
 
-    /// Returns `true` if the operator restarts this node by deleting its pod instead of changing the template.
+    /// Returns `true` if the operator restarts this node by deleting its pod. Changing the template would restart no
+    /// pod of a protected StatefulSet, and every pod of an unprotected StatefulSet with several replicas.
     pub(crate) fn restarts_by_pod_deletion(&self) -> bool {
         self.stateful_set.claiming_stellar_node.is_none() && (self.is_protected() || self.has_distinct_seeds())
     }
 
-    /// Returns the role that the sidecar last reported.
+    /// Returns the role that the sidecar last reported, or `None` until the sidecar knows whether the node validates.
     pub(crate) fn role(&self) -> Option<Role> {
         let identity = self.identity()?;
         Some(Role::new(identity, identity.is_validator?))
@@ -173,7 +175,8 @@ impl UserManagedNode {
         self.proven.as_ref()?.role.as_ref()
     }
 
-    /// Returns `true` if the node was last up without the sidecar, and more than the join label has changed since.
+    /// Returns `true` if a protected node was last up without the sidecar, so that its key was never reported, and more
+    /// than the join label has changed since.
     ///
     /// In that case only the user can tell whether the new pod has the same key and role as the old pod.
     pub(crate) fn had_unknown_role(&self) -> bool {
@@ -185,9 +188,11 @@ impl UserManagedNode {
         was_up_without_sidecar && self.is_protected() && !self.stateful_set.only_label_changed
     }
 
-    /// Returns the pod's role if it differs, or may differ, from the role with which the node was last up.
+    /// Returns the pod's role if it differs, or may differ, from the role with which the node was last up. `None` means
+    /// that the role is unchanged, or that there is nothing to compare yet.
     pub(crate) fn changed_role(&self, pod: Option<&Pod>) -> Option<Role> {
         let status = self.recorded_status_for(pod)?;
+        // Only a stellar-core that responds on both its HTTP port and its peer port can show whether it validates.
         if !status.state.is_serving() {
             return None;
         }
@@ -267,7 +272,7 @@ pub(crate) struct RecordedStatus {
 }
 
 impl RecordedStatus {
-    /// Returns `true` if a fresh report matches this status in everything that matters for a restart.
+    /// Returns `true` if a fresh report agrees on whether stellar-core responds, and on whether it is in sync.
     pub(crate) fn agrees_with(&self, report: &IdentityReport) -> bool {
         let was_in_sync = self.state == State::InSync;
         let is_in_sync = report.state == State::InSync;
@@ -281,7 +286,7 @@ impl RecordedStatus {
 pub(crate) struct ProvenState {
     /// The revision (`controller-revision-hash`) of the pod that was last up.
     pub(crate) revision: Option<String>,
-    /// The value that `revision` had before it last changed.
+    /// The revision with which the node was up before `revision`. Going back to it after a failure is a rollback.
     pub(crate) earlier: Option<String>,
     /// The revision of the StatefulSet's template when the node was last up, even if the pod did not run it yet. Any
     /// newer template was written after the node went down, and so may be a repair.

@@ -81,7 +81,8 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
     decision
 }
 
-/// Adjusts the status of a node whose objects cannot be built because it has no validators to follow.
+/// Adjusts the status of a node whose objects cannot be built because it has no *upstream*: the validators of a private
+/// network from which the operator derives the node's peers, quorum set and archives.
 ///
 /// On entry, `report` says that the spec is invalid, which is misleading if the node only has to wait.
 pub(crate) fn report_missing_upstream(node: Node<'_>, cause: &NoUpstream, stored: &Stored, report: &mut NodeReport) {
@@ -231,7 +232,8 @@ fn must_start_with_one_pod(node: &StellarNode, stored: &Stored) -> bool {
     runs_migrations && replicas <= 1 && ready_replicas(stored) == 0
 }
 
-/// Applies the whole Deployment if it is missing or outdated. Otherwise, leaves the pod template alone.
+/// Applies the whole Deployment if it is missing or outdated. Otherwise, leaves the pod template alone, because any
+/// difference in a rebuilt template would replace the pods.
 fn deployment_write(
     existing: Option<&Deployment>,
     desired: Value,

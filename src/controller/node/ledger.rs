@@ -91,7 +91,8 @@ fn spec_sets_annotation(node: &StellarNode) -> bool {
 
 /// Returns the volume name for the next pod of a validator that is not running.
 ///
-/// The name differs after every stop, because the user may have replaced the PVC or rolled the volume back meanwhile.
+/// The name must differ after every stop, because the user may have replaced the PVC or rolled the volume back
+/// meanwhile. Scaling to zero ensures that by raising the StatefulSet's generation.
 pub(super) fn next_volume_name(
     node: &StellarNode,
     pvc: Option<&PersistentVolumeClaim>,

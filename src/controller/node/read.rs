@@ -1,7 +1,7 @@
 //! Reads the objects that the reconcile of one StellarNode depends on.
 //!
-//! They come straight from the API server. A cache may lag, and a decision based on a stale object could start two
-//! validators with the same seed.
+//! Apart from the StellarNodes, they come straight from the API server. A cache may lag, and a decision based on a
+//! stale object could start two validators with the same seed.
 //!
 //! Before a validator starts, the reader also collects a [`Contest`]: the *rivals* (other StellarNodes that name the
 //! same seed or database), and the StatefulSets and pods that may already be using them ([`Present`]).

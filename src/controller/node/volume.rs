@@ -106,7 +106,7 @@ pub(super) struct UnboundPvc {
     pub(super) must_be_replaced: bool,
 }
 
-/// Returns `None` if the PVC is bound.
+/// Describes an unbound PVC for the node's status. Returns `None` if the PVC is bound.
 pub(super) fn check_unbound(node: &StellarNode, pvc: &PersistentVolumeClaim) -> Option<UnboundPvc> {
     let spec = pvc.spec.as_ref()?;
     if spec.volume_name.as_ref().is_some_and(|volume| !volume.is_empty()) {

@@ -101,7 +101,7 @@ impl Objects {
                 }
                 // A Horizon or RPC node.
                 (None, Some(_)) => {}
-                // The StellarNode is gone, but its pods may still be running.
+                // The StellarNode is gone, but its pods may still be voting, so quorum decisions need their keys.
                 (None, None) => {
                     for key in instance.pods.iter().filter_map(|pod| reported_key(pod)) {
                         keys_without_node.insert((id.namespace.clone(), key.to_owned()));
@@ -227,6 +227,7 @@ pub(super) fn add_event_details(
         return;
     }
 
+    // `events` is keyed by UID. A rejected pod never exists, so its Event is on the StatefulSet.
     let set_uid = set.and_then(|set| set.metadata.uid.as_deref());
     if let Some(rejection) = events.get(set_uid.unwrap_or_default())
         && let Some(workload) = &mut validator.workload

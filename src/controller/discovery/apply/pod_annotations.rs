@@ -35,7 +35,7 @@ pub(crate) async fn remind_pod(
     .await
 }
 
-/// Annotates a waiting pod with its permission to start.
+/// Annotates a waiting pod with its permission to start, and with any validators that start together with the pod.
 pub(crate) async fn write_start_permit(
     client: &Client,
     pod: &snapshot::Pod,

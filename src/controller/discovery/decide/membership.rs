@@ -51,7 +51,8 @@ pub(super) fn record_update(
 /// Infers which peers a pod loaded at startup, for pods that do not report this themselves.
 ///
 /// The pod is assumed to have the current view if it started after the peer list last changed, or was restarted to load
-/// that view. Otherwise it is assumed to know no peers. The result is kept for the lifetime of the pod.
+/// that view. Otherwise it is assumed to know no peers. The result is kept until the next pod has started. `None` means
+/// that nothing is recorded: no pod has started, or the validator is not a member.
 fn assumed_load(
     snapshot: &Snapshot,
     options: &Options,
@@ -73,7 +74,7 @@ fn assumed_load(
     let view = group.views.get(&validator.id)?;
     let peer_list = snapshot.list(&group.id).and_then(|published| published.list.as_ref());
     let started_after_change = peer_list.is_some_and(|list| {
-        // A peer list's version is the time of its last change.
+        // A peer list's version is the time of its last change, which takes up to `propagation` to reach the kubelet.
         let was_delivered_before_start = times::is_past(list.version, options.propagation, started);
         was_delivered_before_start && list.view_of(&validator.id) == *view
     });

@@ -19,6 +19,7 @@ use crate::peers::NodeId;
 
 impl Plan {
     /// Extends an entry of `reports` with the rest of the node's status, such as its recovery, upgrades and backup.
+    /// `validator` is `None` for a Horizon or RPC node.
     pub(crate) fn complete_report(
         &self,
         node: &NodeId,

@@ -32,6 +32,7 @@ impl Execution<'_> {
             return Err(ApplyError::Outdated);
         }
 
+        // A user-managed node that is protected, or is one of several replicas, keeps its template.
         if slot.deletes_pod() {
             return self.delete_user_managed_pod(&fresh, slot).await;
         }
@@ -100,12 +101,13 @@ impl Execution<'_> {
             ))
             .await;
         }
-        // The pod only has to reload its peer list.
+        // Any other cause, such as new peers or a hang, needs only a new pod with the same spec.
         if slot.cause != Cause::SpecChanged {
             return apply::restart(client, &self.observed.snapshot, self.plan, slot).await;
         }
 
-        // The spec has changed. A user's StatefulSet is patched, whereas a StellarNode's is rebuilt from the spec.
+        // `SpecChanged` also covers a restart that the user requested. A user's StatefulSet gets only that request in
+        // its template, whereas a StellarNode's StatefulSet is rebuilt from the spec.
         if let Some((validator, user_managed)) = self.observed.find_user_managed(&slot.uid) {
             let write = UserManagedWrite::restart(validator, user_managed).ok_or(ApplyError::Outdated)?;
             return apply::patch_user_managed(client, &write).await;

@@ -92,6 +92,7 @@ impl Execution<'_> {
                     message,
                 });
             }
+            // `slot.cause` has no variants for hangs, checkpoints or quorum sets, so those are looked up separately.
             Step::Restart(slot) if self.plan.recovery.hang_restart(&slot.node).is_some() => {
                 ("RestartForHang", format!("{}: restarting the validator", hangs::CAUSE))
             }

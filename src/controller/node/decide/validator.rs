@@ -2,9 +2,7 @@
 //!
 //! The pod template of a running validator is never changed here, because the restart needs a slot from discovery.
 //!
-//! `objects` is what the spec asks for, and `stored` is what exists. In both, `claim` is the PVC. `stored.contest` is
-//! filled in only if the validator is about to start using its seed or database. The contest says which of the two
-//! (`kinds`), and which other validators may be using them.
+//! `objects` is what the spec asks for, and `stored` is what exists. In both, `claim` is the PVC.
 
 use std::time::Duration;
 
@@ -73,8 +71,9 @@ pub(super) fn decide_with_foreign_pvc(
 
 /// Adds a validator's writes to `decision`. Stops with an error at the first object that belongs to somebody else.
 ///
-/// Adopting the StatefulSet is the only write of its pass, and `again` requests the next pass. Otherwise, scaling down
-/// and the Service come first. The other objects are written only if no other validator uses the seed or database.
+/// If the node does not own its StatefulSet yet, adopting it is the only write: further writes would have a stale
+/// resource version, so `again` requests another pass. Otherwise, scaling down and the Service come first. The other
+/// objects are written only if no other validator uses the seed or database.
 fn add_validator_writes(
     node: &StellarNode,
     objects: &ValidatorObjects,
@@ -100,7 +99,9 @@ fn add_validator_writes(
         .writes
         .extend(ensure(stored.service.as_ref(), &objects.service)?);
 
-    // Two validators must never run with the same seed or database. Wait while another is starting or using them.
+    // Two validators must never run with the same seed or database. If this validator is about to start using either,
+    // `contest` says which (`kinds`), and whether another validator is starting (`is_under_way`) or running with them.
+    // Otherwise, `contest` is empty.
     let stateful_set = stored.stateful_set.as_ref();
     if stored.contest.is_under_way {
         decision.report = None;
@@ -287,6 +288,7 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
     let Some(stateful_set) = stored.managed_stateful_set() else {
         return without_pods();
     };
+    // If something else owns the StatefulSet, its pods are not this node's.
     let Ok(adoption) = adoption(node, stateful_set) else {
         return without_pods();
     };
