@@ -19,7 +19,7 @@ pub struct Mutation {
     pub warnings: Vec<String>,
 }
 
-/// Returns `true` if Kubernetes itself replaces the StatefulSet's pods when the template changes.
+/// Returns `true` if Kubernetes itself replaces all of the StatefulSet's pods when the template changes.
 pub(super) fn replaces_pods(set: &Json<'_>) -> bool {
     let strategy = &set["spec"]["updateStrategy"];
     let partition = strategy["rollingUpdate"]["partition"].as_i64().unwrap_or_default();

@@ -10,7 +10,7 @@ use crate::util::json::Json;
 /// The maximum edit distance at which a name still counts as a typo.
 const MAX_TYPO_DISTANCE: usize = 3;
 
-/// Returns a warning for each ineffective annotation and label. Those that `old` already has are skipped.
+/// Warns about unknown annotations, and about annotations written as labels. Keys that `old` already has are skipped.
 pub(super) fn ignored_setting_warnings<'a>(
     object: &'a Json<'a>,
     old: Option<&'a Json<'a>>,
@@ -34,6 +34,8 @@ fn user_annotations() -> impl Iterator<Item = &'static str> {
         .chain([labels::RESTART_ANYWAY, labels::PUBLIC_KEY])
 }
 
+/// A domain that merely resembles `stellar.org` may belong to someone else, so it gets a warning only if the whole name
+/// resembles one of the operator's annotations.
 fn unknown_annotation_warning(name: &str) -> Option<String> {
     let (domain, _) = name.split_once('/')?;
     let is_meant_for_operator = edit_distance(domain, labels::GROUP, MAX_TYPO_DISTANCE).is_some();

@@ -42,6 +42,7 @@ pub(super) fn decide_mutate_with_sidecar(
         return Ok(allow_unchecked(request));
     };
 
+    // `mutate` handles user-managed StatefulSets too, but cannot refuse them or use the configured sidecar.
     let is_user_managed = join::applies_to(&object, old.as_ref());
     let Mutation { patch, mut warnings } = if is_user_managed {
         match join::mutate(&object, old.as_ref(), sidecar) {

@@ -177,7 +177,8 @@ fn container_peer_port(set: ValidatorSet<'_>) -> Option<u16> {
 
 /// Returns `true` if the update changes one of the template annotations that mark a restart by the operator.
 ///
-/// The only restart that this misses is the one in which the operator reverts a user's edit of the template.
+/// If the operator merely reverts a user's edit of the template, these annotations stay the same, and the result is
+/// `false`.
 fn is_operator_restart(object: &Json<'_>, old: &Json<'_>) -> bool {
     let new_annotations = &object["spec"]["template"]["metadata"]["annotations"];
     let old_annotations = &old["spec"]["template"]["metadata"]["annotations"];
@@ -231,7 +232,8 @@ impl Mutation {
         }
     }
 
-    /// Adds the port annotation if it is absent, or corrects it if it is stale. Returns the resulting peer port.
+    /// Adds the port annotation if it is absent, or corrects it if it is stale. Returns the peer port to declare in the
+    /// container, or `None` if the port is unusable.
     ///
     /// The annotation is added only if the port is usable and a stellar-core container (`core`) was found.
     fn sync_port_annotation(

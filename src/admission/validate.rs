@@ -18,8 +18,7 @@ use crate::util::json::Json;
 
 /// Validates an object. `old` is the stored object on an update, `None` on a create.
 ///
-/// A problem that the stored object already has is only a warning, so a new rule never blocks updates of an existing
-/// object.
+/// An error that the stored object already has becomes a warning, so that a new rule does not block unrelated updates.
 pub fn validate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -> Verdict {
     let mut verdict = check_can_run(object, old, context);
     if object["kind"] == labels::KIND {
@@ -61,6 +60,7 @@ fn check_can_run(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Contex
 
 /// Turns the errors that the stored object already has into warnings.
 fn demote_existing_errors(verdict: &mut Verdict, old_verdict: Verdict) {
+    // Errors beyond a verdict's size limit are only counted, so only their numbers can be compared.
     verdict.omitted_errors = verdict.omitted_errors.saturating_sub(old_verdict.omitted_errors);
     for error in take_existing_errors(&mut verdict.errors, old_verdict.errors) {
         verdict.warnings.push(format!("as before, {error}"));

@@ -1,4 +1,4 @@
-//! `stellar-operator backup`: verifies a backup, or copies one of its checkpoints to a new prefix.
+//! `stellar-operator backup`: verifies a backup, or copies one of its checkpoints to a new S3 prefix.
 //!
 //! The command talks directly to object storage, so it also works after the cluster has been lost.
 
@@ -274,6 +274,7 @@ fn show_next_steps(extract: &Extract, to: &BackupUrl, out: &mut dyn Write) -> io
         plain(extract.passphrase.as_deref().unwrap_or("unknown"))
     )?;
     writeln!(out, "{to} holds {}.", extract.ledger)?;
+    // Only RPC needs the previous checkpoint, so the copy succeeds without that checkpoint.
     if let Some(cause) = &extract.previous_checkpoint_error {
         writeln!(
             out,

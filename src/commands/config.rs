@@ -145,6 +145,7 @@ impl StoredObjects {
             preview_with(&sources, PeerArchives::BySidecar, public_key).map_err(|error| self.config_error(error))?;
 
         let mut header = header_comment(&self.id, config, public_key);
+        // The default of `MAX_SLOTS_TO_REMEMBER` is recorded on the volume, which this command cannot read.
         if file.contains(remembered_ledgers::KEY) && !remembered_ledgers::is_user_supplied(config) {
             header.push_str(&format!(
                 "# {}, which the pod lowers to {} unless an older operator release created the node's volume\n",

@@ -1,9 +1,10 @@
 //! Groups the objects in a namespace into networks, from which the flags in `selectors` choose.
 //!
 //! A namespace can contain several networks. StellarNodes belong to the same network if they have the same passphrase,
-//! which is also the operator's rule. Friendbot keeps its passphrase in a Secret, so it is matched by *network name*:
-//! the text that `init --name` or kustomize added to the default object name, such as `dev` in `dev-friendbot`.
-//! Labels cannot be used, because kustomize's `namePrefix` does not change them.
+//! which is also the operator's rule. Friendbot, the service that funds test accounts, keeps its passphrase in a
+//! Secret, so it is matched by *network name*: the text that `init --name` or kustomize added to the default object
+//! name, such as `dev` in `dev-friendbot`. Labels cannot be used, because kustomize's `namePrefix` does not change
+//! them.
 
 mod selectors;
 
@@ -69,7 +70,7 @@ pub(super) struct Component {
     /// The network name, which is empty if `init` ran without `--name`.
     network_name: String,
     passphrase: Option<Network>,
-    /// The name of the peer list. Only validators have one.
+    /// The name of the peer list, or `None` unless the component is a validator.
     group: Option<String>,
 }
 

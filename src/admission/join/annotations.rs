@@ -18,6 +18,9 @@ const RESTART_STATE_ANNOTATIONS: [&str; 3] = [labels::LAST_RESTART, labels::SLOT
 pub(super) const TEMPLATE_RESTART_ANNOTATIONS: [&str; 2] = [labels::RESTART, labels::RESTARTS];
 
 /// Records in the template that the new pod also satisfies the user's pending restart request.
+///
+/// The user sets `RESTART` on the StatefulSet. The same annotation on the template holds a digest of the last request
+/// that was carried out.
 pub(super) fn mark_restart_request_satisfied(set: &mut Value, object: &Json<'_>) {
     if let Some(request) = object["metadata"]["annotations"][labels::RESTART].as_str() {
         let template = &mut set["spec"]["template"];
@@ -25,6 +28,7 @@ pub(super) fn mark_restart_request_satisfied(set: &mut Value, object: &Json<'_>)
     }
 }
 
+/// Removes the operator's state and the user's restart request from a StatefulSet that leaves its peer list.
 pub(super) fn remove_state_annotations(set: &mut Value) {
     for name in state_annotation_names(set)
         .iter()

@@ -12,9 +12,6 @@
 //!
 //! The *additions* are what the webhook adds to the pod template, such as the sidecar. An [`AdmissionRecord`] describes
 //! them.
-//!
-//! A StatefulSet is *only labelled* if the user added the join label, and has not otherwise changed the template. Its
-//! old pods have no sidecar to report their keys, so the operator assumes that their replacements have the same keys.
 
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -52,7 +49,8 @@ pub(crate) fn is_protection_requested(object: &Json<'_>) -> bool {
 ///   `requested_stripped` become the webhook's patch.
 /// - `desired` describes the additions to make. It is `None` without the join label, or if the settings are invalid.
 ///
-/// Fails if a StellarNode tries to adopt the StatefulSet before the hold can end.
+/// A StellarNode can *adopt* the StatefulSet, which makes it operator-managed. Fails if that happens before the hold
+/// can end.
 pub(super) fn update(
     requested_stripped: &mut Value,
     requested: &Json<'_>,
@@ -71,6 +69,9 @@ pub(super) fn update(
         return Err(FieldError::forbidden("spec.updateStrategy", message));
     }
 
+    // A StatefulSet is *only labelled* if the user added the join label, and has not otherwise changed the template.
+    // Its old pods have no sidecar to report their keys, but the operator can then assume that their replacements have
+    // the same keys.
     let is_only_labelled = was_only_labelled(stored, stored_hold.as_ref())
         && stored_stripped.is_some_and(|stored_stripped| has_same_user_template(stored_stripped, requested_stripped));
 
@@ -78,7 +79,7 @@ pub(super) fn update(
     let previous_hold = read_hold(requested).or(stored_hold);
     let strategy = user_strategy(&requested_stripped["spec"]["updateStrategy"], previous_hold.as_ref());
 
-    // A hold records in `pods` which additions the pods have. Once the join label is removed, `desired` is `None` but
+    // A hold keeps a copy of the additions in its `pods` field. Once the join label is removed, `desired` is `None` but
     // the running pods still have the additions, so the previous record is kept.
     let additions_to_record = if must_keep_hold || is_protection_requested(requested) {
         desired.or(previous_hold.as_ref().map(|hold| &hold.pods))

@@ -167,7 +167,7 @@ struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// Returns `true` if the join label is gone, and no StellarNode has adopted the StatefulSet.
+    /// Returns `true` if the join label is gone, unless a StellarNode has *adopted* the StatefulSet as its own.
     fn is_leaving(&self) -> bool {
         label(self.object).is_none() && !is_operator_managed(self.object)
     }
@@ -187,6 +187,8 @@ impl Change<'_> {
             return true;
         }
 
+        // Recompute the old additions instead of using the stored record. Another release may have derived a different
+        // record from the same settings, and that difference alone must not restart the validator.
         let (mut old_desired, _) = settings::desired_additions(old_stripped);
         // `has_claim` says whether the ledger is known to be on a PVC. An annotation that names the ledger's volume can
         // change that flag alone, which is no reason to replace the pod.
@@ -196,7 +198,7 @@ impl Change<'_> {
         old_desired.as_ref() != self.desired_additions
     }
 
-    /// Returns `true` if a newly added annotation overrides the command port in the stored record.
+    /// Returns `true` if a newly added annotation overrides the recorded command port, stellar-core's HTTP port.
     ///
     /// For example, an earlier release recorded port 11626 by mistake, and the user adds an annotation with port 8080.
     /// If this release detects 8080 by itself, the settings are the same with and without the annotation. Only the
@@ -217,9 +219,10 @@ impl Change<'_> {
             return Ok(());
         };
 
-        // Several replicas need a seed per pod. `check` only warns if the count is unchanged, so fail here if this
-        // request introduces the single seed, by joining or by no longer declaring distinct seeds. Otherwise the
-        // rollout would stop the extra pods, and the operator's admission policy would refuse their replacements.
+        // Without the `distinct-seeds` annotation, all pods are assumed to share a seed, and the operator's admission
+        // policy allows only pod 0. A rollout would stop the other pods, which could not return. The validating webhook
+        // only warns about an error that the stored object already has, so fail here unless the stored template already
+        // limits the StatefulSet to one pod.
         let was_joined_with_one_seed = self.previous_additions.is_some_and(|previous| !previous.distinct_seeds);
         if self.desired_additions.is_some() && !was_joined_with_one_seed {
             check_replicas(self.object)?;
@@ -232,6 +235,7 @@ impl Change<'_> {
         if !will_replace_pods {
             return Ok(());
         }
+        // With neither record, the webhook has no additions to make or remove, so it does not cause the replacement.
         let Some(record) = self.desired_additions.or(self.previous_additions) else {
             return Ok(());
         };
@@ -264,9 +268,9 @@ impl Change<'_> {
         if let Some(desired) = self.desired_additions {
             template::add(set, desired, sidecar, edited_sidecar);
 
-            // Unless the operator deletes pods itself, it carries out a restart request by copying the request into the
-            // template. Copy the request now, so that the new pod is not restarted again. Where the copy is not needed,
-            // it would only keep a rollback from reproducing the earlier template.
+            // On a user's restart request, the operator deletes the pod if the StatefulSet is held or has distinct
+            // seeds. Otherwise the operator copies the request into the template. Make that copy now, so that the new
+            // pod is not restarted again. An unneeded copy would keep a rollback from reproducing the earlier template.
             let operator_deletes_pods = self.is_held || desired.distinct_seeds;
             if !operator_deletes_pods {
                 mark_restart_request_satisfied(set, self.object);
@@ -320,6 +324,7 @@ fn check_ledger_survives(object: &Json<'_>, old: &Json<'_>, container: &str) -> 
         return Ok(());
     }
 
+    // The request is refused either way. A user who is trying to add the missing PVC needs different advice.
     let new_pvc_count = raw::items(&object["spec"]["volumeClaimTemplates"]).count();
     let old_pvc_count = raw::items(&old["spec"]["volumeClaimTemplates"]).count();
     if new_pvc_count > old_pvc_count {

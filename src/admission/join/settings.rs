@@ -209,6 +209,7 @@ fn check_metadata(object: &Json<'_>, verdict: &mut Verdict) {
         }
     }
 
+    // The stored object is not available here, so existing keys get a warning too.
     let old_object = None;
     for warning in ignored_setting_warnings(object, old_object) {
         verdict.warn(warning);

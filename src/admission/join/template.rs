@@ -54,7 +54,8 @@ impl Sidecar {
                 "--node", node,
                 "--peers", PEERS_FILE,
                 "--cluster-domain", self.cluster_domain,
-                // The quorum set is unknown here, so the validator may be a quorum by itself.
+                // The quorum set is unknown here, so the validator may be a quorum by itself. This flag lets it count
+                // as voting without a connected peer.
                 "--alone",
             ],
             "ports": [{ "name": "stellar-health", "containerPort": labels::HEALTH_PORT, "protocol": "TCP" }],

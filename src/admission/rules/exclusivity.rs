@@ -53,6 +53,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
         {
             verdict.error(seed_in_use(seed, other_name));
         }
+        // Unlike a seed, a database stays reserved across networks and during a suspension, because it holds a ledger.
         if let Some(key) = &database
             && other_config.database_key() == Some(key)
         {

@@ -24,7 +24,7 @@ struct Archive<'a> {
 }
 
 impl Archive<'_> {
-    /// Returns `false` if `core_config` cannot have this destination, and so need not be parsed.
+    /// Returns `false` if the text of `core_config` lacks a word of the destination, and so is not worth parsing.
     fn may_appear_in(&self, core_config: &str) -> bool {
         self.destination.iter().all(|word| core_config.contains(word))
     }
@@ -76,7 +76,7 @@ pub(super) fn check(node: &Json<'_>, config: &ValidatorConfig, context: &dyn Con
     });
 }
 
-/// Returns the words of a `put` command that identify where it writes, or `None` if it writes inside the pod.
+/// Returns the words of a `put` command that identify where it writes, or `None` for a path private to the pod.
 ///
 /// stellar-core replaces `{1}` with the file's name in the archive. For example:
 ///
@@ -101,6 +101,7 @@ pub(crate) fn destination(put: &str) -> Option<Vec<&str>> {
         return Some(urls.chain([target]).collect());
     }
 
+    // Each pod has its own working directory, data volume and `/tmp`. Any other path may be a shared mount.
     let program = words.first()?.rsplit('/').next()?;
     let is_relative_copy = !target.starts_with('/') && matches!(program, "cp" | "mv" | "install" | "rsync");
     if is_relative_copy || is_below(target, pod_paths::DATA_DIR) || is_below(target, "/tmp") {

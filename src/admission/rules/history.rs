@@ -35,6 +35,7 @@ pub(crate) fn check(spec: &Json<'_>, config: &ValidatorConfig, verdict: &mut Ver
         );
     }
 
+    // `publish` is the mode in effect, even if `history` is absent.
     let (publish, warnings) = core_config::examine_archives(config, &network);
     for warning in warnings {
         verdict.warn(format!("spec.validatorConfig.quorumSet: {warning}"));
@@ -72,6 +73,7 @@ pub(super) fn check_urls(raw_config: &Json<'_>, verdict: &mut Verdict) {
     verdict.warn(format!("spec.validatorConfig.historyArchiveUrls: {warning}"));
 }
 
+/// `mounts` are the user's mount paths at which written files outlive the pod.
 fn check_commands(history: &HistoryConfig, mounts: &[&str], verdict: &mut Verdict) {
     let field = "spec.validatorConfig.history.commands";
     let commands = match (&history.commands, history.publish) {

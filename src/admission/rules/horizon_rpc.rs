@@ -31,6 +31,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
         Some("SorobanRpc") => "sorobanConfig",
         _ => return,
     };
+    // `stellar_node::check` reports a missing or malformed block.
     if !spec[block].is_object() {
         return;
     }

@@ -52,6 +52,7 @@ pub(super) fn check_change(spec: &Json<'_>, old_spec: &Json<'_>, verdict: &mut V
         return;
     }
 
+    // Without a volume, each RPC pod starts with a new database, so the previous version does not matter.
     let has_volume = spec["storage"].is_object() && !storage::uses_empty_dir(spec);
     let warning = match raw::text(&spec["nodeType"]) {
         "Validator" => upgrades::warning(old, new),

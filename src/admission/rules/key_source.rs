@@ -1,6 +1,7 @@
 //! Validates `keySource: KMS`, with which a validator reads its seed from a file instead of a Secret.
 //!
 //! `kmsConfig.seedPath` names the file. With `kmsConfig.csi`, the operator mounts a CSI volume at the file's directory.
+//! Otherwise, an agent has to inject the file.
 
 use crate::admission::verdict::Verdict;
 use crate::core_config::pod_paths;

@@ -1,8 +1,8 @@
 //! Warns if the releases of a private network's validators and consumers are too far apart to connect.
 //!
 //! Horizon and RPC receive ledgers through a captive core, which is a peer of the validators. stellar-core drops a peer
-//! whose overlay protocol is too old or too new. A consumer that is left out of an upgrade therefore stops ingesting,
-//! even though the ledger's protocol has not changed.
+//! whose version of the *overlay*, the peer-to-peer protocol, is too old or too new. A consumer that is left out of an
+//! upgrade therefore stops ingesting, even though the ledger's protocol has not changed.
 
 use kube::ResourceExt as _;
 

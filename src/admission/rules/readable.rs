@@ -33,6 +33,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
         "." => "spec".to_owned(),
         path => format!("spec.{path}"),
     };
+    // `spec` contains nearly every field, so an error inside it does not show that this problem was reported.
     let is_reported = field != "spec" && verdict.errors.iter().any(|error| is_within(&error.field, &field));
     if !is_reported {
         let message = format!("{message}; see kubectl explain stellarnode.spec");

@@ -146,7 +146,7 @@ fn check_volume_change(spec: &Json<'_>, old_node: &Json<'_>, verdict: &mut Verdi
     }
 }
 
-/// Refuses a smaller size, unless the update reverts an expansion that failed.
+/// Refuses a smaller size, unless an expansion has failed, in which case the user has to restore the previous size.
 fn check_size_change(spec: &Json<'_>, old_node: &Json<'_>, verdict: &mut Verdict) {
     const DEFAULT_SIZE: &str = "100Gi";
 

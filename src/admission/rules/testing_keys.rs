@@ -1,8 +1,9 @@
 //! Keeps two of stellar-core's testing settings consistent across a private network.
 //!
-//! Accelerated time and high Soroban limits (the [`TestingKeys`]) change a network's checkpoints and ledger hashes. All
-//! validators must therefore use the same values from the first ledger on. The validators that have already started
-//! define the correct values. A validator counts as started once its status has a public key.
+//! The config keys for accelerated time and for high limits on Soroban smart contracts (the [`TestingKeys`]) change a
+//! network's checkpoints and ledger hashes. All validators must therefore use the same values from the first ledger on.
+//! The validators that have already started define the correct values. A validator counts as started once its status
+//! has a public key.
 
 use super::group;
 use crate::admission::context::Context;
@@ -27,7 +28,7 @@ fn core_config<'a>(node: &'a Json<'_>) -> Option<&'a str> {
     node["spec"]["validatorConfig"]["coreConfig"].as_str()
 }
 
-/// Refuses a validator that matches none of the started validators in its group.
+/// Refuses a validator that matches none of the first few started validators in its group.
 pub(super) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     let started = keys_of_others(node, context, State::Started);
     let Some(&expected) = started.first() else {
@@ -59,7 +60,7 @@ fn refuse(expected: TestingKeys, actual: TestingKeys, verdict: &mut Verdict) {
     verdict.error(FieldError::invalid(FIELD, message));
 }
 
-/// Refuses a change to the only started validator of a group.
+/// Refuses a change to the testing keys of the only started validator of a group.
 ///
 /// If other validators have started too, [`check`] applies instead, which lets this validator change to match them.
 pub(in crate::admission) fn check_change(

@@ -67,7 +67,7 @@ pub(super) fn check_release(node: &Json<'_>, context: &dyn Context, verdict: &mu
 
     let mut ledger_protocol = context.ledger_protocol(raw::namespace(node), &network);
     // A validator that is too old never reaches a current ledger, so it cannot report mainnet's real protocol.
-    // "Public" is Stellar's name for mainnet, so `is_public` is false for testnet and futurenet.
+    // `is_public` matches only mainnet.
     if network.is_public() {
         ledger_protocol = ledger_protocol.max(Some(MIN_MAINNET_PROTOCOL));
     }
@@ -126,6 +126,7 @@ fn check_version_change(spec: &Json<'_>, old_node: &Json<'_>, context: &dyn Cont
     let Some(ledger_protocol) = reported_protocol(old_node, context) else {
         return;
     };
+    // If the old release is already too old for the ledger, there is no working pod to protect.
     if old_protocol >= ledger_protocol && new_protocol < ledger_protocol {
         let message = format!(
             "{new_version} supports only protocol {new_protocol}, but the network has already upgraded to protocol \

@@ -98,7 +98,8 @@ impl SourceObject<'_> {
 
 /// Applies the mutating webhook's patch to `object`, validates the result, and adds the findings to `report`.
 ///
-/// Returns those errors that only quote the deserialiser.
+/// Returns a copy of the errors that only quote the deserialiser, which `merge_errors` may replace with better
+/// messages.
 fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) -> Vec<FieldError> {
     let stored_object = None;
     let mutation = mutate(&Json::from(&*object), stored_object, context);
@@ -115,7 +116,7 @@ fn run_webhook(object: &mut Value, context: &Manifests, report: &mut Report) -> 
     verdict.parse_errors
 }
 
-/// Computes how many failures a validator's quorum set tolerates.
+/// Computes how many failures a validator's quorum set tolerates. Returns `None` if the set is unknown or invalid.
 fn tolerance(node: &Value, context: &Manifests) -> Option<Tolerance> {
     let spec: StellarNodeSpec = serde_json::from_value(node["spec"].clone()).ok()?;
     let Some(generated_quorum) = spec.validator_config.as_ref()?.quorum.as_ref() else {

@@ -20,12 +20,13 @@ struct Validator<'a> {
     source: &'a SourceObject<'a>,
     network: Network,
     config: ValidatorConfig,
-    /// The public key, if the seed's Secret is in the input.
+    /// The public key, if the input has the seed's Secret, unencrypted and valid.
     key: Option<String>,
     /// The `[[VALIDATORS]]` entries in the quorum set that have this validator's home domain.
     org_members: Vec<OrgMember>,
     /// The commands that upload to the validator's archives.
     put_commands: Vec<String>,
+    /// `false` if the validator has a written quorum set, but no address through which to reach the network.
     has_configured_peers: bool,
 }
 
@@ -159,6 +160,8 @@ impl<'a> Validator<'a> {
             ));
         }
 
+        // An organisation has separate validators on each network, so their members should differ across networks and
+        // agree within a network.
         if self.network != other.network {
             if self
                 .endpoints()

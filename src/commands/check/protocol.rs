@@ -45,7 +45,8 @@ fn requested_protocol(consumer: &SourceObject<'_>, objects: &[SourceObject<'_>])
         .map(|other| &other.object["spec"])
         .filter(|spec| spec["network"] == consumer.object["spec"]["network"]);
 
-    // `None` sorts below every number, so a single unknown release leaves `Newest` unresolved.
+    // A request for `Newest` means the newest protocol that all nodes support. `None` sorts below every number, so a
+    // single unknown release leaves that request unresolved.
     let supported_by_all = specs
         .clone()
         .map(|spec| supported_protocol(spec["version"].as_str()?))

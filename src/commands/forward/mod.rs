@@ -1,6 +1,7 @@
 //! `stellar-operator forward`: serves a network on one local port, using the same paths as stellar/quickstart.
 //!
 //! The command is an HTTP reverse proxy on top of Kubernetes port-forwards. It reconnects when a pod is replaced.
+//! stellar/quickstart is SDF's all-in-one development image, and *friendbot* is the service that funds test accounts.
 //!
 //! | module | purpose |
 //! |---|---|

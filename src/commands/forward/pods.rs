@@ -1,9 +1,10 @@
 //! Finds the pods of a network, and opens port-forwards to them.
 //!
-//! A [`Server`] is a destination for requests: Horizon, RPC, friendbot or the history archive. Each pod is paired with
-//! its [`Component`], which gives the pod's role and network.
+//! A [`Server`] is a destination for requests: Horizon, RPC, friendbot (which funds test accounts) or the history
+//! archive. Each pod is paired with its [`Component`], which gives the pod's role and network.
 //!
-//! The pods are listed whenever a new connection is needed. A watch would be stale after a laptop wakes from sleep.
+//! The pods are listed when a new connection is needed, at most once per `RETRY_INTERVAL`. A watch would be stale after
+//! a laptop wakes from sleep.
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
@@ -177,7 +178,8 @@ fn servers_in_pod(component: &Component, pod: &Pod) -> Vec<Server> {
         Role::Validator => Vec::new(),
     };
 
-    // Native sidecars are declared as init containers.
+    // The `history` sidecar of Horizon or RPC relays the validators' archives. As a native sidecar, it is declared
+    // among the init containers.
     let mut sidecars = pod.spec.iter().flat_map(|spec| &spec.init_containers).flatten();
     if sidecars.any(|sidecar| sidecar.name == labels::HISTORY_CONTAINER) {
         servers.push(Server::Archive);

@@ -1,7 +1,8 @@
 //! Forwards each request to Horizon, RPC, friendbot or the archive at most once, and streams the response back.
 //!
 //! Requests travel through [`Tunnels`], a pool of port-forwarded connections. Responses are passed on as they are,
-//! unless they tell the client friendbot's URL (an [`Advertisement`]). That URL is rewritten to point at this proxy.
+//! unless they are an [`Advertisement`], which has the URL of friendbot, the service that funds test accounts. That URL
+//! is rewritten to point at this proxy.
 //!
 //! The `Host` header is passed on unchanged, because Horizon builds its links from it. The servers handle CORS.
 

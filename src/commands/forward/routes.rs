@@ -1,6 +1,7 @@
 //! Maps request paths to servers as stellar/quickstart does, and rewrites the responses that contain friendbot's URL.
 //!
-//! The paths are those of `common/nginx/etc/conf.d` and `local/nginx/etc/conf.d` in stellar/quickstart.
+//! The paths are those of `common/nginx/etc/conf.d` and `local/nginx/etc/conf.d` in stellar/quickstart, SDF's
+//! all-in-one development image. *Friendbot* is the service that funds test accounts.
 
 use std::net::IpAddr;
 

@@ -100,8 +100,9 @@ impl<'a> PodComparison<'a> {
 
     /// Handles a Service that selects the old pod.
     ///
-    /// The import replaces the headless Service of SDF's chart, and the operator replaces a Service whose name it
-    /// needs. Any other Service is kept. In each case, notes tell the user what breaks.
+    /// The import writes a manifest that replaces the headless Service of SDF's chart. If the Service has the name of
+    /// the operator's own headless Service, the operator creates the replacement later. Any other Service is kept. In
+    /// each case, notes tell the user what breaks.
     fn convert_service(
         &self,
         service: &Value,
@@ -171,6 +172,7 @@ impl<'a> PodComparison<'a> {
                 .to_owned();
         }
 
+        // If both pods have the same name, the suggested selector matches either pod, and can be applied at any time.
         let keeps_pod_name = self.old_labels.get(POD_NAME) == self.new_labels.get(POD_NAME);
         let when = if keeps_pod_name {
             ""

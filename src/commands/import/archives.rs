@@ -24,7 +24,8 @@ struct ArchiveCommand<'a> {
 
 /// Moves one archive from `config` to `validatorConfig.history`, and adapts the others in place.
 ///
-/// The chosen archive is the first that is written to a local directory, or else the first writable archive.
+/// That field describes only one archive, so the rest end up in `coreConfig`. The chosen archive is the first that is
+/// written to a local directory, or else the first writable archive.
 pub(super) fn convert(config: &mut Table, node: &mut ImportedNode) {
     move_local_archives(config, node);
 
@@ -187,6 +188,9 @@ fn local_archive_commands(path: &str) -> Value {
 }
 
 /// Adds a Secret in which the user fills in the credentials that the AWS CLI found on the old machine.
+///
+/// `history.credentialsSecretRef` is allowed only with `publish: Commands`, so any other node gets the variables in
+/// `env`.
 fn add_aws_placeholders(node: &mut ImportedNode) {
     for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"] {
         let reference = node.store_secret(SecretKind::Archive, name, FILL_IN);

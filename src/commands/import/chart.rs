@@ -164,7 +164,8 @@ impl Workload<'_> {
         }
     }
 
-    /// Records the old pod's PVCs in `node.volumes`, and copies stellar-core's other volumes except for its config.
+    /// Records the old pod's PVCs in `node.volumes`, from which the data is moved later. stellar-core's other volumes,
+    /// except for its config, are copied to the new spec.
     fn convert_volumes(&self, node: &mut ImportedNode) {
         node.volumes = OldVolumes::new(
             self.object,
@@ -189,6 +190,7 @@ impl Workload<'_> {
 
             let mounts = array_items(&self.core_container()["volumeMounts"]).iter();
             for mount in mounts.filter(|mount| mount["name"] == volume["name"] && Some(*mount) != config_mount) {
+                // SDF's chart keeps the ledger here. The new pod has its own data volume.
                 let is_old_data_dir = mount["mountPath"] == "/var/lib/stellar";
                 if is_old_data_dir || config_maps(volume).any(|config_map| config_map["name"] == reserved_name) {
                     node.record_dropped(

@@ -49,11 +49,13 @@ pub(super) fn convert(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), 
     convert_seed(file, &mut config, node)?;
     convert_quorum(file, &mut config, node)?;
 
-    // These steps fill `node.paths` with the data to move, as pairs of old path and name on the new volume.
+    // These steps fill `node.paths` with the data to move, as pairs of old path and name on the new volume. The
+    // *buckets* are the files in which stellar-core stores the ledger's state.
     archives::convert(&mut config, node);
     let bucket_directory = file.text("BUCKET_DIR_PATH").unwrap_or(BUCKETS);
     node.paths.push((bucket_directory.to_owned(), BUCKETS.to_owned()));
     convert_database(file, node)?;
+    // Only a pod has PVCs to take over. A node from elsewhere uploads all of `node.paths` to a new volume.
     if !node.is_outside_kubernetes() {
         volumes::plan_transfer(node);
     }
@@ -92,7 +94,8 @@ fn drop_unsupported_keys(file: &ConfigFile, config: &mut Table, node: &mut Impor
         false
     });
 
-    // SDF's example config enables all invariants, which recent releases refuse on a validator.
+    // SDF's example config enables all of stellar-core's runtime self-checks, which recent releases refuse on a
+    // validator.
     if let Some(conflict) =
         imported::first_conflict(config, supported_keys).filter(|conflict| conflict.key == INVARIANTS)
     {

@@ -82,6 +82,8 @@ pub(super) fn files(nodes: &[ImportedNode]) -> Result<Vec<(String, String)>, Err
 /// Returns the files of a node's kustomization. With a `base` spec, the node's manifest is a patch of that base.
 fn manifests(node: &ImportedNode, base: Option<&Value>) -> Result<Vec<(String, String)>, Error> {
     let mut object = node.to_manifest();
+    // The old node still runs with the same seed or data. A migration step resumes the new node once the old node has
+    // stopped.
     object["spec"]["suspended"] = json!(true);
     if let Some(metadata) = object["metadata"].as_object_mut() {
         metadata.remove("namespace");
@@ -177,7 +179,8 @@ fn load_balancer(node: &ImportedNode) -> String {
 /// A node from outside Kubernetes gets `copy.sh`, which uploads its files to a new volume. Any other node gets
 /// `rename.sh`, which arranges the files of its old PVCs on the volume that the new pod will mount.
 fn migration_files(node: &ImportedNode) -> Vec<(String, String)> {
-    // Each pair is an old path and its name on the new volume.
+    // Each pair is an old path and its name on the new volume. `paths` has the old paths as the config names them, and
+    // `transfer.moves` as the helper pod sees them on the old PVCs.
     let paths = if node.is_outside_kubernetes() {
         &node.paths
     } else {
@@ -185,6 +188,7 @@ fn migration_files(node: &ImportedNode) -> Vec<(String, String)> {
     };
 
     let mut templates = Vec::new();
+    // Both templates create the new pod's PVC: from the old PVC whose volume is reused, or else from `spec.storage`.
     if node.transfer.reused_pvc.is_some() {
         templates.push(("claim.template", include_str!("templates/claim.template")));
     } else if !paths.is_empty() {

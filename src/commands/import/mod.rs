@@ -179,7 +179,8 @@ impl ImportArgs {
         Ok(nodes)
     }
 
-    /// Converts a node that runs outside Kubernetes. The other `configs` may list its name and address.
+    /// Converts a node that runs outside Kubernetes. The other `configs`, including any `stellar.toml` (the file in
+    /// which an organisation publishes its validators), may list its name and address.
     fn import_standalone_config(
         &self,
         file: &ConfigFile,
@@ -233,7 +234,8 @@ impl ImportArgs {
 
         let mut without_config = Vec::new();
         for workload in Workload::find_all(&objects, &self.namespace) {
-            // A config that a Deployment mounts usually belongs to a captive core, not to a validator.
+            // A config that a Deployment mounts usually belongs to a captive core, not to a validator. A Deployment is
+            // therefore imported only if the user passes its config as a separate file.
             if workload.object["kind"] == "StatefulSet"
                 && let Some(config) = &workload.config
             {

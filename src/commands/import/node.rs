@@ -22,7 +22,7 @@ pub(super) enum Origin {
     OutsideKubernetes { address: Option<String> },
     /// In a StatefulSet or Deployment, such as that of SDF's Helm chart.
     Workload(OldObjects),
-    /// Under the Stellar-K8s operator.
+    /// Under Stellar-K8s, a different operator that also has a StellarNode kind.
     StellarK8s,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct OldObjects {
     pub(super) config_map: Option<String>,
     /// The objects that are deleted together with the workload, as `kind/name`.
     pub(super) replaced: Vec<String>,
-    /// The nginx Deployment that routes requests to the history archive.
+    /// The nginx Deployment with which SDF's chart routes requests to the history archive, if its config is replaced.
     pub(super) router: Option<String>,
 }
 
@@ -72,6 +72,7 @@ pub(super) struct ImportedNode {
     pub(super) namespace: String,
     pub(super) labels: BTreeMap<String, Value>,
     pub(super) spec: Value,
+    /// `None` unless the input contains the seed itself.
     pub(super) public_key: Option<String>,
     /// The keys and values of each Secret to generate.
     pub(super) secrets: BTreeMap<SecretKind, BTreeMap<String, String>>,
@@ -81,7 +82,8 @@ pub(super) struct ImportedNode {
     pub(super) volumes: OldVolumes,
     /// The plan for moving `paths` from the old pod's volumes to the new pod's volume.
     pub(super) transfer: Transfer,
-    /// The old path of each file or directory to move, and its name on the new volume. The main database comes last.
+    /// The old path of each file or directory to move, and its name on the new volume. The main database comes last, so
+    /// that the validator cannot start on a partial copy.
     pub(super) paths: Vec<(String, String)>,
     /// For each spec field, the input line that it came from.
     pub(super) source_lines: BTreeMap<String, usize>,

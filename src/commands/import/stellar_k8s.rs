@@ -1,7 +1,8 @@
-//! Converts a StellarNode that was written for the Stellar-K8s operator.
+//! Converts a StellarNode that was written for Stellar-K8s, a different operator.
 //!
 //! Both operators use the same kind and share many fields. The old spec is therefore copied, and the fields that differ
-//! are converted or dropped. Their meaning follows `src/controller/resources.rs` in OtowoOrg/Stellar-K8s.
+//! are converted or dropped. Their meaning follows `src/controller/resources.rs` in OtowoOrg/Stellar-K8s. A value that
+//! cannot be derived becomes the placeholder `FILL_IN`, which the user has to replace.
 
 use serde_json::{Value, json};
 
@@ -161,10 +162,12 @@ fn convert_storage(node: &mut ImportedNode) {
     }
 }
 
-/// Removes the old database settings, and returns a `secretKeyRef` to the PostgreSQL URL.
+/// Removes the old database settings, and returns a `secretKeyRef` to the PostgreSQL URL, or `None` if there were no
+/// such settings.
 fn take_database_reference(node: &mut ImportedNode) -> Option<Value> {
     if node.take_field("managedDatabase").is_some() {
         node.add_note("the CloudNativePG cluster of managedDatabase stays in use, and is now yours to manage");
+        // CloudNativePG stores a cluster's connection URL in this Secret.
         return Some(json!({ "name": format!("{}-app", node.name), "key": "uri" }));
     }
 
@@ -184,6 +187,7 @@ fn convert_validator(node: &mut ImportedNode) -> Result<(), InputError> {
 
     // Stellar-K8s uses `quorumSet` as the pod's `stellar-core.cfg`, so the field can contain any config key.
     let mut file = take_embedded_config("quorumSet", node)?;
+    // In Stellar-K8s, `knownPeers` can be config text too, whereas this operator expects a list.
     if node.validator_field("knownPeers").is_string() {
         file.table.extend(take_embedded_config("knownPeers", node)?.table);
     }

@@ -2,6 +2,9 @@
 //!
 //! The wording of the steps is in `templates/steps.txt`, in sections that start with `== name`. This module selects the
 //! sections that apply to a node, and substitutes values such as `{name}` in them.
+//!
+//! The steps depend on where the old node runs: outside Kubernetes, in a *workload* (a StatefulSet or Deployment), or
+//! under Stellar-K8s, a different operator that this operator replaces.
 
 use super::helm::HelmRelease;
 use super::layout::has_load_balancer;
@@ -109,6 +112,7 @@ fn sections(node: &ImportedNode, old_objects: &OldObjects) -> Vec<(&'static str,
 
     vec![
         ("check", true),
+        // These two steps upload the old machine's files to a new volume, and include stopping the old node.
         ("prepare", node.is_outside_kubernetes()),
         ("copy", node.is_outside_kubernetes()),
         (
@@ -124,8 +128,10 @@ fn sections(node: &ImportedNode, old_objects: &OldObjects) -> Vec<(&'static str,
         ("start on volume", starts_with_old_data),
         ("update dns", has_load_balancer(node)),
         ("expose", node.is_outside_kubernetes() && !has_load_balancer(node)),
+        // SDF's chart serves the history archive through an nginx *router*, which has to load its rewritten config.
         ("restart archive router", old_objects.router.is_some()),
         ("wait", node.is_validator()),
+        // Otherwise a later `helm upgrade` or `helm uninstall` would act on the new StatefulSet.
         ("delete helm record", old_objects.helm.is_some()),
         ("delete old config", old_objects.config_map.is_some()),
     ]
@@ -175,6 +181,7 @@ fn substitutions(node: &ImportedNode, old_objects: &OldObjects) -> Vec<Substitut
         .map(|object| shell_word(object))
         .collect();
     let pvcs: Vec<_> = node.volumes.pvcs.iter().map(|pvc| shell_word(&pvc.name)).collect();
+    // This is appended to "Stop the old pod. Its PVCs stay" in the `stop` section.
     let data_loss_warning = match &node.transfer.left_behind[..] {
         [] => String::new(),
         left => format!(
@@ -245,6 +252,7 @@ fn delete_commands(node: &ImportedNode, old_objects: &OldObjects, values: &[Subs
         // that protect the PVCs normally do that. Without PVCs, the workload is looked up instead.
         ("find", node.volumes.pvcs.is_empty()),
         ("confirm old node is deleted", is_from_stellar_k8s),
+        // `pod` is set only for a StatefulSet.
         ("orphan", old_objects.pod.is_some()),
         ("delete", true),
         ("delete leftovers", is_from_stellar_k8s),

@@ -1,11 +1,9 @@
 //! Plans how the ledger moves from the volumes of an old pod to the single volume of the new pod.
 //!
-//! The config gives the paths of the buckets, the database and the local archives. Each path is traced through the old
-//! pod's mounts to a PVC. If possible, the new pod reuses the volume with the buckets, which then need only a rename.
-//! A helper pod copies files from other PVCs, and the user is told about everything that stays behind.
-//!
-//! The helper pod runs `templates/rename.sh`, which works in two phases. It first gathers each source in a staging
-//! directory under its new name, and then moves the staged entries to the root of the volume.
+//! The config gives the paths of the *buckets* (the files with the ledger's state), the database and the local
+//! archives. Each path is traced through the old pod's mounts to a PVC. If possible, the new pod reuses the volume with
+//! the buckets, which then need only a rename. A helper pod copies files from other PVCs, and the user is told about
+//! everything that stays behind.
 
 mod old_pod;
 
@@ -29,9 +27,9 @@ pub(super) const SOURCES_DIR: &str = "/old";
 /// How the files reach the new pod.
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
-    /// The PVC whose volume the new pod gets.
+    /// The old PVC whose volume the new pod takes over, or `None` if the pod gets a new volume.
     pub(super) reused_pvc: Option<String>,
-    /// The PVCs from which files are copied.
+    /// The other old PVCs, from which files are copied.
     pub(super) source_pvcs: BTreeSet<String>,
     /// Each source path as the helper pod sees it, and its name on the new volume.
     pub(super) moves: Vec<(String, String)>,
@@ -86,6 +84,7 @@ pub(super) fn plan_transfer(node: &mut ImportedNode) {
         });
     }
 
+    // A StellarNode that is imported from another operator keeps its own `spec.storage`.
     if matches!(node.origin, Origin::Workload(_)) {
         let (storage, note) = storage_spec(reused_pvc);
         node.merge(&json!({ "storage": storage }));
@@ -156,6 +155,9 @@ fn storage_spec(reused_pvc: Option<&Pvc>) -> (Value, Option<String>) {
 
 impl Transfer {
     /// Plans the moves to `reused_pvc`, or to a new volume. `paths_to_move` pairs old locations with new names.
+    ///
+    /// The helper pod runs `templates/rename.sh`, which works in two phases. The script first gathers each source in a
+    /// staging directory under its new name, and then moves the staged entries to the root of the volume.
     fn new(reused_pvc: Option<&Pvc>, mut paths_to_move: Vec<(Location<'_>, &str)>) -> Self {
         let mut transfer = Self {
             reused_pvc: reused_pvc.map(|pvc| pvc.name.clone()),

@@ -23,6 +23,7 @@ pub(super) struct Workload<'a> {
     pub(super) namespace: &'a str,
     /// The index of the stellar-core container, or the reason why it cannot be identified.
     pub(super) core_index: Result<usize, FieldError>,
+    /// `None` if no config was found in the file's ConfigMaps, for example because a script generates it.
     pub(super) config: Option<MountedConfig<'a>>,
     objects: &'a [Value],
 }
@@ -85,6 +86,8 @@ impl<'a> Workload<'a> {
         };
         let config = match core_index {
             Ok(index) => find_config(&pod["containers"][index], pod, namespace, maps_by_name),
+            // Any container's config shows that this is a node, so that the import reports the error instead of
+            // skipping the workload.
             Err(_) => containers
                 .iter()
                 .find_map(|container| find_config(container, pod, namespace, maps_by_name)),

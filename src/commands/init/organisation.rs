@@ -65,7 +65,8 @@ impl NewOrganisation {
         serde_json::from_value(spec).ok()
     }
 
-    /// Returns a temporary quorum set for the first validator, if the regular set needs the other two.
+    /// Returns a temporary quorum set for the first validator, if the regular set needs the other two. Without `trust`,
+    /// the regular set is incomplete and cannot be evaluated.
     ///
     /// stellar-core sends no votes until it has caught up, so three new validators would otherwise wait for each other.
     fn first_start_quorum_set(&self) -> Option<String> {

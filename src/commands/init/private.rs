@@ -1,6 +1,7 @@
 //! Renders the files for a new private network, from `templates/private/`.
 //!
-//! The network has validators, Stellar RPC and friendbot, and optionally Horizon with its database.
+//! The network has validators, Stellar RPC and friendbot (a service that funds test accounts), and optionally Horizon
+//! with its database.
 
 use super::images::Images;
 use super::template::{Values, quote_for_shell, quote_for_yaml, quoted};
@@ -24,7 +25,7 @@ pub(super) struct NewNetwork {
     /// The protocol version to vote for, or `None` for the newest.
     pub(super) protocol: Option<u32>,
     pub(super) seeds: Vec<Seed>,
-    /// The seed of the root account, from which friendbot funds new accounts.
+    /// The seed of the root account, which initially holds all funds and from which friendbot funds new accounts.
     pub(super) root: Seed,
     /// The password of Horizon's database, or `None` if the network has no Horizon.
     pub(super) horizon_password: Option<String>,
@@ -70,6 +71,7 @@ impl NewNetwork {
         if let Some(horizon_password) = &self.horizon_password {
             templates.push(("horizon.yaml", include_str!("templates/private/horizon.yaml")));
             templates.push(("postgres.yaml", include_str!("templates/private/postgres.yaml")));
+            // The host is in Horizon's `PGHOST` instead, because kustomize cannot rename a host inside a Secret.
             let url = format!("postgres://horizon:{horizon_password}@/horizon?sslmode=disable");
             let variables = format!(
                 "POSTGRES_PASSWORD={horizon_password}\n{}={url}\n",

@@ -138,6 +138,7 @@ impl SecretAudit {
         };
 
         let metadata = &validator["metadata"];
+        // Without the annotation, the seed is neither verified nor known to be wrong, so nothing is reported.
         let Some(declared_key) = metadata["annotations"][labels::PUBLIC_KEY].as_str() else {
             return false;
         };

@@ -2,8 +2,8 @@
 //!
 //! `--group` is the name of a peer list. `--name` is a *network name*: the text that was added to the default object
 //! names, such as `dev` in `dev-rpc`. Both are matched against `components`, the namespace's StellarNodes and
-//! friendbots. If the choice is ambiguous or unknown, the error lists the flags to use. A network name has no outer
-//! hyphens, so `--name dev-` also selects `dev`.
+//! friendbots (the services that fund test accounts). If the choice is ambiguous or unknown, the error lists the flags
+//! to use. A network name has no outer hyphens, so `--name dev-` also selects `dev`.
 //!
 //! | method | result | without flags |
 //! |---|---|---|
@@ -112,6 +112,8 @@ pub(crate) enum SelectionError {
 
 impl NetworkSelector {
     /// Returns `true` if the flags select the user-managed nodes of this peer list. By default, all are selected.
+    ///
+    /// User-managed nodes have no network name, so `--name` selects them through a StellarNode on the same peer list.
     pub(in crate::commands) fn includes(&self, peer_list: &str, components: &[Component]) -> bool {
         if self.group.as_deref().is_some_and(|group| group != peer_list) {
             return false;

@@ -179,6 +179,7 @@ impl PeersArgs {
     /// Returns `true` if the user should be told at start-up that this kind cannot be read.
     fn warns_if_forbidden(&self, kind: OptionalKind) -> bool {
         match kind {
+            // Only `--dry-run` shows the changes to PodDisruptionBudgets.
             OptionalKind::Budgets => self.dry_run,
             // `show_rows` also warns about slots, but only if a restart is pending.
             OptionalKind::Slots => self.dry_run || self.source.operator_namespace.is_some(),

@@ -59,13 +59,14 @@ struct Row {
     /// The threshold of the validator's quorum set, or `None` if the set or a public key is unknown.
     #[serde(rename = "needs")]
     threshold: Option<usize>,
-    /// The number of entries in the quorum set.
+    /// The number of validators and inner sets at the top level of the quorum set.
     #[serde(rename = "of")]
     entry_count: Option<usize>,
-    /// Whether enough entries are voting to meet the threshold.
+    /// Whether enough entries are voting to meet the threshold. `None` whenever `threshold` is.
     #[serde(rename = "goesOn")]
     has_quorum: Option<bool>,
-    /// How many more validators can fail before this validator stops, or `None` if that depends on external validators.
+    /// How many more validators can fail before this validator stops, or `None` if the set is unknown or the answer
+    /// depends on validators that this command cannot see.
     can_fail: Option<usize>,
     /// The voting validators that would stop without this validator.
     stopped_without_it: Vec<String>,

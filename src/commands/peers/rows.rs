@@ -47,9 +47,10 @@ pub(crate) struct Row {
     /// The name of the peer list.
     pub(crate) list: String,
     pub(crate) pod: Option<String>,
-    /// The user-managed StatefulSet, if the row is one of its several pods.
+    /// The user-managed StatefulSet, if the row is named after one of its pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) stateful_set: Option<String>,
+    /// The validator's address in the peer list, or `None` if it is not listed.
     pub(crate) address: Option<String>,
     /// Whether the pod is Ready, which means that it votes.
     pub(crate) ready: bool,
@@ -202,7 +203,7 @@ fn user_managed_row(validator: &Validator, plan: &Plan) -> Option<Row> {
         Some(_) => validator.network.display_name().trim_matches('"').to_owned(),
         None => "-".to_owned(),
     };
-    // A node that is the only pod of its StatefulSet already has the StatefulSet's name.
+    // A node is named after its StatefulSet, unless that StatefulSet may have several pods.
     let stateful_set = if validator.stateful_set() == validator.id.name {
         None
     } else {

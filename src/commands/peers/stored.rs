@@ -60,8 +60,9 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
     let is_corrupt = |problem: &Problem| problem.reason == ProblemReason::DataCorrupt;
     let is_corruption_confirmed = stored_problems.iter().any(is_corrupt);
 
-    // If both sources say that the validator is not voting, use the stored condition, which has stellar-core's reason.
-    // For corrupt data, keep the planned condition, because the stored advice to wipe the volume may no longer be safe.
+    // If both the plan and the stored status say that the validator is not voting, use the stored condition, which has
+    // stellar-core's reason. For corrupt data, keep the planned condition, because the stored advice to wipe the volume
+    // may no longer be safe.
     if let Some(stored) = stored_findings(node, &[ConditionType::Voting]).pop()
         && !stored.status
         && !is_corruption_confirmed
@@ -74,7 +75,8 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
         *voting = stored;
     }
 
-    // The stored problems replace the planned problems, with two exceptions in case the operator is down.
+    // The operator knows more, so its stored problems replace the planned problems. Two kinds are kept from the plan,
+    // because the stored status goes stale while the operator is down.
     let problems = plan.problems.entry(id.clone()).or_default();
     problems.retain(|problem| {
         // An operator cannot report the loss of its own machine.
@@ -104,6 +106,7 @@ fn copy_restart_status(plan: &mut Plan, id: &NodeId, node: &StellarNode) {
     }
 
     let stored = stored_findings(node, &RESTART_CONDITIONS);
+    // If the operator has not reported this restart, the plan's explanation is the only one available.
     let Some(pending) = stored.iter().find(|finding| is_pending_restart(finding)) else {
         return;
     };

@@ -95,7 +95,8 @@ fn or_dash(text: Option<&str>) -> String {
 
 /// Formats the `LOADED` column, for example as `3/3` if the pod loaded all three other members.
 ///
-/// A pod with an outdated view shows `older` instead of a count, which could include members that have since left.
+/// A pod with an outdated view shows `older` instead of a count, which could include members that have since left. A
+/// validator without an address is not on the peer list, and shows a dash.
 fn loaded_cell(row: &Row) -> String {
     match row.up_to_date {
         Some(true) if row.address.is_some() => format!("{0}/{0}", row.known),

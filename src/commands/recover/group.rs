@@ -1,7 +1,8 @@
 //! Reads and annotates the StellarNodes that `recover` acts on.
 //!
-//! The group consists of the namespace's private validators that use the selected peer list and are not being deleted.
-//! Each validator's status is read into a [`Row`]. The only writes are annotations, on which the operator acts.
+//! The group consists of the namespace's validators of private networks that use the selected peer list and are not
+//! being deleted. Each validator's status is read into a [`Row`]. The only writes are annotations, on which the
+//! operator acts.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, Patch, PatchParams};
@@ -74,6 +75,7 @@ impl Group<'_> {
     pub(super) async fn request_comparison(&self, rows: &[Row], stop_voters: bool) -> Result<(), ApiError> {
         for row in rows {
             let pod_uid = self.pod_uid(row).await?.unwrap_or_else(|| "none".to_owned());
+            // The time makes each request distinct, even if it names the same pod, or no pod.
             let mut request = format!("{pod_uid} {}", clock::now());
             if stop_voters {
                 request = format!("{request} {}", ComparisonRequest::STOPS_VOTERS);

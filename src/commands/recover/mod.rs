@@ -232,7 +232,7 @@ impl RecoverArgs {
                 result => result?,
             };
 
-            // An old operator may write its first status only after the request, so the check is repeated.
+            // An operator that is too old may write its first status only after the request, so the check is repeated.
             if has_only_old_statuses(&rows) {
                 return Err(RecoverError::OldOperator);
             }
@@ -267,6 +267,8 @@ impl RecoverArgs {
                     progress::show(&rows, out)?;
                     ExitCode::FAILURE
                 }
+                // The status shows a confirmed plan as unconfirmed until the operator reacts, so ask only once per
+                // plan.
                 Progress::NeedsConfirmation(plan) if confirmed_hash.as_ref() != Some(&plan.hash) => {
                     if self.confirm_plan(&rows, plan, out)? {
                         group.approve_plan(&rows, &plan.hash).await?;
@@ -308,7 +310,8 @@ async fn leave_network_running(group: &Group<'_>, rows: &[Row], out: &mut dyn Wr
     Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Returns `true` if at least one status is from an old operator, and only suspended validators have any other status.
+/// Returns `true` if an *old* operator, which predates `status.recovery`, wrote the status of every active validator.
+/// If all validators are suspended, one such status is enough.
 ///
 /// A mix of old and new statuses is no reason to abandon a recovery that is under way.
 fn has_only_old_statuses(rows: &[Row]) -> bool {

@@ -34,7 +34,8 @@ pub(super) struct Row {
     status: RecoveryStatus,
     /// The message of the `Ledger` condition, for display.
     message: Option<String>,
-    /// The progress of a restore from backup. This is `None` while a damaged file blocks the download.
+    /// The progress of a restore from backup. This is `None` without a restore, and while a damaged file blocks the
+    /// download.
     pub(super) restore_progress: Option<RestoreStatus>,
     restore_message: Option<String>,
 }
@@ -154,7 +155,7 @@ pub(super) enum Progress<'a> {
     Halted,
     /// All validators have stopped, and their volumes contain different histories.
     Forked,
-    /// Starting would overwrite an archive. No confirmation can allow that.
+    /// A problem with an archive or backup blocks every validator. No confirmation can override that.
     Refused,
     /// All validators are voting.
     Done,
@@ -188,6 +189,8 @@ impl<'a> Progress<'a> {
             return Self::Done;
         }
 
+        // A plan can stay in the status while it is carried out, so the phase tells whether it still needs
+        // confirmation.
         let is_recovering = phases.contains(&RecoveryPhase::Recovering);
         if let Some(plan) = &first.status.plan
             && active.iter().all(|row| row.has_plan(&plan.hash))
@@ -207,6 +210,8 @@ impl<'a> Progress<'a> {
 }
 
 /// Returns `true` if only a comparison can help the network, even though some validators may be closing ledgers.
+///
+/// That includes a network in which no validator is Ready, although such validators may still be closing ledgers.
 pub(super) fn needs_comparison(rows: &[Row]) -> bool {
     let is_stuck = rows
         .iter()

@@ -265,6 +265,7 @@ impl Reset {
         // Delete any pod left by an interrupted run, or it could empty the database after Horizon has started.
         let pods = self.api::<Pod>();
         if let Some(existing) = deadline(pods.get_metadata_opt(&name)).await? {
+            // The psql pod has the same owner as the Deployment. A pod with another owner is not from this command.
             if existing.owner_references() != pod.owner_references() {
                 return Err(ResetError::NameTaken(name));
             }

@@ -81,7 +81,8 @@ fn target_for_node(node: &CompleteNode, all_nodes: &[CompleteNode]) -> Option<Ta
     Some(Target { name, plan_hash, data })
 }
 
-/// Decides whether a Horizon node's database can be emptied, given the other nodes that share it.
+/// Decides whether a Horizon node's database can be emptied, given the other nodes that share it. Returns `None` only
+/// if the spec has no `horizonConfig`.
 fn horizon_data(node: &CompleteNode, all_nodes: &[CompleteNode], plan_hash: &String) -> Option<Data> {
     let database = desired_database(node);
 

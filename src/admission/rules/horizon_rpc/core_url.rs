@@ -56,7 +56,8 @@ fn consumer_for_url(url: &str, namespace: &str, context: &dyn Context) -> Option
     let host_labels: Vec<&str> = url.host()?.split('.').collect();
     let node = match host_labels[..] {
         [name] => context.node(namespace, name)?,
-        // When manifests are checked offline, a node may have no namespace yet, and could be applied to this one.
+        // When manifests are checked offline, a node may have no namespace yet, and could be applied to the namespace
+        // in the URL.
         [name, namespace] | [name, namespace, "svc", ..] => {
             context.node(namespace, name).or_else(|| context.node("", name))?
         }

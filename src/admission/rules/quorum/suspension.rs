@@ -36,7 +36,7 @@ pub(crate) fn check(node: &Json<'_>, old: &Json<'_>, context: &dyn Context, verd
     }
 }
 
-/// Returns the warning for deleting a StellarNode, or `None` if the other validators can spare it.
+/// Returns the warning for deleting a StellarNode, or `None` if no harm to the other validators was found.
 pub(crate) fn deletion_warning(old: &Json<'_>, context: &dyn Context) -> Option<String> {
     let impact = worst_impact(old, Removal::Deletion, context)?;
     Some(format!("{} is being deleted: {}", raw::name(old), impact.message))
@@ -64,7 +64,7 @@ struct Impact {
     message: String,
 }
 
-/// Returns the worst impact of removing `node`, or `None` if every remaining validator can spare it.
+/// Returns the worst impact of removing `node`, or `None` if none of the evaluated quorum sets calls for a warning.
 fn worst_impact(node: &Json<'_>, removal: Removal, context: &dyn Context) -> Option<Impact> {
     let spec = &node["spec"];
     let was_active = spec["suspended"] != true && node["metadata"]["deletionTimestamp"].is_null();
@@ -114,6 +114,7 @@ fn activity_before_removal(
         if let Some(key) = public_key(other)
             && departing.is_peer(other)
         {
+            // Several StellarNodes may have the same seed, provided that at most one of them is active.
             *active_by_key.entry(key.to_owned()).or_default() |= is_active(other);
         }
     });
@@ -148,6 +149,7 @@ fn impact_on(
     down_after.insert(departing.public_key);
 
     let failures_to_halt = set.min_further_failures_to_block(&down_after);
+    // A restart counts as one failure.
     let tolerates_restart = failures_to_halt >= 2;
     if tolerates_restart {
         return None;

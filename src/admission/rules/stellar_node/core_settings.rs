@@ -103,7 +103,8 @@ fn warn_of_core_config(
 
 /// Checks that the quorum set is still valid after the pod has removed the validator's own `[[VALIDATORS]]` entry.
 ///
-/// The validator's public key is unknown here, so its entry has to be guessed:
+/// stellar-core adds the validator to its own set, so the pod removes the entry with the validator's public key. That
+/// key is unknown here, so its entry has to be guessed:
 ///
 /// - An entry with the node's name is assumed to be the validator's. Problems caused by removing it are errors.
 /// - If another validator has the same quorum set, that set probably lists both validators under some name. The entries

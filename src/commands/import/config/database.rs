@@ -19,6 +19,7 @@ use crate::util::postgres;
 pub(super) fn convert_database(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError> {
     const KEY: &str = "DATABASE";
     let setting = match file.text(KEY) {
+        // The imported manifest already names the database's Secret.
         None if node.validator_field("database").is_object() => return Ok(()),
         setting => setting.unwrap_or("sqlite3://stellar.db"),
     };
@@ -50,7 +51,7 @@ pub(super) fn convert_database(file: &ConfigFile, node: &mut ImportedNode) -> Re
     Ok(())
 }
 
-/// Lists the files of an SQLite database, with the main file last.
+/// Lists the files of an SQLite database, with the main file last, so that a partial copy does not look complete.
 ///
 /// stellar-core keeps a second database, `stellar-misc.db`, next to `stellar.db` (`Database::getMiscDBName`).
 fn sqlite_files(path: &str) -> Vec<String> {
@@ -68,6 +69,7 @@ fn sqlite_files(path: &str) -> Vec<String> {
 fn replace_local_host(keywords: &str, node: &mut ImportedNode) -> String {
     // The service file format has one `keyword=value` per line, which `connection_value` can search.
     let settings = postgres::service_file(keywords).unwrap_or_default();
+    // libpq connects to `hostaddr` if both are set.
     let host_key = if connection_value(&settings, "hostaddr").is_some() {
         "hostaddr"
     } else {

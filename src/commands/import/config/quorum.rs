@@ -74,6 +74,7 @@ pub(super) fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut I
     if let Some(problem) = problem {
         return Err(file.error(quorum_key, None, problem));
     }
+    // The operator refuses a quorum set that names no validator, so the implicit set has to be spelt out.
     if quorum_key == "HOME_DOMAINS" {
         config.extend(toml::toml! { QUORUM_SET = { VALIDATORS = ["$self"] } });
         node.add_note(
@@ -109,7 +110,8 @@ fn describe_thresholds(set: QuorumSet) -> String {
     }
 }
 
-/// Returns a copy of the config in which the node joins the first home domain that is short of a validator.
+/// Returns a copy of the config in which the node joins the first home domain that is short of a validator. A
+/// validator's config normally does not list the validator itself, so such a gap suggests the node's own domain.
 ///
 /// Returns `None` if there is no such domain, or if the resulting quorum set is invalid.
 fn with_likely_home_domain(config: &Table, public_key: Option<&str>) -> Option<Table> {
