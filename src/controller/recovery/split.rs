@@ -16,7 +16,8 @@ use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 /// The advice for quorum sets that would split the network.
 pub(super) const SAME_SET_HINT: &str = "Set the same spec.validatorConfig.quorumSet on all validators";
 
-/// Finds validators that form a quorum among themselves, while `participant` can satisfy its written set without them.
+/// Finds local validators in `participant`'s written set that form a quorum alone, although that set does not need
+/// them.
 ///
 /// Returns an empty list if there are none. Tenants choose the quorum sets and this runs for every waiting validator, so
 /// the number of candidates and of rounds is limited.
@@ -62,6 +63,7 @@ fn as_candidate<'a, 'b>(
         // `other` is still a candidate, but with an unknown set.
         None
     } else if other.validator.quorum_set == participant.validator.quorum_set {
+        // Validators that share a set are assumed not to split, so only differing sets are examined.
         return None;
     } else {
         Some(other.validator.quorum_set.as_deref()?)
@@ -74,6 +76,8 @@ fn as_candidate<'a, 'b>(
 }
 
 /// Returns the largest quorum among `candidates`, provided that `own_set` can be satisfied without that quorum.
+///
+/// Otherwise the result is empty. If the search needs more than `MAX_ROUNDS`, all remaining candidates are returned.
 fn find_quorum_apart_from<'a, T>(own_set: &QuorumSet, mut candidates: Vec<Candidate<'a, T>>) -> Vec<Candidate<'a, T>> {
     // Repeatedly drop each candidate whose quorum set needs a validator outside `candidates`. What remains is a quorum.
     for _ in 0..MAX_ROUNDS {

@@ -19,7 +19,7 @@
 //! The rule has three exceptions: the first start of a new network, a recovery plan that either loses no ledger or has
 //! been confirmed by the user, and a volume that is unverified only because an older release did not mark it.
 //!
-//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
+//! A `Clause` names a safety check. [`Clause::applies`] is true except in the test that proves the check is needed.
 
 mod clause;
 
@@ -78,6 +78,8 @@ pub(super) fn issue_permits<'a>(
 
     for participant in waiting {
         let role = match basis {
+            // `None` keeps the pod waiting. If the validator's external archive is ahead of the network or has another
+            // history, joining could overwrite that archive.
             StartBasis::Voters(_) if !archives::allow_join(group, participant) => None,
             StartBasis::Voters(_) if has_trusted_legacy_volume(participant) => Some(Role::Start),
             StartBasis::Voters(voters) => role_for_join(group, participant, voters, another_is_joining),
@@ -115,6 +117,7 @@ fn role_for_join<'a>(
     voters: &Voters<'_>,
     another_is_joining: bool,
 ) -> Option<Role> {
+    // A pod with an older quorum set has to wait, because the operator knows only the current set.
     let set = participant.pod_quorum_set()?;
 
     // Without a Ready pod, the only voters are validators outside the cluster, which are merely assumed to vote.
@@ -139,7 +142,8 @@ fn role_for_join<'a>(
         return Some(Role::Start);
     }
 
-    // Follow a proven voter from the validator's own set, preferably one from the independent quorum.
+    // Follow a proven voter from the validator's own set, preferably a member of the independent quorum, so that both
+    // sides close the same ledgers.
     let trusted_keys = set.keys();
     let source = independent_quorum
         .into_iter()
@@ -189,6 +193,7 @@ fn role_in_plan(group: &RecoveryGroup<'_>, participant: &Participant<'_>, plan: 
         RecoveryRole::Restore => Some(Role::Restore(plan.newest)),
         // A follower downloads from its source's archive as soon as it starts, so the source must be up first.
         RecoveryRole::Follow if plan.source.is_serving() => follow(plan.source, Some(plan.newest.number)),
+        // A `CatchUp` validator joins later, once the others are voting.
         RecoveryRole::Follow | RecoveryRole::CatchUp => None,
     }
 }

@@ -20,6 +20,7 @@ pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             .conditions
             .get(id)
             .and_then(|condition| phase(condition.reason));
+        // The volume's ledger is shown only during a recovery, which is when the status has a phase.
         let volume_ledger = if phase.is_some() {
             participant.ledger_to_compare()
         } else {

@@ -41,8 +41,8 @@ pub(super) fn voting_keys<'a>(group: &RecoveryGroup<'a>) -> Vec<&'a str> {
         .collect()
 }
 
-/// Returns `true` if the node is closing ledgers. If any pods are waiting for a start permit, the node must have closed
-/// a ledger since they began to wait.
+/// Returns `true` if the node is closing ledgers. If any pods are waiting for a start permit, the ledger must have
+/// advanced since they began to wait, which proves that the node has a quorum without them.
 fn is_advancing(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
     match participant.progress() {
         Some(LedgerProgress::AdvancedSinceWait) => true,

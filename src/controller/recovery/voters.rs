@@ -10,8 +10,6 @@
 //!
 //! A written quorum set may also name *external* validators, for example on machines outside Kubernetes. The operator
 //! cannot observe them, and assumes that they vote.
-//!
-//! [`Clause::applies`] is always true in production. Tests disable one clause at a time to prove that it is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,6 +46,7 @@ impl<'a> Voters<'a> {
             known: known_keys(group),
             ready,
         };
+        // Always true, except in the test that proves that this step is needed.
         if Clause::ReadyIsNoProof.applies() {
             voters.remove_unproven(group);
         }
@@ -63,6 +62,7 @@ impl<'a> Voters<'a> {
         for _ in 0..MAX_ROUNDS {
             let mut cache = BTreeMap::new();
             let mut unproven = BTreeSet::new();
+            // `participants` omits the user-managed nodes, which are in `ready` only if their ledgers advance.
             for participant in &group.participants {
                 let Some(key) = participant.key() else { continue };
                 if self.proven.contains(key) && !advancing.contains(key) && !self.has_quorum(participant, &mut cache) {
@@ -82,9 +82,11 @@ impl<'a> Voters<'a> {
 
     /// Returns `true` if the validators that still count as proven satisfy the quorum set of `participant`'s pod.
     fn has_quorum(&self, participant: &Participant<'a>, cache: &mut BTreeMap<&'a QuorumSet, bool>) -> bool {
+        // A follower trusts only its source.
         if let Some(source) = participant.followed_key() {
             return self.proven.contains(source);
         }
+        // The operator does not know the set of a pod that still runs an older one.
         let Some(set) = participant.pod_quorum_set() else {
             return false;
         };

@@ -143,14 +143,17 @@ fn wait_or_compare(group: &RecoveryGroup<'_>, voters: &Voters<'_>, any_timed_out
     }
 }
 
-/// Returns `true` if the user has requested a comparison. While a pod is Ready, only a forced request counts.
+/// Returns `true` if the user has requested a comparison.
+///
+/// While a pod is Ready, the request must be *forced*: the user has agreed to stop validators that may close ledgers.
 fn must_compare_on_request(group: &RecoveryGroup<'_>) -> bool {
     group.is_forced_stop_requested() || (!group.has_ready_pod() && group.is_comparison_requested())
 }
 
 /// Returns `true` if the network is down, and its generated set still names a key that a validator has replaced.
 ///
-/// The set would wait for votes from the old key for ever. A comparison lets the operator generate a new set.
+/// The set would wait for votes from the old key for ever. A comparison lets the operator generate a new set. It stops
+/// every validator, so this returns `false` unless the operator may do that without asking the user.
 fn must_compare_for_new_seed(group: &RecoveryGroup<'_>) -> bool {
     if group.has_ready_pod() || !group.may_recover_automatically() {
         return false;
@@ -229,6 +232,7 @@ pub(super) fn is_starting(group: &RecoveryGroup<'_>, participant: &Participant<'
     let expects_pod = match &participant.validator.workload {
         // `ours` means that the operator manages the StatefulSet.
         Some(workload) => workload.ours,
+        // A new validator is about to get its StatefulSet, but must not hold up the others if that never happens.
         None => {
             let timeout = group.input.options.quiet.max(MIN_CREATION_TIMEOUT);
             !is_past(participant.validator.created, timeout, group.input.snapshot.now)

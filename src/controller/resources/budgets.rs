@@ -14,6 +14,7 @@ use crate::labels;
 /// (`getExpectedScale` in the disruption controller), and so overlooks a validator whose pod is missing.
 pub(crate) fn disruption_budget_for_pods(list: &str, max_unavailable: u32, pods: u32) -> Value {
     let mut budget = disruption_budget(list, max_unavailable);
+    // A group that is too small for a positive `minAvailable` keeps `maxUnavailable`.
     if pods > max_unavailable
         && let Some(spec) = budget["spec"].as_object_mut()
     {

@@ -80,6 +80,7 @@ fn render_config(validator: &ValidatorInput<'_>) -> Value {
     if publishes_to_volume {
         args.push(pod_paths::PEERS_ARCHIVE_FLAG.to_owned());
     }
+    // `quorum` is set if the spec asks for a generated quorum set.
     if let Some(quorum) = &config.quorum {
         args.extend(core_config::made_quorum_args(quorum));
     }
@@ -121,7 +122,7 @@ fn seed_file<'a>(validator: &'a ValidatorInput<'_>) -> Option<&'a str> {
 
 /// Returns the directory at which a CSI driver mounts the seed file.
 ///
-/// Returns `None` if there is no driver, in which case an agent injects the file into the pod.
+/// Returns `None` if the seed comes from a Secret, or if there is no driver because an agent injects the file.
 pub(super) fn seed_dir<'a>(validator: &'a ValidatorInput<'_>) -> Option<&'a str> {
     let has_csi_driver = validator.config.kms_config.as_ref()?.csi.is_some();
     if !has_csi_driver {

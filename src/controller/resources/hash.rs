@@ -167,6 +167,7 @@ fn normalise_storage(node_type: NodeType, storage: StorageConfig) -> Option<Stor
         }),
         // An RPC pod only refers to its PVC by name.
         (NodeType::SorobanRpc, StorageMode::PersistentVolume) => Some(default_storage()),
+        // These are the defaults. A validator's size and class belong to its PVC, and not to the pod template.
         (NodeType::Validator, StorageMode::PersistentVolume)
         | (NodeType::Horizon | NodeType::SorobanRpc, StorageMode::EmptyDir) => None,
     }
@@ -207,6 +208,7 @@ fn normalise_horizon(config: &mut HorizonConfig) {
     config.ingest_workers = None;
     clear_if_default(&mut config.database_secret_key, labels::DATABASE_URL_KEY);
 
+    // Only an ingesting Horizon runs a captive core and migrates the database.
     if !config.enable_ingest {
         config.captive_core_config = None;
         config.auto_migration = false;

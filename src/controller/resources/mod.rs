@@ -337,7 +337,7 @@ fn container_security() -> Value {
 fn pod_security(security: PodSecurity) -> Value {
     let mut context = json!({
         "runAsNonRoot": true,
-        // Otherwise the kubelet changes the owner of every bucket file at each start.
+        // Otherwise the kubelet changes the owner of every file on the volume at each start.
         "fsGroupChangePolicy": "OnRootMismatch",
         "seccompProfile": { "type": "RuntimeDefault" },
     });

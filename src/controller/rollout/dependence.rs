@@ -96,6 +96,9 @@ fn ties<'a>(group: &'a Group<'a>, roster: &'a Roster, keys_in_cluster: &BTreeSet
     ties
 }
 
+/// Returns `false` if the group may have ties that `ties` cannot see.
+///
+/// `other_network` has the validators that use the group's peer list with another passphrase, which `ties` skips.
 fn is_fully_known(snapshot: &Snapshot, group: &Group<'_>) -> bool {
     let has_unreadable_node = snapshot
         .unreadable

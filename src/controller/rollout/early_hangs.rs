@@ -1,4 +1,4 @@
-//! Rules out that a restarted stellar-core hung before it had voted for `--min-ready`.
+//! Rules out that a restarted stellar-core hung during its *trial*, the first `--min-ready` in which it votes.
 //!
 //! Readiness cannot show that in time, because a pod stays Ready for a while after a hang. Neither can the quorum
 //! observers, which miss no vote if the hang halts the whole network. The operator therefore polls the pod's ledger
@@ -47,7 +47,9 @@ pub(super) fn extended_trial_end(gate: &Gate<'_>, validator: &Validator) -> Opti
     pending_until(start, extended_trial(gate), gate.snapshot.now)
 }
 
-/// Like [`extended_trial_end`], but also returns `None` if the ledger was still advancing after `--min-ready`.
+/// Returns the time until which an early hang remains possible, or `None` if there is nothing to wait for.
+///
+/// That time is [`extended_trial_end`], unless polls show that the ledger was still advancing after `--min-ready`.
 pub(super) fn possible_until(gate: &Gate<'_>, validator: &Validator) -> Option<Timestamp> {
     let pod = validator.pod.as_ref()?;
     let trial_end = later(trial_start(pod, gate.snapshot.now)?, gate.options.min_ready);

@@ -31,6 +31,7 @@ pub(crate) fn adjust(
     needs: &mut BTreeMap<NodeId, Vec<Need>>,
 ) {
     for validator in &group.nodes {
+        // Skip a validator that has no generated set in its status, or no pending restart.
         let (Some(set_in_status), Some(pending)) = (recorded_set(validator), needs.get_mut(&validator.id)) else {
             continue;
         };
@@ -70,6 +71,9 @@ pub(crate) fn adjust(
 }
 
 /// Returns the restart that loads only the set. It shares the approval hash and the waits of the pending spec change.
+///
+/// Returns `None` if there is no such change, or the validator is not a member with a pod that the operator can
+/// restart.
 fn need_for_set_alone(group: &Group<'_>, validator: &Validator, pending: &[Need]) -> Option<Need> {
     if group.member(validator).is_none() || restartable(validator).is_none() {
         return None;
@@ -133,6 +137,7 @@ fn has_restarted_for_departure(group: &Group<'_>, validator: &Validator, generat
         return false;
     }
 
+    // If every key in the set belongs to a current member, the set cannot name a validator that has left.
     let runs_with_set = !pod.has_older_quorum_set && recorded_set(validator) == Some(&generated.set);
     let members_in_set = members.filter(|member| is_in_set(member.validator, &generated.set));
     let set_has_only_members = members_in_set.count() == generated.set.validators.len();

@@ -87,6 +87,7 @@ impl<'a> Guard<'a> {
         let Some(end) = self.other_groups_block_until(group, validator, cause) else {
             return Verdict::Allow;
         };
+        // Unlike for the validator's own group, unknown sets count as consent here, because other groups are untrusted.
         let in_network = self.quorums(Scope::Network(&group.network), group, other_slots);
         match in_network.and_then(|quorums| quorums.effect(validator)) {
             Some(Effect::Waits(reason)) => Verdict::Wait(format!("{reason}; waiting until {end} at the latest")),

@@ -44,7 +44,8 @@ const TIMESTAMP_TOLERANCE: Duration = Duration::from_secs(2);
 
 /// Returns the needs of the group's validators, most urgent first. Validators without a need are left out.
 ///
-/// This includes validators that name the group's peer list but are configured for another network.
+/// This includes validators that name the group's peer list but are configured for another network. They are not
+/// members, so only a spec change restarts them.
 pub fn of_group(snapshot: &Snapshot, options: &Options, group: &Group<'_>) -> BTreeMap<NodeId, Vec<Need>> {
     for_stellar_nodes(snapshot, &Roster::default(), options, group)
 }
@@ -179,6 +180,7 @@ impl<'a> Context<'a> {
         None
     }
 
+    /// Returns `true` if a member's joining or leaving restarts the others. `Manual` is `Changed` with approvals.
     fn restarts_for_changed_peers(&self) -> bool {
         matches!(self.options.restart, RestartMode::Changed | RestartMode::Manual)
     }
@@ -321,6 +323,7 @@ fn loaded_stale_list(pod: &Pod, published_at: Timestamp) -> bool {
         return false;
     };
 
+    // A list's version is the time of its last change. A report without a version counts as older.
     let loaded_older_list = version.is_none_or(|version| version < published_at);
     loaded_older_list
         && pod

@@ -160,7 +160,8 @@ impl<'a> Observers<'a> {
             return;
         }
 
-        // Fall back to the spec only if a key is gone. The `quorums` module checks specs against temporary absences.
+        // Fall back to the spec only if a key is gone. The `quorums` module already checks the specs against temporary
+        // absences, but never waits for a key that is gone.
         let is_any_gone = self.down.keys().any(|key| self.is_gone(key));
         if is_any_gone && let Some(set) = &node.quorum_set {
             self.all.push(Observer {
@@ -212,12 +213,16 @@ impl<'a> Observers<'a> {
     }
 
     /// Returns the time since which all observers with `key` in their quorum set have been receiving its votes.
+    ///
+    /// Returns `None` if any of them misses the votes, or if no current report covers the key.
     pub(super) fn received_by_all_since(&self, key: &str) -> Option<Timestamp> {
         let times: Option<Vec<Timestamp>> = self.reception_times(key).collect();
         times?.into_iter().max()
     }
 
     /// Yields, for each other observer that depends on `key`, when the votes began to arrive, or `None` if they do not.
+    ///
+    /// Observers without a current report are skipped.
     fn reception_times(&self, key: &str) -> impl Iterator<Item = Option<Timestamp>> {
         self.all.iter().filter_map(move |observer| {
             let report = observer.report?;
@@ -243,7 +248,7 @@ impl<'a> Observers<'a> {
         })
     }
 
-    /// Returns an absent key that must vote again before `observer` accepts `proposal`.
+    /// Returns an absent key for which `observer` makes `proposal` wait, or `None` if the observer accepts the stop.
     fn key_to_wait_for(&self, observer: &Observer<'a>, proposal: &Proposal<'_>) -> Option<&'a str> {
         let absent = self.absent_keys(observer, proposal);
         let (excused, awaited): (BTreeSet<&str>, BTreeSet<&str>) =

@@ -40,6 +40,7 @@ pub(crate) fn is_triggered(slot: &Slot, validator: &Validator) -> bool {
             let is_written = drift.is_none_or(|drift| drift.applied.as_second() >= slot.since.as_second());
             workload.spec_hash == slot.spec_hash && is_written
         }
+        // These restarts stamp the StatefulSet with the slot's start time.
         Cause::PeersChanged | Cause::NotLinked => {
             workload.last_restart.as_ref().is_some_and(|last| last.at == slot.since)
         }
@@ -109,6 +110,8 @@ pub(crate) fn deadline(slot: &Slot, snapshot: &Snapshot, options: &Options) -> T
 }
 
 /// Returns a copy of the slot marked as voting, if the holder's old pod began to vote after the slot was granted.
+///
+/// Returns `None` if the slot needs no change. `triggered` is the result of `is_triggered`.
 pub(crate) fn mark_as_voting(slot: &Slot, validator: &Validator, triggered: bool) -> Option<Slot> {
     let (workload, pod) = workload_and_pod(validator)?;
     let is_new_pod = triggered && is_replaced(slot, workload, pod);

@@ -296,6 +296,7 @@ impl<'a> Quorums<'a> {
     /// Returns the effect of restarting a voting validator, or `None` if its key is unknown.
     pub(crate) fn effect(&self, validator: &Validator) -> Option<Effect> {
         let key = validator.public_key.as_deref()?;
+        // A set matters only if another voter uses it, because the stopped validator needs no quorum itself.
         let mut blocked_sets = self.sets.iter().filter(|analysis| {
             analysis.now.critical.contains(key) && analysis.other_owners(validator).any(Validator::is_voting)
         });
@@ -316,6 +317,8 @@ impl<'a> Quorums<'a> {
     pub(crate) fn halt_warning(&self, validator: &Validator) -> Option<String> {
         let key = validator.public_key.as_deref()?;
         let blocked_set = self.sets.iter().find(|analysis| {
+            // A validator that is already down is never in `now.critical`. `after_return` counts it as voting again,
+            // and so shows whether the set needs it.
             let is_critical = analysis.after_return.critical.contains(key)
                 || (validator.is_voting() && analysis.now.critical.contains(key));
             is_critical && analysis.other_owners(validator).next().is_some()
@@ -332,7 +335,7 @@ impl<'a> Quorums<'a> {
 
     /// Returns how many more validators can fail without any voter losing its quorum, or 0 if there are no voters.
     ///
-    /// Returns `None` if the number depends on external validators.
+    /// Returns `None` if a voter's set has external keys that are only assumed to be down, so the number may be higher.
     pub(crate) fn tolerated(&self) -> Option<usize> {
         let spare_by_set: Vec<usize> = self
             .sets
@@ -350,7 +353,7 @@ pub(crate) struct QuorumHealth<'a> {
     pub(crate) set: &'a QuorumSet,
     /// Whether enough validators are voting to meet the threshold.
     pub(crate) is_met: bool,
-    /// How many more failures the set tolerates, or `None` if that depends on external validators.
+    /// How many more failures the set tolerates, or `None` if it has external keys that are only assumed to be down.
     pub(crate) spare: Option<usize>,
 }
 
@@ -383,7 +386,7 @@ impl<'a> Quorums<'a> {
 }
 
 impl<'a> AnalysedSet<'a> {
-    /// Returns how many more failures the set tolerates, or `None` if that depends on external validators.
+    /// Returns how many more failures the set tolerates, or `None` if it has external keys that are assumed to be down.
     fn spare(&self) -> Option<usize> {
         if self.assumes_external_down {
             return None;

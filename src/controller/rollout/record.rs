@@ -8,8 +8,9 @@
 //!
 //! The modules [`deleted`], [`held`] and [`software`] build the other parts of the record.
 //!
-//! A slot is *renewed* if its holder gets several in a row. `slot.since` is then the start of the latest slot, and
-//! `slot.began()` the start of the first. The field `slot.began` is set only after a renewal.
+//! A slot is *renewed* if its holder restarts again without releasing it. `slot.since` is then the time of the latest
+//! renewal, and `slot.began()` the time of the original grant, which identifies the slot. `lease` is the key of a
+//! Lease.
 
 mod deleted;
 mod held;
@@ -69,6 +70,7 @@ fn changed_validators_in<'a>(gate: &Gate<'a>, lease: &str) -> Vec<Cow<'a, Change
     changed
 }
 
+/// Returns `None` if the Lease is missing or from an older release, or if its record is damaged.
 fn stored_record<'a>(gate: &Gate<'a>, lease: &str) -> Option<&'a RolloutRecord> {
     gate.observed.rollouts.get(lease)?.as_ref()
 }
@@ -147,7 +149,7 @@ pub(super) fn approval_hash(changed: &ChangedValidator) -> String {
     pending_hash("failed", &format!("{} {}", changed.node, changed.since))
 }
 
-/// Returns the nodes that the entry now refers to.
+/// Returns the nodes with the entry's name, or with its key in the same peer list, as after a rename.
 pub(super) fn nodes_of_entry<'a>(gate: &Gate<'a>, changed: &ChangedValidator) -> impl Iterator<Item = &'a Validator> {
     all_nodes(gate).filter(|node| changed.refers_to(node))
 }
@@ -237,7 +239,8 @@ fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
 
 /// Returns `true` if the holder gave the slot back without ever having restarted in it.
 fn ended_unused(gate: &Gate<'_>, slot: &Slot) -> bool {
-    // `given_back` names only the latest slot. The holder of a renewed slot may have restarted in an earlier slot.
+    // `given_back` is the `since` of a slot that was returned unused. If that slot had been renewed, the holder
+    // restarted before the renewal.
     let returned_slot = gate
         .holder(slot)
         .and_then(|holder| holder.workload.as_ref()?.given_back);
@@ -262,6 +265,7 @@ fn update_entry(gate: &Gate<'_>, slot: &Slot, changed: &mut Vec<ChangedValidator
         return;
     };
 
+    // `earlier` is kept, so that a revert still means the template from before the validator's first change.
     if let Some(new) = new_entry {
         changed[index].since = new.since;
         changed[index].key = new.key;
@@ -287,6 +291,7 @@ fn is_resolved(gate: &Gate<'_>, entry: &ChangedValidator, needs: &BTreeMap<NodeI
     let is_in_group = |list: &ListId| *list == entry.group || group.is_some_and(|group| group.includes(list));
     let members: Vec<&Validator> = all_nodes(gate).filter(|node| is_in_group(&node.list)).collect();
 
+    // A change can still fail later, so the entry stays for as long as there are other changes that it could block.
     if outcome(gate, entry) == Outcome::Voting {
         let mut pending = members.iter().filter_map(|member| needs.get(&member.id)).flatten();
         return !pending.any(|need| need.cause == Cause::SpecChanged);

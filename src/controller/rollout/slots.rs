@@ -77,6 +77,7 @@ pub(crate) fn plan_with_gate(
     needs: &BTreeMap<NodeId, Vec<Need>>,
     rollout: &mut RolloutPlan,
 ) -> SlotPlan {
+    // Any validator may hold a slot in an unreadable Lease, so no restart is safe.
     if !lease.readable {
         return SlotPlan::default();
     }
@@ -192,7 +193,8 @@ impl<'a> Planner<'a, '_> {
             if let record::Outcome::ProvenAt(time) = record::outcome(self.gate, changed) {
                 self.wake_at(time);
             }
-            // Any number of pods can claim the entry's key, so only one is polled. The others get the extended trial.
+            // Polling the ledger shows quickly that a new pod has not hung. Any number of pods can claim the entry's
+            // key, so only one is polled. The others must stay Ready for longer instead (the *extended trial*).
             let on_trial = record::nodes_of_entry(self.gate, changed)
                 .find(|validator| early_hangs::extended_trial_end(self.gate, validator).is_some());
             if let Some(validator) = on_trial {
@@ -282,6 +284,8 @@ impl<'a> Planner<'a, '_> {
     fn advance_used(&mut self, slot: &Slot, validator: &Validator, workload: &Workload) -> Option<Slot> {
         let is_back = self.has_restart_succeeded(slot, validator) && !self.waits_for_uploads(validator);
         let is_managed_by_operator = workload.ours;
+        // Besides a success, the slot ends if the operator can no longer replace the pod. The holder also *yields* the
+        // slot if it may be unable to vote until another validator has restarted.
         let should_release = !is_managed_by_operator
             || is_back
             || awaits_manual_restart(slot, validator, self.snapshot.now, self.options)
@@ -344,8 +348,9 @@ impl<'a> Planner<'a, '_> {
             return false;
         }
 
-        // In a renewed slot, a user-managed pod that is already down skips the gate. The gate would wait for the other
-        // validators, which may be unable to vote until this pod is repaired.
+        // In a renewed slot, a user-managed pod that is not up skips the gate. The gate would wait for the other
+        // validators, which may be unable to vote until this pod is repaired. A pod that only awaits the user's
+        // confirmation of its key is not up either, but still has a vote to lose, and so must pass the gate.
         let was_renewed = slot.began.is_some();
         let is_repair_of_down_pod = was_renewed
             && self

@@ -4,12 +4,8 @@
 //! can spare the pod, or a *repair* of a broken pod, which must not wait. A pod is *up* while it votes or, as a
 //! watcher, follows the ledger.
 //!
-//! The node's `proven` record is updated only while its pod is up. Suppose that a node was up with revision A and then
-//! with B, and that it went down while an update to C was pending. The record then has `earlier` = A, `revision` = B
-//! and `template` = C. Reverting to A is a repair. Updating to C is not, because C predates the failure.
-//!
-//! The pods are indexed by peer list rather than by group, because not all of them are group members. A pod may be a
-//! watcher, lack the sidecar, or have changed its role. All pods of a list take their slots from the same Lease.
+//! To tell the two apart, the operator keeps a `proven` record of the last time that the node was up. The record has
+//! the StatefulSet revisions of that time, and the node's *role*: its network and, for a validator, its key.
 
 use std::collections::BTreeMap;
 
@@ -56,15 +52,21 @@ impl UserManagedPod<'_> {
         running_when_up.zip(latest_when_up) == self.revisions()
     }
 
-    /// Returns `true` if the pod is broken and the user has since reverted or corrected its template.
+    /// Returns `true` if a protected, outdated pod counts as broken, which makes its pending update a repair.
+    ///
+    /// Suppose that the node worked with revision A, and now runs B. If B never worked, any other template is a repair.
+    /// If B worked and then went down, the pod may merely have lost its quorum. Only a subsequent return to A is then a
+    /// repair, and a new revision C is a normal update.
     pub(crate) fn needs_repair(&self) -> bool {
         if !self.node.is_protected() || !self.validator.is_outdated() {
             return false;
         }
 
         match self.availability {
+            // Until the operator has first polled the sidecar, nothing suggests a fault.
             Availability::Up(_) | Availability::NotPolled => false,
-            // The pod may be voting, so it counts as broken only if it has not been seen up since its last update.
+            // The sidecar gives no clear answer, or reports a changed role. The pod may be voting, so it counts as
+            // broken only if it has not been seen up since its last update.
             Availability::Uncertain => self.runs_unproven_revision(),
             Availability::Down => self.runs_unproven_revision() || self.was_rolled_back() || self.never_came_up(),
         }
@@ -72,11 +74,12 @@ impl UserManagedPod<'_> {
 
     /// Returns `true` if the pod is in sync, but the user has yet to confirm that it has the previous pod's key.
     ///
-    /// The previous pod had no sidecar to report its key. The operator does not count on the new pod's vote, but the
-    /// network may need that vote.
+    /// The previous pod had no sidecar to report its key, so the new pod is not up until the user approves its role.
+    /// The network may need the pod's vote nonetheless, so even its repair has to wait until that vote can be spared.
     pub(super) fn votes_with_unconfirmed_key(&self) -> bool {
         let status = self.node.recorded_status_for(self.validator.pod.as_ref());
         let is_in_sync = status.is_some_and(|status| status.state == State::InSync);
+        // The user's approval stores the role, including the key, in `proven`, after which this is false.
         let key_may_have_changed = self.node.had_unknown_role();
         is_in_sync && key_may_have_changed && !self.node.is_watcher()
     }
@@ -107,6 +110,7 @@ impl UserManagedPod<'_> {
             return false;
         };
 
+        // `earlier` is the revision that worked before the one with which the node was last up.
         let restores_earlier_revision = proven.earlier.as_ref() == Some(latest);
         let changed_after_failure = !self.has_same_revisions_as_when_up();
         restores_earlier_revision && changed_after_failure
@@ -144,11 +148,14 @@ impl UserManagedPod<'_> {
     }
 }
 
-/// The user-managed pods that share one peer list.
+/// The user-managed pods that share one peer list, and take their slots from the same Lease.
+///
+/// They need not be members of the list's group: a pod may be a watcher, lack the sidecar, or have changed its role.
 #[derive(Debug)]
 pub(crate) struct UserManagedList<'a> {
     /// The key of the Lease that stores the pods' slots.
     pub(crate) lease: String,
+    /// `None` until at least one node of the list is known to be a validator.
     pub(crate) group: Option<&'a Group<'a>>,
     pub(crate) pods: Vec<UserManagedPod<'a>>,
 }

@@ -67,7 +67,7 @@ impl Wait {
 
 /// Returns the end of the period that lasts for `duration` from `start`, unless that period is over.
 ///
-/// A `start` that is implausibly far in the future is ignored, so that a wrong clock cannot block a restart.
+/// Also returns `None` if `start` is implausibly far in the future, so that a wrong clock cannot block a restart.
 pub(super) fn pending_until(start: Timestamp, duration: Duration, now: Timestamp) -> Option<Timestamp> {
     let end = later(start, duration);
     if end <= now || !is_credible(start, now) {

@@ -380,6 +380,7 @@ impl World {
 }
 
 fn bring_back(values: &mut Values) {
+    // Only a StatefulSet that began with several pods has distinct seeds.
     let min_replicas = if values.has_distinct_seeds { 2 } else { 1 };
     values.exists = true;
     values.replicas = values.replicas.max(min_replicas);

@@ -42,6 +42,7 @@ impl World {
         by_pod
     }
 
+    /// Returns the stage of each reported hang, which is `None` while the hang is too short to be suspected.
     pub(super) fn hang_stages(&self) -> Vec<Option<HangStage>> {
         self.reported_hangs()
             .map(|(_, seconds)| HangStage::from_seconds(seconds))

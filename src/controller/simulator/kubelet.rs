@@ -145,6 +145,7 @@ impl Process {
             key: program.key(ordinal),
             earlier_key: None,
             is_stellar_node: pod.label(labels::INSTANCE).is_some(),
+            // The webhook sets `ADDED` on a user-managed pod that it has extended. Only StellarNodes render a config.
             has_sidecar: annotations[labels::ADDED].is_string()
                 || pod["spec"]["initContainers"][0]["name"] == labels::RENDER_CONTAINER,
             has_old_sidecar: false,

@@ -108,6 +108,8 @@ impl Oracle {
     }
 
     /// Publishes `ledger` to an archive that ends at `archive_end`, and returns the archive's new last ledger.
+    ///
+    /// A ledger at or below the archive's end replaces a checkpoint, which is harmless only within the same history.
     pub(super) fn publish(&mut self, archive_end: LedgerId, ledger: LedgerId) -> LedgerId {
         if self.number(ledger) > self.number(archive_end) {
             return ledger;

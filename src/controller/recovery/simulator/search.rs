@@ -78,6 +78,7 @@ pub(super) fn search(world: World, disturbances: &[Disturbance], bounds: Bounds)
 
     'search: for depth in 1..=bounds.depth {
         let mut branches = std::mem::take(&mut search.branches);
+        // Reaching each state with the fewest midway disturbances first avoids exploring it again at this depth.
         branches.sort_by_key(|branch| branch.midway_count);
 
         for branch in branches {
@@ -148,6 +149,8 @@ impl Search {
 
         let violation = loop {
             if !at_max_depth {
+                // `last_step` is `None` straight after a disturbance, where another disturbance does not count as
+                // midway.
                 let is_midway = last_step == Some(Progress::Changed);
                 self.add_branch(&trace, midway_count + usize::from(is_midway));
             }

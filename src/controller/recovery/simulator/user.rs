@@ -251,6 +251,7 @@ impl World {
             .any(|instance| self.holds_another_history(instance));
 
         if any_in_phase(nodes, RecoveryPhase::Forked) {
+            // The user can choose a history only after `recover` has made every validator report its volume.
             let can_choose_side = has_diverged && self.active_nodes().all(has_reported_volume);
             return Some(if can_choose_side {
                 Remedy::GiveUpAHistory

@@ -143,7 +143,7 @@ pub(super) struct Node {
     pub(super) replicas: i32,
     pub(super) member: Option<MemberRecord>,
     pub(super) last_restart: Option<LastRestart>,
-    /// The start time of the restart slot that the node last released.
+    /// The start time of the restart slot that the node last returned unused.
     pub(super) given_back: Option<jiff::Timestamp>,
     pub(super) pod: Option<Pod>,
 }

@@ -2,6 +2,7 @@
 //!
 //! The rollout [`record`] lists the validators that have received a changed pod template. While any of them is not
 //! voting, no other validator in the group gets a changed template. Reverts, and fixes for the broken validator, pass.
+//! A `Stop` is a request to restart or evict one pod, and `check` returns `None` if the pod may stop.
 //!
 //! All template changes are blocked because the failed change cannot be recognised elsewhere: its hash differs for
 //! each validator, and Helm releases are upgraded one by one.
@@ -63,6 +64,7 @@ fn gets_a_changed_template(stop: &Stop<'_, '_>) -> bool {
         // This is an eviction, after which the pod returns with its StatefulSet's newest template. That matters only
         // for a user-managed node, because a StellarNode's change reaches the StatefulSet only within a slot.
         None => stop.user_managed.is_some() && stop.validator.is_outdated(),
+        // These restarts bring no new version or setting that could fail.
         Some(Change::Peers | Change::GeneratedQuorumSet) => false,
         // A validator that is not voting is exempt, because a halted group may need the new set everywhere to resume.
         Some(Change::WrittenQuorumSet) => stop.validator.is_voting(),

@@ -13,7 +13,9 @@ use crate::controller::peering::groups::Group;
 use crate::controller::rollout::observers::VoteStatus;
 use crate::controller::rollout::record;
 
-/// Refuses a voter's spec change until all voters have loaded the group's new generated quorum set.
+/// Refuses a voter's spec change until the templates of all voters have the group's new generated quorum set.
+///
+/// The old set may still count on a removed validator, and so be unable to spare another that the change breaks.
 pub(super) fn quorum_set_first(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if !changes_spec(stop) || !is_heard(stop) {
         return None;
@@ -28,6 +30,7 @@ pub(super) fn quorum_set_first(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Returns `true` if the validator's pending change has to stay held should the validator stop voting.
 ///
+/// The validator may lose its quorum during another validator's restart, which must not turn its change into a repair.
 /// Such a change is recorded in the network's Lease, where [`keep_holding`] later finds it.
 pub(in crate::controller::rollout) fn must_outlast_outage(
     gate: &Gate<'_>,
@@ -93,7 +96,8 @@ fn is_needed_because_of_removal(gate: &Gate<'_>, validator: &Validator) -> bool 
     let (Some(set), Some(key)) = (&validator.quorum_set, validator.public_key.as_deref()) else {
         return false;
     };
-    // If the observers miss no validator, none has been removed.
+    // `down` has the keys that the cluster's objects show not to be voting, including those of removed validators. It
+    // is available only with `--quorum-guard hold`.
     let Some(observers) = gate
         .enforced_observers(&validator.list)
         .filter(|observers| !observers.down.is_empty())

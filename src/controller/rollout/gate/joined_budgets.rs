@@ -20,6 +20,8 @@ const TURN_SECONDS: u64 = 60;
 const OPEN_SECONDS: u64 = 45;
 
 /// Refuses an eviction unless it is this namespace's turn, and the validators in the other namespaces are voting.
+///
+/// This applies only with `--quorum-guard hold`, to a group that cannot spare evictions in all namespaces at once.
 pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let gate = stop.gate;
     let group = stop.list.group?;

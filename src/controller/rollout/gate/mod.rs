@@ -50,7 +50,8 @@ pub(super) const HELD_CHANGE_CHECK: &str = "held change";
 
 /// All checks, in the order in which they run.
 ///
-/// Checks that the user can override follow those that they cannot, so that a suggested command has an effect.
+/// The checks for a free slot and for the ledger precede those that `restart-anyway` overrides, so that the annotation
+/// is not suggested while one of the former would still block the restart.
 ///
 /// Tests refer to the checks by name. "labelled pods" are user-managed pods, and "witnesses" are quorum observers.
 #[rustfmt::skip]
@@ -185,6 +186,7 @@ pub(crate) struct Gate<'a> {
     pub(crate) quorums: Guard<'a>,
     pub(crate) user_managed: UserManagedPods<'a>,
     pub(super) organisations: OrganisationGuard<'a>,
+    /// The result of `organisations.plan()`, which includes the missing members of each validator's organisation.
     pub(crate) organisation_plan: OrganisationPlan,
     /// The quorum observers of each peer list. Empty with `--quorum-guard off`.
     observers: BTreeMap<&'a ListId, Observers<'a>>,
@@ -287,7 +289,7 @@ impl<'a> Gate<'a> {
             .check(CHECKS.iter().filter(|check| checks.contains(&check.name)))
     }
 
-    /// Returns `true` if the quorum sets show that neither group depends on the other.
+    /// Returns `true` if the quorum sets show that neither group depends on the other. Requires `--quorum-guard hold`.
     fn are_independent(&self, first: &ListId, second: &ListId) -> bool {
         #[cfg(test)]
         if disabled_checks::is_disabled("independent groups") {
@@ -370,7 +372,7 @@ impl<'a> Gate<'a> {
         self.groups.iter().find(|group| group.id == *list)
     }
 
-    /// Returns the validator that holds `slot`, if it still exists.
+    /// Returns the validator or user-managed watcher that holds `slot`, or `None` if that node is gone or unreadable.
     pub(super) fn holder(&self, slot: &Slot) -> Option<&'a Validator> {
         if let Some(pod) = self.user_managed.holder(slot) {
             return Some(pod.validator);

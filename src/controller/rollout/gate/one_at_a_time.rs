@@ -65,7 +65,9 @@ fn blocks_evictions(stop: &Stop<'_, '_>, slot: &Slot) -> bool {
     !is_stuck
 }
 
-/// Allows one restart at a time in a peer list with user-managed pods, whose quorum sets may not tolerate more.
+/// Keeps a restart that may cost a vote from overlapping with another in its peer list, if either pod is user-managed.
+///
+/// A user-managed pod has no spec that shows whether its quorum set tolerates two restarts at once.
 pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let has_user_managed_pods = stop.list.user_managed.is_some();
     let lease = match stop.purpose {
@@ -121,6 +123,7 @@ fn has_user_managed_holder(slot: &Slot) -> bool {
 
 /// Counts other groups' stalled restarts, and pods that Kubernetes is about to replace, towards `--max-unavailable`.
 pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
+    // `may_restore_voting` implies that the validator is not voting, so its restart costs the network no further vote.
     let has_known_validators = stop.list.group.is_some();
     if stop.may_restore_voting() || !has_known_validators {
         return None;
@@ -137,7 +140,7 @@ pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Refuses a restart for changed peers while the group is halted. Reconnecting or recovering the group comes first.
 pub(super) fn another_voter(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // If the validator is not voting, every restart may restore its vote, except a mere reload of changed peers.
+    // The check applies only to a validator that is not voting, and would merely reload changed peers.
     if stop.validator.is_voting() || stop.may_restore_voting() {
         return None;
     }
@@ -153,7 +156,8 @@ pub(super) fn another_voter(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Stops a voter from using its slot until the group's stored budgets allow no eviction.
 ///
-/// Otherwise a drain could evict a second pod at the same moment.
+/// Otherwise a drain could evict a second pod at the same moment. A budget closes in response to a slot, so this check
+/// must not prevent the slot from being granted.
 pub(super) fn closed_budget(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let gate = stop.gate;
     let has_slot = gate.stored_slots().any(|slot| slot.uid == stop.validator.uid);

@@ -39,7 +39,8 @@ pub(super) fn others_vote(stop: &Stop<'_, '_>) -> Option<Refusal> {
 /// Slots alone do not ensure this, because a pod that is evicted or deleted gets the new template without a slot.
 pub(super) fn spacing(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let pod = stop.user_managed?;
-    // The repair of a broken pod does not wait. Nor, in most cases, does a pod that is already down.
+    // The repair of a broken pod does not wait. Nor does a pod that is already down, unless it went down with this
+    // update pending and no other pod has shown that the update works.
     if !stop.waits_for_user_managed_pods() {
         return None;
     }

@@ -25,7 +25,8 @@ pub(super) use user_managed_check::user_managed_pods;
 
 /// Refuses a restart that the quorum sets in the specs cannot spare.
 pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // A validator that is not voting has no vote to lose, and is exempt unless it restarts only for changed peers.
+    // A validator that is not voting has no vote to lose. It is exempt if the restart may be a fix, which a mere reload
+    // of changed peers is not.
     if stop.may_restore_voting() {
         return None;
     }

@@ -18,6 +18,7 @@ pub(super) struct ListContext<'s, 'a> {
     pub(super) id: &'s ListId,
     /// `None` until at least one of the nodes is known to be a validator.
     pub(super) group: Option<&'a Group<'a>>,
+    /// The list's user-managed nodes that restart by pod deletion, or `None` if there are none.
     pub(super) user_managed: Option<&'s UserManagedList<'a>>,
     /// `None` with `--quorum-guard off`.
     pub(super) observers: Option<&'s Observers<'a>>,
@@ -79,6 +80,7 @@ impl<'a> Gate<'a> {
         if cause != Cause::SpecChanged {
             return Change::Peers;
         }
+        // Only an outdated StellarNode has a `pending_update`. Without that description, anything may have changed.
         let Some(update) = &self.details(validator).pending_update else {
             return Change::Template;
         };
@@ -122,6 +124,7 @@ impl<'a> ListContext<'_, 'a> {
 
     /// Returns the validators that should be running and that the list's PodDisruptionBudget covers.
     pub(super) fn covered_validators(&self) -> impl Iterator<Item = &'a Validator> {
+        // The budget selects StellarNodes by peer list, so it also covers those configured for another network.
         let nodes = self
             .group
             .into_iter()
@@ -154,7 +157,7 @@ impl<'s, 'a> Stop<'s, 'a> {
         Some(self.gate.classify_change(self.validator, self.cause()?))
     }
 
-    /// Returns `true` if the restart reconnects a validator that is not voting.
+    /// Returns `true` if the validator is not voting, and restarts because it cannot reach its group (`NotLinked`).
     ///
     /// Such a restart costs no vote, and another validator may be stuck until it happens.
     pub(super) fn is_reconnecting(&self) -> bool {

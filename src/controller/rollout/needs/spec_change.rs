@@ -69,7 +69,6 @@ impl Context<'_> {
             return self.newcomer_wait.clone();
         };
 
-        // Kubernetes timestamps are in whole seconds, so up to a second of the window is lost.
         let message = "specs in the group have just changed; waiting briefly so that one restart covers all changes";
         if let Some(wait) = self.timed_wait(last_edit, self.options.change_window, message) {
             return Some(wait);
@@ -78,7 +77,8 @@ impl Context<'_> {
             return Some(wait.clone());
         }
 
-        // This wait is limited, because a peer list that cannot be written must not block a new version for ever.
+        // The new pod should load the peer list that is about to be written. This wait is limited, because a peer list
+        // that cannot be written must not block a new version for ever.
         if matches!(self.group.action, ListAction::Write { .. }) {
             return self.timed_wait(last_edit, self.options.join_wait, LIST_NOT_WRITTEN);
         }

@@ -1,9 +1,9 @@
 //! Remembers the spec changes that must keep waiting even if their validator stops voting.
 //!
 //! A change to a validator that is not voting normally goes ahead as a repair. A change that was already pending while
-//! the validator voted is no repair. Such a change is stored if [`held_change::must_outlast_outage`]: other validators have yet to
-//! get the current generated quorum set, or the group needs this validator because another was removed. An entry names
-//! the change by its target hash (`update.to`), so a further edit no longer matches.
+//! the validator voted is no repair. Such a change is stored if [`held_change::must_outlast_outage`]: other validators
+//! have yet to get the current generated quorum set, or the group needs this validator because another was removed. An
+//! entry names the change by its target hash (`update.to`), so a further edit no longer matches.
 //!
 //! `lease` is the key of the network's Lease, which stores the rollout record. A group *may be incomplete* if its
 //! namespace is not synced or has an unreadable node. Such a group keeps its stored entries.

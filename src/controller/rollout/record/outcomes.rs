@@ -27,10 +27,10 @@ const MAX_DETECTION_DELAY: Duration = Duration::from_secs(120);
 pub(crate) enum Outcome {
     /// The validator has been voting for at least `--min-ready`.
     Voting,
-    /// The validator is voting, and its trial ends at this time.
+    /// The validator is voting, and will have done so for long enough at this time.
     ProvenAt(Timestamp),
     NotVoting,
-    /// The validator was suspended, scaled to 0 or deleted.
+    /// The validator was suspended, scaled to 0 or deleted, and its key is not known to vote elsewhere.
     Stopped,
 }
 
@@ -51,7 +51,8 @@ pub(crate) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
         return Outcome::NotVoting;
     };
 
-    // A slot normally lasts until a hang has been ruled out. But in a halted network, it ends before the pod votes.
+    // A pod stays Ready for a while after stellar-core hangs. Its slot normally lasts until a hang has been ruled out,
+    // but in a halted network the slot ends before the pod votes, so the check is repeated here.
     match outcome_for_voter(gate, since) {
         Outcome::Voting => early_hangs::possible_until(gate, voter).map_or(Outcome::Voting, Outcome::ProvenAt),
         unproven => unproven,

@@ -3,8 +3,9 @@
 //! New software or config can fail some time after it starts, so the new pod has to pass a *trial*. The pod must vote
 //! for `--min-ready`, the other nodes must receive those votes, and its ledger must still be advancing at the end.
 //!
-//! A restart that changes only the peers or a generated quorum set brings nothing that could fail later. It succeeds
-//! as soon as the others have received the validator's votes in two new ledgers.
+//! A restart that changes only the peers or a generated quorum set brings nothing that could fail later. Unless the
+//! user has changed `--min-ready`, such a restart succeeds as soon as the others have received the validator's votes in
+//! two new ledgers.
 //!
 //! The `holder` is the validator that has the restart slot.
 
@@ -34,6 +35,9 @@ impl Planner<'_, '_> {
     }
 
     /// Returns `true` if the sidecars confirm what the holder's readiness claims, or there are no votes to confirm.
+    ///
+    /// The caller must already have checked that the new pod works. A holder that is not voting, such as a watcher,
+    /// passes.
     pub(super) fn is_confirmed_by_sidecars(&mut self, slot: &Slot, holder: &Validator) -> bool {
         let voted_before_restart = slot.voting;
         if !voted_before_restart || !holder.is_voting() {

@@ -50,7 +50,8 @@ impl Planner<'_, '_> {
             return false;
         }
 
-        // Give the holder some time first. A network with no validator to spare also halts during a normal restart.
+        // Give the holder the `--propagation` period to reconnect first. A network with no validator to spare also
+        // halts during a normal restart.
         let Some(started) = holder.pod.as_ref().and_then(|pod| pod.started) else {
             return false;
         };

@@ -32,7 +32,8 @@ pub(in crate::controller::rollout::gate) fn observers(stop: &Stop<'_, '_>) -> Op
     if !is_enforced {
         return None;
     }
-    // Observers can object to an eviction only while some validator is absent.
+    // Observers can object to an eviction only while some validator is absent. An observer that has not been polled yet
+    // may know of such a validator.
     let may_have_absence = observers.know_of_absence() || observers.unpolled.is_some();
     if stop.is_eviction() && !may_have_absence {
         return None;
@@ -127,6 +128,8 @@ fn find_veto(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Option<Veto> {
         ..proposal_to_stop(stop.validator.public_key.as_deref())
     };
 
+    // Kubernetes itself refuses an eviction while too many of the budget's pods are down, so those pods need no veto.
+    // For a restart, the other slot holders count as absent, because they may stop at any moment.
     if stop.is_eviction() {
         proposal.assumed_present = keys_subtracted_from_budget(stop.list, observers);
     } else {
@@ -150,7 +153,8 @@ fn is_excused(validator: &Validator, change: Change, observers: &Observers<'_>, 
     let is_retired = observers.is_replaced(key) && (has_generated_set || is_dropped);
 
     // A key is *gone* if it will not return without the user's help, as after a suspension or deletion. The group must
-    // still be able to update its peers and quorum sets in that case.
+    // still be able to update its peers and quorum sets in that case. A new template has to wait, because a bad
+    // template would turn a brief halt into a lasting halt.
     match change {
         Change::Peers => observers.is_gone(key),
         // The template is from an older release, so the change may include more than the written set, such as a new
@@ -172,7 +176,7 @@ fn stored_veto(stop: &Stop<'_, '_>) -> Option<Veto> {
     stop.gate.details(stop.validator).veto.as_deref().cloned()
 }
 
-/// Returns a proposal to stop `key` alone, with no absent validator excused.
+/// Returns a proposal to stop `key` alone, with no absent validator excused. `None` stands for any key.
 fn proposal_to_stop(key: Option<&str>) -> Proposal<'_> {
     Proposal {
         key,

@@ -4,9 +4,7 @@
 //! by the operator or an eviction by a drain. Evictions are refused through the peer list's PodDisruptionBudget (its
 //! *budget*). `stop.user_managed` is the pod to stop, or `None` for a StellarNode.
 //!
-//! A user-managed pod is *up* while it votes or, as a watcher, follows the ledger. If the previous pod had no sidecar,
-//! the new pod's key is *unconfirmed* until the user confirms that the key is unchanged. Until then the pod counts as
-//! broken rather than up, although it may be voting. Replacing such a pod is a *repair of a voter*.
+//! A user-managed pod is *up* while it votes or, as a watcher, follows the ledger.
 
 use super::is_counted_by_budget;
 use crate::controller::model::times::is_past;
@@ -31,8 +29,9 @@ pub(in crate::controller::rollout::gate) fn user_managed_pods(stop: &Stop<'_, '_
 
 /// Describes a node that must come back before the restart, if there is one.
 fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
-    // A repair normally does not wait, unless the pod votes with an unconfirmed key. Other pods with unconfirmed keys
-    // are skipped, because such pods would otherwise wait for each other.
+    // If a pod's predecessor had no sidecar, the user may have to confirm that the key is unchanged. Until then the pod
+    // is not up, although it may be voting. Replacing such a pod is the only repair that waits here. Other pods with
+    // unconfirmed keys are skipped, because such pods would otherwise wait for each other.
     if stop.is_repair_of_a_voter() {
         let absent = stop
             .other_user_managed_pods()
@@ -86,7 +85,8 @@ fn describe_eviction_blocker(list: &ListContext<'_, '_>) -> Option<String> {
 }
 
 impl<'a> Stop<'_, 'a> {
-    /// Returns `true` if the stop may cost a vote, and so has to wait for the other user-managed pods.
+    /// Returns `true` if the stop has to wait for the other user-managed pods, as it may cost a vote or spread a bad
+    /// update.
     pub(in crate::controller::rollout::gate) fn waits_for_user_managed_pods(&self) -> bool {
         let Some(pod) = self.user_managed else {
             return self.validator.is_voting();
@@ -108,12 +108,13 @@ impl<'a> Stop<'_, 'a> {
                 .any(|other| self.shows_that_update_works(pod, other))
     }
 
-    /// Returns `true` if `other` has been up long enough with the update that `pod` is waiting for.
+    /// Returns `true` if `other` has been up long enough with what appears to be the update that `pod` is waiting for.
     fn shows_that_update_works(&self, pod: UserManagedPod<'_>, other: &UserManagedPod<'_>) -> bool {
         let Some(since) = other.availability.up_since() else {
             return false;
         };
 
+        // Revisions cannot be compared across StatefulSets, so any change in this rollout counts as the same update.
         let has_the_change = other.node.stateful_set.uid == pod.node.stateful_set.uid
             || record::changed_validators(self.gate).any(|changed| changed.node == other.validator.id);
         has_the_change
