@@ -346,7 +346,11 @@ fn relevant_remote_validators<'a>(local: &[&'a Validator], remote: &[&'a Validat
 
     // If the quorum sets name more remote keys than were found, a validator that has not reported its key yet may own
     // one of them. Include all such validators, so that a comparison does not overlook a volume.
-    if relevant.len() < non_local_keys.len() {
+    let found_keys: BTreeSet<&str> = relevant
+        .iter()
+        .filter_map(|validator| validator.public_key.as_deref())
+        .collect();
+    if found_keys != non_local_keys {
         relevant.extend(unidentified);
     }
     relevant
@@ -366,4 +370,33 @@ pub(super) fn is_satisfied(set: &QuorumSet, predicate: impl Fn(&str) -> bool) ->
 /// Returns `true` if every slice of `set` (every way to satisfy it) includes a key that matches `predicate`.
 pub(super) fn every_slice_has(set: &QuorumSet, predicate: impl Fn(&str) -> bool) -> bool {
     set.is_blocked_by(&matching_keys(set, predicate))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::controller::samples::{key, member};
+
+    #[test]
+    fn a_remote_validator_without_a_key_is_relevant_until_every_key_is_found() {
+        let with_key = |number: Option<u8>| Validator {
+            public_key: number.map(key),
+            ..member("validator", "10.0.0.1")
+        };
+        let mut local = with_key(Some(1));
+        local.quorum_set = Some(Arc::new(QuorumSet {
+            threshold: 2,
+            validators: vec![key(1), key(2), key(3)],
+            inner: Vec::new(),
+        }));
+
+        for (second_key, expected) in [(3, false), (9, true), (2, true)] {
+            let remote = [Some(2), Some(second_key), None].map(with_key);
+            let relevant = relevant_remote_validators(&[&local], &remote.each_ref());
+            let has_unidentified = relevant.iter().any(|validator| validator.public_key.is_none());
+            assert_eq!(has_unidentified, expected, "{second_key}");
+        }
+    }
 }
