@@ -78,6 +78,10 @@ impl<'a> Pattern<'a> {
             rest = remainder;
         }
 
+        // In `(?!a)b|c`, the lookahead applies only to the first alternative.
+        if !excluded_prefixes.is_empty() && rest.contains('|') {
+            return Self::Unchecked;
+        }
         if UNSUPPORTED_SYNTAX.iter().any(|syntax| rest.contains(syntax)) {
             return Self::Unchecked;
         }
@@ -246,6 +250,7 @@ mod tests {
             ),
             // stellar-core decides about syntax that this parser does not support.
             (&["(?=Con).*", "\\w+", "(?!(a|b)).*", "(a{1000}){1000}"], "26.1.0", ""),
+            (&["(?!Con)x|Con.*"], "26.1.0", ""),
         ] {
             let problems = problems(texts, Keys::of(version));
             let is_right = match word {
