@@ -113,7 +113,7 @@ pub(super) mod lines {
         level: Level::WARN,
         conflict: Some("conflict while replacing the halted validator's pod; will retry"),
         first_failure: "failed to replace the pod so that a recovery can compare its ledger; will retry",
-        repeated_failure: "still failing to replace the pod for a recovery",
+        repeated_failure: "still failing to replace the pod so that a recovery can compare its ledger",
     };
     pub(crate) const UPGRADES: LogLines = LogLines {
         level: Level::ERROR,
