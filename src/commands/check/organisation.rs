@@ -175,8 +175,8 @@ impl<'a> Validator<'a> {
             }
         } else if let Some(missing) = self.missing_members(other) {
             verdict.warnings.push(format!(
-                "{QUORUM_SET}: the set lacks {missing}, which {name} uses or lists for the same home domain: list the \
-                 same VALIDATORS for that domain in both quorum sets, with the public keys of their seeds"
+                "{QUORUM_SET}: the set lacks {missing}, but according to {name}, each such key belongs to this node's \
+                 home domain. Add a VALIDATORS entry for each, or correct the quorum set or seed of {name}"
             ));
         }
     }
