@@ -106,7 +106,8 @@ pub fn preferred_warning(config: &ValidatorConfig) -> Option<String> {
 
 /// Returns `true` if `coreConfig` sets only `PREFERRED_PEER_KEYS`, as written by `stellar-operator init`.
 ///
-/// The operator assumes that every release knows this key, as it does for the keys that it sets itself.
+/// Every stellar-core release is assumed to know this key. The webhook therefore omits its warning that the keys of a
+/// newer release cannot be checked.
 pub(crate) fn has_only_preferred_peer_keys(text: &str) -> bool {
     document::parse_untrusted("coreConfig", text).is_ok_and(|core| core.keys().eq(["PREFERRED_PEER_KEYS"]))
 }

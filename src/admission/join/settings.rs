@@ -148,6 +148,7 @@ fn parse_resource(text: &str) -> Option<(String, String)> {
     let amount = amount.trim();
 
     let (_, minimum) = MIN_SIDECAR_RESOURCES.iter().find(|(known, _)| *known == name)?;
+    // An invalid amount parses to `None`, which is less than any minimum.
     let is_valid = amount.len() <= MAX_QUANTITY_LENGTH && Quantity::parse(amount) >= Quantity::parse(minimum);
     is_valid.then(|| (name.to_owned(), amount.to_owned()))
 }

@@ -20,7 +20,7 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
 
 /// Refuses an invalid StorageClass name, because Kubernetes would refuse the PVC and the class is hard to change.
 ///
-/// The rule applies only to a create, because a stored node may be running on a PVC that the user created.
+/// Updates are exempt. An existing node may work despite the invalid name, if the user created its PVC.
 pub(crate) fn check_new(spec: &Json<'_>, verdict: &mut Verdict) {
     let class = spec["storage"]["storageClass"].as_str().unwrap_or_default();
     if !class.is_empty() && !is_subdomain(class) && !uses_empty_dir(spec) {

@@ -124,6 +124,8 @@ impl ProgressTracker {
             return LedgerProgress::Stalled;
         }
 
+        // `Advancing` only means that the pod has not stalled yet. `AdvancedSinceWait` proves that the network closes
+        // ledgers without the waiting pods.
         let ledgers_since_wait = history.ledger_number.saturating_sub(history.baseline);
         if history.is_baseline_valid(target) && ledgers_since_wait >= MIN_LEDGERS_SINCE_WAIT {
             LedgerProgress::AdvancedSinceWait

@@ -133,12 +133,16 @@ impl UserManagedNode {
         self.identity().is_some_and(|core| core.is_validator == Some(false))
     }
 
-    /// Returns `true` if other validators rely on this node's vote. A changed role counts only once the user approves it.
+    /// Returns `true` if other validators may rely on this node's vote.
+    ///
+    /// The proven role takes precedence over the reported role. A validator that an update has turned into a watcher
+    /// therefore counts as a missing voter until the user approves the new role.
     pub(crate) fn is_expected_to_vote(&self) -> bool {
         match self.proven_role() {
             // Only a validator's role has a key.
             Some(role) => role.key.is_some(),
-            // A node that is a watcher now may have been a validator before it got the sidecar.
+            // Assume a validator unless the sidecar reports a watcher. Even a watcher may have been a validator before
+            // it got the sidecar (`had_unknown_role`).
             None => !self.is_watcher() || self.had_unknown_role(),
         }
     }

@@ -146,7 +146,10 @@ pub(super) struct PackedStore<K> {
 
 /// The result of applying a watch event to a [`PackedStore`].
 pub(super) struct RoutedEvent<K> {
-    /// The event to pass on to the reflector store. `None` for an item of a list response that is not kept there.
+    /// The event to pass on to the reflector store.
+    ///
+    /// For an object that does not belong in that store, an `Apply` becomes a `Delete`, which removes any earlier
+    /// version. An `InitApply` becomes `None`, because a new list replaces the store's contents anyway.
     pub(super) store_event: Option<Event<K>>,
     /// Whether a packed object changed under a name that the latest decision requested.
     pub(super) changed_requested_object: bool,

@@ -107,7 +107,8 @@ fn lost_legacy_report(status: &ContainerStatus) -> Option<(VolumeReport, Timesta
     let running_since = status.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0;
     let placeholder = VolumeReport {
         ledger: None,
-        // `false` would claim that the volume has no marker file from an earlier permit, which is not known.
+        // Whether the volume has a marker file is unknown. `true` is the cautious value, because only an unmarked
+        // volume can pass `start_gate::has_trusted_legacy_volume`.
         is_marked: true,
         claim: None,
         earlier_keys: Vec::new(),

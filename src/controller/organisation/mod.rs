@@ -51,7 +51,8 @@ use members::{Directory, Location, OrgMember};
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct OrganisationPlan {
     pub(crate) statuses: BTreeMap<NodeId, OrganisationStatus>,
-    /// The validators to poll, because only their reports show the state of a remote member.
+    /// The validators whose sidecars must be polled for a maintenance report, because their organisation has a remote
+    /// member whose state only that report shows.
     pub(crate) reporters: BTreeSet<NodeId>,
     /// The peer lists that contain organisation members. Their PodDisruptionBudgets allow at most one eviction, and
     /// also protect pods that are not Ready.
@@ -250,7 +251,8 @@ impl Organisation<'_> {
         };
 
         // A healthy member can appear absent if it is not connected directly, because stellar-core relays no votes from
-        // outside its transitive quorum (`PendingEnvelopes::recvSCPEnvelope`).
+        // outside its transitive quorum (`PendingEnvelopes::recvSCPEnvelope`). Suggest that cause unless the member's
+        // StellarNode shows that it really is stopped or not voting.
         let may_be_disconnected = absent.node().is_none_or(|node| node.is_wanted() && node.is_voting());
         let hint = if may_be_disconnected {
             ", or is not connected to this validator: check its ADDRESS in the quorum set"

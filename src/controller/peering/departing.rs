@@ -7,12 +7,9 @@
 //! A *candidate* is a suspended validator that has not been stopped yet, and counts as departing while it is needed. A
 //! *staying* validator is neither suspended nor being deleted.
 //!
-//! A new set reaches each validator's status first (`recorded_set`), then its pod template, then its pod. The *newest*
-//! set is the latest in any status of the group, and every other set is *older*. Three tests track this progress:
-//!
-//! - `is_configured_with`: the status, template and pod all have the set, or need no update.
-//! - `has_older_quorum_set`: the pod actually uses another set, because it is outdated or is a follower.
-//! - `runs_with`: the validator is configured with the set, and its pod uses no other set.
+//! A new set reaches each validator's status first (`recorded_set`), then its pod template, then its pod. The validator
+//! then `is_configured_with` the set, and normally also `runs_with` it. The exception is a follower, which ignores its
+//! configured set until it has caught up. The *newest* set is the latest in any status of the group.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -106,7 +103,8 @@ pub(crate) fn status_message(validator: &Validator) -> String {
 
 /// Returns `true` if the validator is suspended but has not been stopped, and is in the generated set in its status.
 ///
-/// That set can be older than the group's newest set, so a candidate may already be at `Stage::Removed`.
+/// The validator remains a candidate after its removal from the newest set, because its status keeps the old set
+/// (`assign_generated_set` in `discovery::decide::quorum_status`).
 fn is_candidate(validator: &Validator) -> bool {
     if !validator.suspended || validator.deleting {
         return false;
@@ -121,15 +119,20 @@ fn is_candidate(validator: &Validator) -> bool {
     is_member && !has_lasting_problem && recorded_set(validator).is_some_and(|set| is_in_set(validator, set))
 }
 
-/// Returns the group's candidates that are still needed. Provided that some validator stays, a candidate is needed if:
+/// Returns the group's candidates that must keep running.
 ///
-/// - It is in the newest set, and a quorum depends on the candidates, or its vote lets the others restart in turn.
-/// - It has been removed from the newest set, but that set is not in effect yet.
-/// - It votes, and a member of the newest set still uses another set.
+/// A candidate that is still in the newest set can normally stop at once. It keeps running if the others have no quorum
+/// without the candidates (`needed_for_quorum`), or need its vote while they restart in turn (`needed_as_spare`).
+///
+/// A candidate that has been removed from the newest set keeps running until that set is in effect: every member is
+/// configured with the set, and a quorum of them votes.
+///
+/// At either stage, a voting candidate also keeps running while a member's pod uses an older set.
 fn find_in_group(snapshot: &Snapshot, group: &[&Validator]) -> Vec<(NodeId, Stage)> {
     let Some(set) = newest_set(group) else {
         return Vec::new();
     };
+    // If the whole group is stopping, no validator is left that needs a quorum.
     if !group.iter().any(|validator| is_staying(validator)) {
         return Vec::new();
     }
@@ -186,8 +189,9 @@ fn quorum_needs_candidates(
         return true;
     }
 
-    // The network is halted. During a restart the halt is temporary, so keep the candidates if the staying validators
-    // alone could never form a quorum. Any other halt may last for ever, and must not delay the suspension.
+    // Even with the candidates, no quorum votes. Such a halt may last for ever, so it normally does not delay the
+    // suspension. The exception is a halt while a member `is_restarting`, which should end when that member returns. If
+    // the staying validators are too few for a quorum, it can end only with the candidates' votes.
     let is_restarting = set_members
         .iter()
         .any(|member| !runs_with(member, set) || has_slot(snapshot, member));

@@ -3,10 +3,12 @@
 //! Validators restart one at a time, so during a change some run with the old set and some with the new one. The set
 //! therefore changes in steps that are small enough for every old quorum to intersect every new quorum.
 //!
-//! A quorum is guaranteed to intersect only those of the previous set, so each set must close a ledger to hand the
-//! history on to the next. A step is therefore taken only when all validators run with the current set and a quorum of
-//! it is voting. The set also stays unchanged while the membership is uncertain: two validators share a public key, a
-//! member of the set runs outside the group, or a StellarNode cannot be parsed.
+//! Sets that are two steps apart have no such guarantee, and must never be in use together. Each set must also close a
+//! ledger, to hand the history on to the next. A step is therefore taken only when all validators run with the current
+//! set and a quorum of them is voting.
+//!
+//! The set also stays unchanged while the membership is uncertain: two validators share a public key, a member of the
+//! set runs outside the group, or a StellarNode cannot be parsed.
 //!
 //! Below, `nodes` are the validators that are StellarNodes, and `staying` are those that are neither suspended nor
 //! being deleted. A validator's `made_quorum` is set if its spec requests a generated set.
@@ -109,8 +111,9 @@ impl<'a> Generator<'a> {
             .iter()
             .filter_map(|validator| validator.made_quorum.as_ref());
         let desired_percent = specs.map(|spec| spec.percent).max()?;
-        // The snapshot hides the suspension of departing validators, so `is_staying` accepts them. They still count
-        // towards a quorum of the current set, but have to leave the set.
+        // A departing validator is suspended, but the snapshot hides that, so `is_staying` accepts it. The list
+        // `staying` omits it. Thus `is_staying` selects who can vote in the current set, and `staying` who may be in
+        // the next.
         let staying: Vec<&Validator> = group
             .nodes
             .iter()
@@ -224,8 +227,9 @@ impl<'a> Generator<'a> {
 
     /// Checks that both the validator's pod and the template for its next pod have the `current` set.
     ///
-    /// A pending spec change, such as a new version, normally fails this check too. A step that `shrinks` the set
-    /// towards `desired_size` may overtake that change, whose rollout may need the smaller set to spare a validator.
+    /// Any pending spec change, such as a new version, fails `runs_with`, so the set normally waits for that rollout.
+    /// But the rollout may itself be waiting for a smaller set that can spare a validator. A step that `shrinks` the
+    /// set may therefore go first. This is safe, because `awaits_only_spec_change` shows that the pod has `current`.
     fn check_uses_current_set(
         &self,
         validator: &Validator,
@@ -254,7 +258,8 @@ impl<'a> Generator<'a> {
 
     /// Returns `true` if the set may shrink to `size` validators while this validator's spec change keeps waiting.
     fn may_shrink_first(&self, validator: &Validator, size: usize, percent: u8) -> bool {
-        // Templates from older releases lack the hash that tells a new set from any other change.
+        // The validator must be able to load the new set without the spec change. Telling the two apart requires
+        // `update.from`, the template's hash without its quorum set, which templates from older releases lack.
         let update = self.roster.get(&validator.id).pending_update.as_ref();
         let can_separate_changes = update.is_none_or(|update| update.from.is_some());
 
@@ -276,8 +281,8 @@ impl<'a> Generator<'a> {
         let remaining_keys = keys_where(staying, any_validator);
         let halted = describe_lost_quorum(group, staying, current, &remaining_keys);
 
-        // Pods that still run with the old set could form a second quorum. An unknown key would be left out of the new
-        // set.
+        // A leftover pod of a suspended or deleted validator still has the old set, and could help to form a second
+        // quorum. A staying validator whose public key is not known yet would be left out of the new set.
         let has_leftover_pod = group
             .nodes
             .iter()
@@ -356,6 +361,7 @@ fn find_step_blocker(
     if next.validators.len() >= current.validators.len() {
         return None;
     }
+    // A new seed shows as a validator that has voted before, although its present key is not in the set.
     let rekeyed = staying.iter().find(|validator| {
         !is_in_set(validator, current) && !validator.is_voting() && has_voted_since_joining(validator)
     })?;
@@ -404,6 +410,7 @@ fn step<'a>(
 
     let current_threshold = QuorumSet::threshold(current.len(), percent.into());
     let desired_threshold = QuorumSet::threshold(desired.len(), percent.into());
+    // Two quorums must share a validator if together they need more validators than the two sets contain.
     let quorums_always_intersect = current_threshold + desired_threshold > current.union(desired).count();
     if quorums_always_intersect {
         return desired.clone();

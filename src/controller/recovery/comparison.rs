@@ -68,13 +68,16 @@ fn must_stop(participant: &Participant<'_>, plan: Option<&Plan<'_, '_>>) -> bool
         return false;
     }
 
-    // Replacing the pod would delete a ledger that is not on a PVC. An ephemeral validator's ledger is polled instead.
+    // Replacing the pod would delete a ledger that is not on a PVC. An ephemeral validator, whose data lasts only as
+    // long as its pod, takes part with the ledger that its sidecar reports (`Participant::ledger_to_compare`).
     let has_pvc = participant.volume.is_some();
     if !has_pvc || participant.is_ephemeral() {
         return false;
     }
 
-    // Leave a pod alone if step 5 started it, unless the user has asked to stop it or has changed its spec.
+    // A running pod normally stops. The exception is a pod that step 5 has started: its report is still valid because
+    // it has not voted, and it already does what the plan requires. Such a pod stops only if the user requests that or
+    // has changed its spec.
     let has_reported_and_not_voted = participant.startup_ledger().is_some();
     let is_executing_plan = has_reported_and_not_voted && plan.is_some_and(|plan| has_planned_role(participant, plan));
     participant.is_stop_requested() || participant.is_outdated() || !is_executing_plan
@@ -93,7 +96,9 @@ fn has_planned_role(participant: &Participant<'_>, plan: &Plan<'_, '_>) -> bool 
     plan.role(participant) == RecoveryRole::Continue
 }
 
-/// Returns a reason and a message if the validators in `to_stop` may not be stopped until the user requests it.
+/// Returns a reason and a message if the operator may not stop the validators in `to_stop` on its own initiative.
+///
+/// A comparison that the user has requested is never blocked here.
 fn find_stop_blocker(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>]) -> Option<(LedgerReason, String)> {
     if to_stop.is_empty() || group.is_comparison_requested() {
         return None;
@@ -230,6 +235,7 @@ fn execute_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut R
         .waiting()
         .all(|participant| has_latest_spec_and_quorum_set(group, participant))
     {
+        // Step 5. No waiting pod starts until all are up to date, so that none resumes with a set that step 4 replaced.
         let waiting: Vec<_> = group.waiting().collect();
         start_gate::issue_permits(group, &waiting, StartBasis::Plan(plan), recovery);
     }
@@ -244,7 +250,7 @@ fn has_latest_spec_and_quorum_set(group: &RecoveryGroup<'_>, participant: &Parti
         return true;
     };
 
-    // A validator that has been removed from the set keeps the previous one.
+    // A validator that has been removed from the set keeps the previous set in its status, and must not delay the rest.
     group.has_left_generated_set(participant) || tally::recorded_set(participant.validator) == Some(set)
 }
 
@@ -268,7 +274,8 @@ fn show_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut Reco
 /// Sets the group's `Ledger` conditions. Each message begins with the state of that validator's volume.
 fn show_status(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, recovery: &mut Recovery) {
     group.set_conditions(recovery, |participant| {
-        // Keep a bad backup from being stored under the reason that marks the validator's own archive as bad.
+        // `ForeignArchive` can refer to a backup or to an external archive, and the next cycle reads the reason back.
+        // `reason_for` substitutes another reason where a healthy archive would be blamed for a foreign backup.
         let reason = archives::reason_for(participant, reason);
         LedgerCondition::new(
             reason,

@@ -11,6 +11,8 @@ use crate::controller::model::volumes::Volume;
 use crate::ledger::Ledger;
 
 /// Returns `true` if no volume, archive, backup, PVC, StatefulSet or status shows that the network has closed a ledger.
+///
+/// The PVCs are checked separately from the validators, because a PVC can outlive its StellarNode.
 pub(super) fn is_new_network(group: &RecoveryGroup<'_>) -> bool {
     let Some(pvcs_that_may_have_ledgers) = group.volumes_with_history() else {
         // The PVCs have not been read yet.
@@ -35,8 +37,10 @@ pub(super) fn is_new_network(group: &RecoveryGroup<'_>) -> bool {
     })
 }
 
-/// Returns `true` if the PVC's validator has reported it as empty, and the PVC lacks the record that the operator adds
-/// when a validator votes.
+/// Returns `true` if no validator has voted on the PVC, and its validator's pod has found it empty.
+///
+/// The operator adds `record` to a PVC when its validator votes. A PVC without a validator has no pod to inspect it,
+/// and so is never known to be empty.
 fn is_known_to_be_empty(group: &RecoveryGroup<'_>, volume: &Volume) -> bool {
     volume.record.is_none()
         && group
@@ -50,11 +54,15 @@ fn has_empty_volume(participant: &Participant<'_>) -> bool {
 }
 
 /// Returns `true` if nothing suggests that the validator has, or once had, a ledger after genesis.
+///
+/// Normally, its pod must have reported an empty volume, and no vote or closed ledger may be on record.
 fn has_no_history(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
-    // A pod counts as waiting only once it has reported on its volume, but that report may lack a ledger.
+    // A waiting pod has always reported. If it could not read its volume, the report has no ledger and fails
+    // `has_empty_volume`.
     let has_reported = participant.is_waiting() || participant.startup_ledger().is_some();
 
-    // Ephemeral data is meant to disappear with its pod, so only the current pod matters.
+    // With ephemeral storage, the user has chosen to lose the ledger with each pod. Earlier votes therefore count only
+    // while stellar-core is running and may still have their ledgers.
     if participant.is_ephemeral() {
         if has_reported {
             return has_empty_volume(participant);
@@ -76,8 +84,9 @@ fn has_no_history(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> b
         return has_empty_volume(participant);
     }
 
-    // Without a report, the PVC must be absent or have been created for this StellarNode: it is no older than the node,
-    // and has the operator's label. Any other PVC may contain a ledger even though no vote is recorded on it.
+    // The pod has not reported, so judge by the PVC's origin. A PVC that does not exist yet has no ledger. A PVC that
+    // is no older than the StellarNode and has the operator's label was created empty for this node. Any other PVC may
+    // have been restored or left behind, and may contain a ledger even though no vote is recorded on it.
     let pvcs_are_known = group.input.volumes.in_namespace(&participant.id().namespace).is_some();
     pvcs_are_known
         && participant

@@ -16,11 +16,11 @@ use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 /// The advice for quorum sets that would split the network.
 pub(super) const SAME_SET_HINT: &str = "Set the same spec.validatorConfig.quorumSet on all validators";
 
-/// Finds local validators in `participant`'s written set that form a quorum alone, although that set does not need
-/// them.
+/// Finds local validators that could close ledgers without `participant`, while it closes ledgers without them.
 ///
-/// Returns an empty list if there are none. Tenants choose the quorum sets and this runs for every waiting validator, so
-/// the number of candidates and of rounds is limited.
+/// Only validators named in `participant`'s written set are considered. Returns an empty list if there is no split.
+/// Tenants choose the quorum sets and this runs for every waiting validator, so the number of candidates and of rounds
+/// is limited.
 pub(super) fn independent_quorum<'a, 'b>(
     group: &'b RecoveryGroup<'a>,
     participant: &Participant<'a>,
@@ -50,7 +50,9 @@ struct Candidate<'a, T> {
     set: Option<&'a QuorumSet>,
 }
 
-/// Returns `other` as a candidate if it is meant to vote with a quorum set that may differ from that of `participant`.
+/// Returns `other` as a candidate if it could be on the other side of a split from `participant`.
+///
+/// An inactive validator is not meant to vote, and a follower closes only the ledgers of its source.
 fn as_candidate<'a, 'b>(
     other: &'b Participant<'a>,
     participant: &Participant<'_>,
@@ -60,7 +62,7 @@ fn as_candidate<'a, 'b>(
     }
 
     let set = if is_source_with_unknown_set(other, participant) {
-        // `other` is still a candidate, but with an unknown set.
+        // The two specs may have the same set, but `other`'s pod has not loaded that set yet.
         None
     } else if other.validator.quorum_set == participant.validator.quorum_set {
         // Validators that share a set are assumed not to split, so only differing sets are examined.
@@ -77,7 +79,7 @@ fn as_candidate<'a, 'b>(
 
 /// Returns the largest quorum among `candidates`, provided that `own_set` can be satisfied without that quorum.
 ///
-/// Otherwise the result is empty. If the search needs more than `MAX_ROUNDS`, all remaining candidates are returned.
+/// Otherwise the result is empty. A search that exceeds `MAX_ROUNDS` errs towards reporting a split.
 fn find_quorum_apart_from<'a, T>(own_set: &QuorumSet, mut candidates: Vec<Candidate<'a, T>>) -> Vec<Candidate<'a, T>> {
     // Repeatedly drop each candidate whose quorum set needs a validator outside `candidates`. What remains is a quorum.
     for _ in 0..MAX_ROUNDS {

@@ -36,13 +36,15 @@ pub(crate) fn adjust(
             continue;
         };
 
-        // A restart that loads only the set also has the cause `PeersChanged`, and replaces the restart for peers.
+        // Both a new set and a spec change are pending, so the set gets a restart of its own. That restart reloads the
+        // peers too. It therefore takes the place, and the cause, of any `PeersChanged` restart.
         if roster.get(&validator.id).loads_quorum_set_first() {
             pending.retain(|need| need.cause != Cause::PeersChanged);
             pending.extend(need_for_set_alone(group, validator, pending));
             continue;
         }
 
+        // A simulator test disables the rules below, to prove that rule R2 depends on them.
         #[cfg(test)]
         if super::gate::disabled_checks::is_disabled("one restart") {
             continue;
@@ -52,7 +54,9 @@ pub(crate) fn adjust(
             pending.retain(|need| need.cause != Cause::PeersChanged);
         }
 
-        // A set that was generated in this cycle takes effect once it has been written to the validator's status.
+        // Pod templates take the set from the validator's status. Until a new set is stored there, a restart would load
+        // the old set, and a voter would have to give up its vote twice. A restart for peers also waits for a set that
+        // is expected but has not been generated yet.
         let is_set_new = *set_in_status != generated.set;
         for need in pending.iter_mut().filter(|need| need.wait.is_none()) {
             if is_set_new && validator.is_voting() {
@@ -100,7 +104,8 @@ fn wait_for_next_set(
         return Some(Wait::For(format!("{WAITING}: {cause}").into()));
     }
 
-    // A new member is added to the set once it votes.
+    // A member that has never voted is added to the set once it votes. That may never happen, so the wait ends
+    // `--join-wait` after the member joined.
     for validator in &group.nodes {
         if !is_in_set(validator, &generated.set)
             && let Some(member) = group.member(validator)
@@ -115,7 +120,10 @@ fn wait_for_next_set(
     None
 }
 
-/// Returns `true` if members have only left since the pod loaded its peers, and its quorum set already omits them.
+/// Returns `true` if a restart for peers would only make the pod forget validators that it no longer trusts.
+///
+/// For example, D is suspended, and A restarts with a set without D. D is still running then, so A loads D's address.
+/// When D finally stops and leaves the peer list, A's view is out of date, but A has nothing new to load.
 fn has_restarted_for_departure(group: &Group<'_>, validator: &Validator, generated: &GeneratedSet) -> bool {
     let Some(pod) = &validator.pod else {
         return false;

@@ -27,7 +27,9 @@ pub(crate) struct Extract {
 }
 
 impl Archive {
-    /// Copies the newest checkpoint of `source` up to ledger `limit` into this archive, or resumes an interrupted copy.
+    /// Copies the newest checkpoint of `source` that ends at or before ledger `limit` into this archive.
+    ///
+    /// This archive must be empty, or contain an earlier attempt to copy the same checkpoint, which is then resumed.
     pub(crate) async fn extract(&self, source: &Self, limit: Option<u32>) -> Result<Extract, BackupError> {
         let newest_at_destination = self.newest_checkpoint().await?;
         let number_to_copy = if let Some(limit) = limit {
@@ -83,19 +85,21 @@ impl Archive {
             return Ok(newest);
         }
 
-        // Take the checkpoint length from a surviving checkpoint, and round `limit` down to a checkpoint boundary.
+        // The newest `surviving` state file may belong to an earlier checkpoint than the user asked for. It only
+        // supplies a known boundary and the checkpoint length, with which `limit` is rounded down to a boundary.
         let surviving = self.newest_state(limit).await?.ok_or(BackupError::BeginsAfter(limit))?;
         let headers = self.headers(surviving).await?.required(headers_path(surviving))?;
         Ok(limit - (limit - surviving) % headers.content.length)
     }
 
-    /// Reserves the prefix by writing the checkpoint's state and the origin file, which names a backup's first
-    /// checkpoint.
+    /// Reserves the prefix by writing the checkpoint's state file and then the *origin* file, which names the first
+    /// checkpoint of a backup. `is_resuming` means that the prefix already has a state for this checkpoint number.
     ///
     /// Fails if the prefix is in use by anything other than an earlier attempt to copy the same checkpoint.
     async fn reserve(&self, checkpoint: &Checkpoint, is_resuming: bool) -> Result<(), BackupError> {
         let ledger = checkpoint.last_ledger();
-        // An origin file that names this very ledger comes from an earlier attempt.
+        // An origin file that names this very ledger comes from an earlier attempt. Without an origin file, the headers
+        // must be missing too: a copy writes them last, so they would belong to another writer.
         let is_reserved_by_this_copy = self.has_origin(ledger).await?;
         let is_free = matches!(self.origin().await?, FileStatus::Missing)
             && matches!(self.headers(ledger.number).await?, FileStatus::Missing);
@@ -103,7 +107,8 @@ impl Archive {
             return Err(BackupError::Occupied);
         }
 
-        // Both writes are conditional. Reading them back shows whether another writer came first.
+        // `PutMode::Create` never replaces a file, so reading the file back shows whether another writer came first.
+        // `set_origin` does that for the origin file.
         let state = &checkpoint.state.bytes;
         if !is_resuming {
             self.write(&state_path(ledger.number), state.clone(), PutMode::Create)

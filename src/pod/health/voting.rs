@@ -234,8 +234,8 @@ impl Process {
 
         let previous = self.last_ledger;
         if info.ledger != previous.number {
-            // A newer ledger provisionally counts as closed in sync. The checks below undo that, and `is_voting`, if
-            // stellar-core is out of sync.
+            // Voting starts when a ledger follows an in-sync ledger in real time. The new ledger must be in sync too,
+            // which is assumed here and checked below.
             let has_advanced = info.ledger > previous.number;
             self.last_ledger = Ledger::new(now, info, has_advanced);
             if previous.in_sync && self.last_ledger.followed_in_real_time(previous) {

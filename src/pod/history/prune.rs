@@ -150,8 +150,9 @@ impl Archive {
 
     /// Returns the hashes of the buckets that the checkpoints in `batch` list, and no other checkpoint does.
     ///
-    /// Fails if a state from `first_kept` on is unreadable, since it could list any bucket. Older unreadable states are
-    /// ignored, which may leave their buckets behind.
+    /// Fails if a state from `first_kept` on is unreadable, since that checkpoint must be kept and could need any
+    /// bucket. An older unreadable state is ignored, because its checkpoint has expired. Its buckets may be left
+    /// behind.
     fn buckets_used_only_by(&self, batch: &BTreeSet<u32>, first_kept: u32) -> Result<BTreeSet<String>, PruneError> {
         let root_state = self.state(ROOT_STATE)?;
 

@@ -239,9 +239,9 @@ fn is_volume_verified(host: &Host) -> Result<bool, StartError> {
         return Ok(false);
     };
 
-    // After a permit to follow a source or to restore, the marker is valid only once the volume is past the source's
-    // ledger or the restored ledger, because the pod may have died before then. The volume's ledger has not been read
-    // yet, so such a marker counts as unverified here. `await-ledger` checks the marker again with the ledger.
+    // Most markers are valid whatever the volume's ledger, which has not been read yet. The exception is a marker from
+    // a permit to follow or to restore: the pod may have died midway, so the ledger must show that the volume has
+    // caught up. Such a volume counts as unverified here, and `await-ledger` checks the marker again with the ledger.
     let last_ledger = None;
     Ok(marker.start_without_permit(&volume_name, last_ledger).is_some())
 }

@@ -36,11 +36,12 @@ pub(super) fn others_vote(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Refuses to restart a user-managed pod until the other nodes of its peer list have been up long enough.
 ///
-/// Slots alone do not ensure this, because a pod that is evicted or deleted gets the new template without a slot.
+/// Slots alone do not ensure this, because a pod that is evicted or deleted gets the new template without a slot. Nodes
+/// that are not up at all are left to `quorum::user_managed_pods`. StellarNodes are spaced out by `window`.
 pub(super) fn spacing(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let pod = stop.user_managed?;
-    // The repair of a broken pod does not wait. Nor does a pod that is already down, unless it went down with this
-    // update pending and no other pod has shown that the update works.
+    // Spacing applies only to a restart that may cost a vote or spread a bad update. That exempts repairs, and most
+    // pods that are already down.
     if !stop.waits_for_user_managed_pods() {
         return None;
     }

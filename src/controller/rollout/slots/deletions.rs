@@ -28,13 +28,14 @@ impl<'a> Planner<'a, '_> {
 
     /// Advances a slot whose pod has been deleted. Returns `None` to release the slot.
     ///
-    /// The slot normally ends when the new pod works as well as the old pod did, with the same key, network and role.
+    /// The slot normally ends once the new pod has been up for `--min-ready`. It ends before the pod is up only if the
+    /// holder had no vote to lose, or if another pod needs the slot for a repair.
     pub(super) fn advance_after_deletion(&mut self, slot: &Slot, holder: UserManagedPod<'_>) -> Option<Slot> {
         let validator = holder.validator;
         let pod = validator.pod.as_ref();
 
-        // The new pod is not up, or claims to vote although no quorum observer receives its votes. If the user has
-        // reverted or corrected the template, and that restart need not wait, the restart reuses the slot.
+        // The new pod may be broken if it is not up, or if no quorum observer receives its votes. A broken pod keeps
+        // the slot occupied, so a template that the user has since reverted or corrected is applied in the same slot.
         if (!holder.availability.is_up() || self.are_votes_missing(validator))
             && let Some(need) = self.ready_need(validator, Cause::SpecChanged)
         {
@@ -42,8 +43,9 @@ impl<'a> Planner<'a, '_> {
         }
 
         if let Some(since) = holder.availability.up_since() {
-            // The pod must stay up for `--min-ready`. The wall clock can jump, so this process's monotonic timer
-            // `voted_for` must agree with the timestamp `since`. A missing timer or a far-future timestamp is ignored.
+            // Two clocks must agree that `--min-ready` has passed, because the wall clock can jump. `voted_for` comes
+            // from this process's monotonic timer, and is ignored if there is no timer. `since` is a wall-clock time,
+            // and is ignored if it lies far in the future, where it would hold up the slot until then.
             let now = self.snapshot.now;
             let min_ready = self.options.min_ready;
             let voted_for = pod.and_then(|pod| pod.voted_for).unwrap_or(min_ready);
@@ -59,7 +61,8 @@ impl<'a> Planner<'a, '_> {
             self.wake_at(later(since, min_ready));
             self.wake_at(later(now, remaining));
         } else {
-            // A holder that was not voting before its restart only has to accept peers again.
+            // Restarting a holder that was not voting cost no vote, so there is no vote to wait for. Its new pod only
+            // has to accept peers again, with the same network and key (its role).
             let serves_peer_port = pod.is_some_and(|pod| pod.ready);
             let serves_with_same_role = serves_peer_port && holder.node.changed_role(pod).is_none();
             let voted_before_restart = slot.voting;
@@ -73,10 +76,11 @@ impl<'a> Planner<'a, '_> {
         Some(slot.clone())
     }
 
-    /// Returns `true` if the holder should give up its slot so that another pod in the peer list can be repaired.
+    /// Returns `true` if a holder that is not up should give its slot to a broken pod of the same peer list.
     ///
-    /// A *repair* replaces a broken pod whose template has been corrected, and the holder may lack a quorum until then.
-    /// Releasing the slot is safe, because a voting validator still cannot restart until the holder is up.
+    /// The holder may lack a quorum until that pod is repaired, while the repair waits for the holder's slot. Releasing
+    /// the slot ends this deadlock. Healthy validators cannot take the free slot, because the gate makes them wait
+    /// until every user-managed pod of the list is up (`gate::quorum::user_managed_pods`).
     fn yields_to_repair(&mut self, holder: UserManagedPod<'_>) -> bool {
         let Some(list) = self.gate.user_managed.lists.get(&holder.validator.list) else {
             return false;
@@ -93,7 +97,8 @@ impl<'a> Planner<'a, '_> {
             is_halted = connected_by <= self.snapshot.now && !list.has_voter();
         }
 
-        // A pod that is not known to be down may still be voting, so it gets the slot only during a halt.
+        // The repair must be ready to begin, and must cost no vote. A pod that is `Down` has no vote to lose. A pod
+        // that is `Uncertain` may still be voting, so the holder yields to it only if the network `is_halted`.
         list.pods.iter().any(|other| {
             other.needs_repair()
                 && self.ready_need(other.validator, Cause::SpecChanged).is_some()

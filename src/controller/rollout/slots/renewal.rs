@@ -1,10 +1,10 @@
 //! Lets a validator whose new pod is broken restart again in the same slot.
 //!
-//! The slot's *holder* normally keeps the slot until its pod works, so a fix cannot wait for a new slot. The slot is
-//! *renewed* instead, to apply a changed template or to reconnect the pod.
+//! The slot's *holder* normally keeps the slot until its pod works, so a fix that needed a new slot could wait forever.
+//! The slot is *renewed* instead, to apply a changed template or to reconnect the pod.
 //!
-//! `Slot::voting` says whether the holder voted before its restart. A *ready* need is a pending restart that has only
-//! the gate left to pass.
+//! A renewal skips the gate's quorum checks, because the holder contributes no vote that a restart could take away. It
+//! still requires a `ready_need`: a pending restart that has no wait of its own, such as for the user's approval.
 
 use super::Planner;
 use crate::controller::model::snapshot::{Cause, Slot, Validator, Workload};
@@ -32,8 +32,9 @@ impl<'a> Planner<'a, '_> {
             return Some(need);
         }
 
-        // A new pod that neither votes nor is linked to its peers reuses the slot to reconnect. Its peer port need not
-        // be open, because a hung stellar-core eventually stops accepting connections.
+        // A pod that does not vote and is not linked to its peers reuses the slot to reconnect. `is_replaced` ensures
+        // that this is the new pod, and not the pod that the slot is still replacing. The peer port need not be open,
+        // because a hung stellar-core eventually stops accepting connections.
         if voting_since.is_none()
             && pod.is_some_and(|pod| is_replaced(slot, workload, pod))
             && let Some(need) = self.ready_need(validator, Cause::NotLinked)
@@ -44,10 +45,12 @@ impl<'a> Planner<'a, '_> {
         None
     }
 
-    /// Returns `true` if the slot may be renewed to apply a changed template.
+    /// Returns `true` if the changed template may be a fix for the holder's pod, and so may be applied in the same
+    /// slot.
     fn may_renew_for_template(&mut self, slot: &Slot, holder: &Validator, need: &Need) -> bool {
-        // A renewal is meant for a broken pod, but no pod votes straight after a restart. A voter that restarted only
-        // for its peers therefore first gets the `--propagation` period to reconnect.
+        // No pod votes straight after a restart, so even a healthy holder looks broken for a while. If the holder voted
+        // before (`slot.voting`) and did not restart for a spec change, it is expected to vote again. It gets the
+        // `--propagation` period to do so. After a spec change there is no such delay, and the user can revert at once.
         if slot.voting && slot.cause != Cause::SpecChanged {
             self.wake_at(later(slot.since, self.options.propagation));
             if !is_past(slot.since, self.options.propagation, self.snapshot.now) {
@@ -55,8 +58,8 @@ impl<'a> Planner<'a, '_> {
             }
         }
 
-        // Two kinds of change are not a fix for the new pod: a change that has failed on another validator (rule R18),
-        // and a change that the gate was already holding when the holder stopped.
+        // Two of the gate's checks still apply, because they identify changes that are not a fix. A *failed* change has
+        // already broken another validator (rule R18). A *held* change was already waiting when the holder stopped.
         let checks = [FAILED_CHANGE_CHECK, HELD_CHANGE_CHECK];
         if let Some(hold) = self.gate.check_only(&checks, holder, need, self.network) {
             self.report_hold(holder, hold);

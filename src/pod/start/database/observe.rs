@@ -27,7 +27,8 @@ pub(super) fn facts(host: &Host, args: &Prepare, database: &Database) -> Facts {
     let ready_marker = host.entry(NEW_DB_MARKER);
     let is_first_start = ready_marker == Observation::Absent;
 
-    // The history archive on a volume can have millions of files, so an ordinary restart skips the search.
+    // Only a first start has to look for a ledger that the user has imported. Later starts skip the search, because the
+    // history archive on a volume can have millions of files.
     let mut ledger_files = if is_first_start {
         host.search(is_ledger_file)
     } else {
@@ -50,7 +51,8 @@ pub(super) fn facts(host: &Host, args: &Prepare, database: &Database) -> Facts {
         }),
         Database::Postgres => {
             let facts = postgres_facts(host, args);
-            // A database that has lost its tables blocks the start, and the error lists what is on the volume.
+            // The volume has been used before, but its database is now empty, so `decide::use_postgres` refuses the
+            // start. Search after all, so that the error can list what is on the volume.
             if !is_first_start && facts.tables == Observation::Absent {
                 ledger_files = host.search(is_ledger_file);
             }
@@ -88,7 +90,10 @@ pub(super) fn non_empty_sqlite_file(host: &Host, file: &Path) -> Observation {
     })
 }
 
-/// Finds the write-ahead logs among `ledger_files` whose database has been moved without them.
+/// Finds the write-ahead logs among `ledger_files` whose database the user has moved or copied without them.
+///
+/// A log holds the database's latest changes. Without the log, stellar-core would start at an earlier ledger and delete
+/// the buckets of the later ledgers.
 fn logs_left_behind(host: &Host, configured: &Sqlite, ledger_files: &[PathBuf]) -> Observation<Vec<PathBuf>> {
     let mut logs = Vec::new();
     for file in ledger_files {
@@ -108,9 +113,9 @@ fn logs_left_behind(host: &Host, configured: &Sqlite, ledger_files: &[PathBuf]) 
     Observation::Present(logs)
 }
 
-/// Given that `database` has a write-ahead log next to it, returns `true` if the user has left that log behind.
+/// Returns `true` if the user has left a write-ahead log behind. `database` is the path to which that log belongs.
 ///
-/// That is the case if `database` no longer exists, or if a configured path has a copy of it but no log.
+/// After a move, `database` no longer exists. After a copy, a configured path has an identical file but no log.
 fn was_moved_without_log(host: &Host, database: &Path, configured: &Sqlite) -> Result<bool, StartError> {
     if !host.entry(database).exists()? {
         return Ok(true);
@@ -133,8 +138,9 @@ fn postgres_facts(host: &Host, args: &Prepare) -> PostgresFacts {
 
     let buckets = match tables {
         Observation::Present(_) => postgres::last_ledger_buckets(host),
-        // Without tables, the ledger is reported as unknown. `Absent` would let a bucket on the volume pass as the
-        // leftover of an interrupted `new-db`, which it cannot be: `new-db` creates the tables first.
+        // Without tables, the ledger counts as `Unknown` rather than `Absent`. Given `Absent`,
+        // `decide::first_start_with_postgres` may erase a lone bucket as the leftover of an interrupted `new-db`. But
+        // `new-db` creates the tables first, so a bucket without tables came from somewhere else.
         Observation::Absent | Observation::Unknown(_) => postgres::unreadable(),
     };
 
