@@ -104,6 +104,7 @@ fn convert_network(node: &mut ImportedNode) {
 }
 
 fn convert_pod_settings(node: &mut ImportedNode) {
+    // `layout` writes every imported node as suspended, and a step of the migration then starts the node.
     if node.take_field("suspended") == Some(true.into()) {
         node.add_note("the old node is suspended: skip the step that starts the new node if it should stay suspended");
     }

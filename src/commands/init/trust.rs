@@ -161,6 +161,9 @@ impl Trust {
     }
 
     /// Returns a quorum set in which the validator is the only member of its home domain.
+    ///
+    /// This set is for the organisation's first start, when its new validators would otherwise wait for each other's
+    /// votes: see `first_start_quorum_set` in `organisation`.
     pub(super) fn quorum_set_for_sole_validator(&self, home_domain: &str) -> String {
         let validators = entries(&self.config, "VALIDATORS").to_vec();
         let mut domains = entries(&self.config, "HOME_DOMAINS").to_vec();

@@ -165,8 +165,8 @@ fn find_skippable_pods(targets: &[Target]) -> BTreeSet<String> {
 /// Returns `true` if the new results could affect the plan. A new ledger alone matters only to a recovery.
 fn has_relevant_change(targets: &[Target], previous: &LiveLedgers, current: &LiveLedgers) -> bool {
     let has_relevant_report = current.reports.iter().any(|(pod_uid, new)| {
-        // `network_ledger` is the network's newest ledger, which a pod reports only while it is missing earlier
-        // ledgers.
+        // A pod reports `network_ledger` only while it is behind the network. Each such report matters, because
+        // `recovery::lagging` uses it to decide whether the pod is stuck.
         let is_behind_network = new.network_ledger.is_some();
         let old = previous.reports.get(pod_uid);
         is_behind_network || old.is_none_or(|old| old.protocol != new.protocol || old.upgrades != new.upgrades)

@@ -3,8 +3,8 @@
 //! These types are plain data, reduced to the fields that decisions need. `observe` fills them from the reflector
 //! caches, and tests build them directly.
 //!
-//! A `spec_hash` identifies a pod template: the hash of the spec that it was built from, plus any restart request. For
-//! a user-managed node that is restarted by deleting its pod, the field can contain a placeholder instead of a hash.
+//! A `spec_hash` identifies a pod template: the hash of the spec that it was built from, plus any restart request. A
+//! user-managed node has no such spec, so `observe::user_managed::as_validator` uses placeholders for the hash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -276,7 +276,7 @@ pub struct Pod {
     pub revision: Option<String>,
     /// The value of the [`PEERS`](labels::PEERS) label, which identifies the peer list that the pod mounts.
     pub list: Option<String>,
-    /// Whether the pod's quorum set differs from the desired set.
+    /// Whether the pod's quorum set differs from the desired set. This includes a follower's temporary set.
     pub has_older_quorum_set: bool,
     /// Whether the `health` sidecar makes stellar-core connect to members that join or move.
     pub dials_peers: bool,
@@ -386,9 +386,9 @@ pub struct Slot {
     /// The holder's `Validator::uid`.
     pub uid: String,
     pub group: ListId,
-    /// When the slot was granted.
+    /// When the slot was granted, or last *renewed* for a further restart of the same holder.
     pub since: Timestamp,
-    /// When the holder got its first slot, if it has held several in a row.
+    /// When the slot was originally granted. `None` unless it has been renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began: Option<Timestamp>,
     pub cause: Cause,

@@ -80,7 +80,8 @@ pub(super) fn find(
 
 /// Returns a fault that peer discovery has recorded in a consumer's status, and the time at which the fault began.
 ///
-/// A fault is a condition that needs action from the user. The StellarNode controller's conditions do not count.
+/// A fault is a condition that needs action from the user. This is how the StellarNode controller learns of discovery's
+/// faults (`status::readiness::consumer_stall`), so the controller's own conditions do not count.
 pub(crate) fn stored_fault(node: &StellarNode) -> Option<(Condition<'_>, Timestamp)> {
     let node_type = node.spec.node_type;
     if node_type == NodeType::Validator {

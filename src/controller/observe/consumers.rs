@@ -96,6 +96,8 @@ fn persistent_data(node: &StellarNode) -> PersistentData {
 }
 
 /// Returns `true` if the node's `Ready` condition has been false since about the time of its creation.
+///
+/// A recreated node may still have an old database, so `recovery::consumers` does not rely on this result alone.
 fn has_never_been_ready(node: &StellarNode) -> bool {
     let mut conditions = node.status.iter().flat_map(|status| &status.conditions);
     let not_ready_since = conditions

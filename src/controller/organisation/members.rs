@@ -1,7 +1,8 @@
 //! Finds the other members of a validator's organisation, and determines whether they are in consensus.
 //!
-//! A spec names these members only by public key. If a key belongs to a local StellarNode, the operator can watch its
-//! pod. For any other member, it relies on the validator's maintenance report, which says whose votes are arriving.
+//! A spec names these members only by public key. If a key belongs to a local StellarNode, the operator can watch that
+//! node's pod. Other members may run in other clusters. For those, the operator polls the validator's own sidecar for a
+//! *maintenance report*, which says whose votes the validator receives.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,8 +58,8 @@ impl OrgMember<'_> {
 
     /// Returns the StellarNode whose pod shows whether the member is voting.
     ///
-    /// Another tenant could forge the state of a remote StellarNode, so the validator's own maintenance report takes
-    /// priority. This returns a remote StellarNode only if that report says nothing about the member.
+    /// A local member's pod is always used. A remote member is normally judged by the maintenance report alone, because
+    /// another tenant could forge a StellarNode with its key. That node is used only if the report omits the member.
     pub(super) fn node(&self) -> Option<&Validator> {
         match self.location {
             Location::Local(node) => Some(node),
@@ -152,7 +153,9 @@ impl<'a> Directory<'a> {
                 location: self.locate(validator, key),
                 reported: poll.report().and_then(|report| report.colleagues.get(key).copied()),
             };
-            // A newly named member counts at once if it is remote, but otherwise only after the validator's restart.
+            // A member that only the new spec names is left out until the validator restarts. A remote member is the
+            // exception, because another operator may restart it. Adding such a member shifts the restart windows,
+            // which `Organisation::check_membership_change` has to notice beforehand.
             let is_known_to_pod = monitored_keys.as_ref().is_none_or(|keys| keys.contains(key));
             if is_known_to_pod || member.is_remote() {
                 members.push(member);
@@ -161,6 +164,10 @@ impl<'a> Directory<'a> {
         members
     }
 
+    /// Finds where the member with `key` runs.
+    ///
+    /// A stopped or deleted local member is retired only on a private network. On a public network, it remains a
+    /// member, and its absence blocks the restarts of the others (`Organisation::check_absent_members`).
     fn locate(&self, validator: &Validator, key: &str) -> Location<'a> {
         // The type annotations shorten the keys' lifetimes, so that they can be compared with the arguments.
         let nodes: &BTreeMap<(&Network, &str), Vec<&'a Validator>> = &self.nodes;

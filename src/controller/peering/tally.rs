@@ -44,9 +44,10 @@ pub(crate) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, predicate
     set.validators.iter().filter(|key| keys.contains(key)).count() >= threshold(set)
 }
 
-/// Returns `true` if the validator `is_configured_with` the set, and its pod uses no other set.
+/// Returns `true` if the validator uses no generated set but `set`, either now or when it next starts.
 ///
-/// This excludes a follower, which temporarily trusts only its source.
+/// Normally, this is the same as `is_configured_with`. A follower is the exception: its pod is configured with `set`,
+/// but trusts only its source for now. `has_older_quorum_set` is also true for such a pod.
 pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
     let has_generated_set = validator.made_quorum.is_some();
     let runs_with_other_set = has_generated_set
@@ -56,7 +57,10 @@ pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
     is_configured_with(validator, set) && !runs_with_other_set
 }
 
-/// Returns `true` if the validator already runs with `set`, and only another change, such as a new version, is pending.
+/// Returns `true` if the pod already has `set`, and only another change, such as a new version, is pending.
+///
+/// `runs_with` is false in this case, because it requires the whole template to be current. A set may shrink without
+/// waiting for such a change.
 pub(super) fn awaits_only_spec_change(validator: &Validator, set: &QuorumStatus) -> bool {
     let (Some(workload), Some(pod)) = (&validator.workload, &validator.pod) else {
         return false;
@@ -70,9 +74,10 @@ pub(super) fn awaits_only_spec_change(validator: &Validator, set: &QuorumStatus)
     pod_matches_template && pod_has_set && needs_new_template
 }
 
-/// Returns `true` if the validator's status, pod template and pod have all been updated to `set`, or need no update.
+/// Returns `true` if the rollout of `set` has nothing left to do for this validator.
 ///
-/// Unlike [`runs_with`], this accepts a follower, whose pod is configured with `set` but temporarily ignores it.
+/// Normally, the status must have `set`, the template must match the spec, and any pod must match the template. A
+/// validator with a written set passes at once, because it never loads a generated set.
 pub(super) fn is_configured_with(validator: &Validator, set: &QuorumStatus) -> bool {
     let has_written_set = validator.made_quorum.is_none();
     let should_run = validator.is_wanted();

@@ -202,6 +202,7 @@ fn has_recovery_state(validator: &Validator, roster: &Roster) -> bool {
     let has_generated_set = validator.made_quorum.is_some();
     let uses_start_permits = volume.start.is_some();
     let is_in_recovery = volume.comparison_request.is_some() || volume.recovery_status.is_some();
+    // The status has to remember that this validator had a ledger: see `status::must_remember_history`.
     let was_suspended_after_voting =
         validator.suspended && Participant::new(validator, roster).has_voted_since_resume();
     let has_reported_ledger = polled.last_ledger.is_some();

@@ -1,4 +1,7 @@
-//! The output of restart planning: the slots to store in each network's Lease, and the writes that use them.
+//! The output of restart planning.
+//!
+//! Each network gets a `SlotPlan`, with the steps for its slot holders. If the network's Lease has to change, that plan
+//! includes the new content as `PlannedSlots`. A single `RolloutPlan` has the remaining results of all networks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,9 +77,9 @@ pub enum Step {
     Restart(Slot),
     /// Mark an unused slot as void on the StatefulSet, because the restart is no longer needed or allowed.
     ///
-    /// The slot stays taken until the mark is visible. An operator that has not seen the mark may still try to use the
-    /// slot, but its copy of the StatefulSet is then stale, so the API server refuses the write. This ensures that two
-    /// validators never use the same slot.
+    /// Simply freeing the slot could restart two validators, because a former leader may still be about to use it. The
+    /// mark makes that leader's copy of the StatefulSet stale, so the API server refuses its write. The slot stays
+    /// taken until the mark is visible.
     GiveBack(Slot),
     /// Delete a pod that is not Ready and that Kubernetes does not replace.
     DeletePod {

@@ -82,7 +82,10 @@ fn stored_slots<'a>(gate: &Gate<'a>, lease: &str) -> &'a [Slot] {
     }
 }
 
-/// Builds the entry for `slot`, if the slot gives a voter a template that the user has changed.
+/// Builds the entry for `slot`, or returns `None` if the restart does not test a user's change on a voter.
+///
+/// A watcher, or a holder that was already down, cannot show that a change stops a validator from voting. New peers and
+/// a generated quorum set come from the operator rather than from the user.
 fn entry_for_slot(gate: &Gate<'_>, slot: &Slot) -> Option<ChangedValidator> {
     let is_watcher = gate
         .user_managed
@@ -176,8 +179,8 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
 
 /// Builds the record's list of changed validators.
 ///
-/// The stored entries are updated from the stored slots, and then from `planned_slots`. Resolved entries are
-/// dropped last, unless their restart is still under way or their group may be incomplete.
+/// Normally, an entry is added when its slot first appears in `planned_slots`, and stays until it `is_resolved`. The
+/// *stored* slots are those in the Lease now. Unlike `planned_slots`, they include the slots that end in this cycle.
 fn next_changed(
     gate: &Gate<'_>,
     lease: &str,
@@ -191,6 +194,7 @@ fn next_changed(
 
     for slot in stored_slots(gate, lease) {
         if ended_unused(gate, slot) {
+            // The entry was added when the slot was granted, but the holder never received the change.
             changed.retain(|entry| !was_changed_in(entry, &[slot]));
         } else if changed.iter().any(|entry| was_changed_in(entry, &[slot])) {
             // The user's approval of a new key or role can end the slot in this cycle. The loop over the planned slots
@@ -208,6 +212,8 @@ fn next_changed(
         entry.has_left = !is_restarting && has_left(gate, entry);
     }
 
+    // In two cases, an entry may only seem resolved. While the validator `is_restarting`, its votes may still come from
+    // the old pod. If the group `may_be_incomplete`, its members may merely be missing from the snapshot.
     changed.retain(|entry| {
         let is_restarting = was_changed_in(entry, &planned_slots);
         is_restarting || may_be_incomplete(gate, &entry.group) || !is_resolved(gate, entry, needs)
@@ -216,16 +222,20 @@ fn next_changed(
     changed
 }
 
-/// Returns `true` if the validator was voting when the operator stopped managing its restarts.
+/// Returns `true` if the operator no longer manages the validator's restarts, and the validator left in working order.
 ///
-/// That happens when the validator moves elsewhere, or the user ends its protection. The result is stored in the entry,
-/// because the quorum observers cannot confirm the votes for a while after each change to the peer list.
+/// Normally, a changed validator that disappears blocks the rollout, because the change may have broken it. But a
+/// validator can also move elsewhere, or lose its protection, and go on voting. Once that has been seen,
+/// `outcomes::outcome_from_observers` assumes that the validator votes unless the quorum observers miss its votes.
+///
+/// The result is remembered in `entry.has_left`, because the observers cannot confirm the votes for a while after each
+/// change to the peer list.
 fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
     let is_still_managed = nodes_of_entry(gate, entry).any(|validator| match gate.user_managed.get(validator) {
-        // A user-managed node that the operator restarts by deleting its pod.
+        // A user-managed node that restarts by pod deletion is managed until the user turns its protection off.
         Some(pod) => !matches!(pod.node.stateful_set.protection, Some(Protection::Ending(_))),
-        // Any other user-managed node. A node keeps running after its protection has ended, which must not be mistaken
-        // for a return to the operator's care.
+        // Any other user-managed node is managed while it should run. A node whose protection has ended also arrives
+        // here, still running, so `entry.has_left` keeps that node from counting as managed again.
         None if gate.details(validator).user_managed.is_some() => validator.is_wanted() && !entry.has_left,
         // A StellarNode, which is managed for as long as it should run.
         None => validator.is_wanted(),
@@ -265,7 +275,8 @@ fn update_entry(gate: &Gate<'_>, slot: &Slot, changed: &mut Vec<ChangedValidator
         return;
     };
 
-    // `earlier` is kept, so that a revert still means the template from before the validator's first change.
+    // The holder already has an entry, from this slot or from an earlier change. The entry follows the latest slot, but
+    // keeps `earlier`, so that a revert still means the template from before the first change.
     if let Some(new) = new_entry {
         changed[index].since = new.since;
         changed[index].key = new.key;
@@ -291,7 +302,8 @@ fn is_resolved(gate: &Gate<'_>, entry: &ChangedValidator, needs: &BTreeMap<NodeI
     let is_in_group = |list: &ListId| *list == entry.group || group.is_some_and(|group| group.includes(list));
     let members: Vec<&Validator> = all_nodes(gate).filter(|node| is_in_group(&node.list)).collect();
 
-    // A change can still fail later, so the entry stays for as long as there are other changes that it could block.
+    // The normal case: the validator votes again. Its change can still fail later, so the entry stays until no member
+    // has a spec change left to block.
     if outcome(gate, entry) == Outcome::Voting {
         let mut pending = members.iter().filter_map(|member| needs.get(&member.id)).flatten();
         return !pending.any(|need| need.cause == Cause::SpecChanged);
@@ -300,7 +312,8 @@ fn is_resolved(gate: &Gate<'_>, entry: &ChangedValidator, needs: &BTreeMap<NodeI
         return true;
     }
 
-    // One approval, on any member, covers all of the group's failed validators.
+    // The change remains in doubt, so only the user can drop the entry. An approval of any entry of the group, set on
+    // any member, covers all such entries.
     changed_validators(gate)
         .filter(|other| is_in_group(&other.group))
         .map(|other| approval_hash(&other))

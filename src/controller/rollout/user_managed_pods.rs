@@ -1,11 +1,15 @@
 //! Tracks the user-managed nodes that the operator restarts by deleting their pod.
 //!
-//! The main question for such a pod is whether its pending template is a normal update, which waits until the network
-//! can spare the pod, or a *repair* of a broken pod, which must not wait. A pod is *up* while it votes or, as a
-//! watcher, follows the ledger.
+//! A pending template is normally an update, which waits until the network can spare the pod. If the template may fix a
+//! broken pod, it is a *repair* and skips that wait, because the network may be halted until the pod is fixed.
 //!
-//! To tell the two apart, the operator keeps a `proven` record of the last time that the node was up. The record has
-//! the StatefulSet revisions of that time, and the node's *role*: its network and, for a validator, its key.
+//! To tell the two apart, the operator keeps a `proven` record of the last time that the node was *up*: voting or, as a
+//! watcher, following the ledger. The record has these parts:
+//!
+//! - `revision`: the StatefulSet revision that the pod was running.
+//! - `template`: the StatefulSet's latest revision at that time, which differs if an update was pending.
+//! - `earlier`: the revision that worked before `revision`.
+//! - `role`: the node's network and, for a validator, its key.
 
 use std::collections::BTreeMap;
 
@@ -54,9 +58,12 @@ impl UserManagedPod<'_> {
 
     /// Returns `true` if a protected, outdated pod counts as broken, which makes its pending update a repair.
     ///
-    /// Suppose that the node worked with revision A, and now runs B. If B never worked, any other template is a repair.
-    /// If B worked and then went down, the pod may merely have lost its quorum. Only a subsequent return to A is then a
-    /// repair, and a new revision C is a normal update.
+    /// Being down is not enough. The pod may merely have lost its quorum, perhaps because the pending template broke
+    /// another validator. There must be a sign that the pod's own revision, say B, is at fault:
+    ///
+    /// - `runs_unproven_revision`: the node worked with revision A, but has not been up with B.
+    /// - `was_rolled_back`: B worked and then went down, after which the user went back to A.
+    /// - `never_came_up`: the node has not worked with any revision.
     pub(crate) fn needs_repair(&self) -> bool {
         if !self.node.is_protected() || !self.validator.is_outdated() {
             return false;
@@ -72,10 +79,11 @@ impl UserManagedPod<'_> {
         }
     }
 
-    /// Returns `true` if the pod is in sync, but the user has yet to confirm that it has the previous pod's key.
+    /// Returns `true` if the pod is voting, but does not count as up because the user has yet to confirm its key.
     ///
-    /// The previous pod had no sidecar to report its key, so the new pod is not up until the user approves its role.
-    /// The network may need the pod's vote nonetheless, so even its repair has to wait until that vote can be spared.
+    /// Normally, the operator compares a new pod's key with the previous pod's. If the previous pod had no sidecar,
+    /// that key is unknown, and the user has to approve the new pod's role. Until then, the pod can count as broken.
+    /// Its repair would cost a real vote, so the gate still checks that repair: see `Stop::is_repair_of_a_voter`.
     pub(super) fn votes_with_unconfirmed_key(&self) -> bool {
         let status = self.node.recorded_status_for(self.validator.pod.as_ref());
         let is_in_sync = status.is_some_and(|status| status.state == State::InSync);
@@ -116,7 +124,7 @@ impl UserManagedPod<'_> {
         restores_earlier_revision && changed_after_failure
     }
 
-    /// Returns `true` if neither the `proven` record nor the membership record shows that the node has ever worked.
+    /// Returns `true` if the node has no proven revision, and its membership in the group records no vote either.
     fn never_came_up(&self) -> bool {
         let member = self
             .validator

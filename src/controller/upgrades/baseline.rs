@@ -23,6 +23,13 @@ pub(super) enum Baseline {
 }
 
 impl Baseline {
+    /// Takes the highest protocol in the validators' ledger reports and stored statuses.
+    ///
+    /// If none is above 0, the network is either new or cannot be observed. The first case that applies decides:
+    ///
+    /// - A voter reports protocol 0: the network is new.
+    /// - A pod has already been told to vote for a protocol: that protocol is the baseline.
+    /// - All started pods began at genesis: the network is new.
     pub(super) fn new<'a>(
         validators: impl Iterator<Item = &'a Validator> + Clone,
         roster: &Roster,
@@ -45,7 +52,7 @@ impl Baseline {
             highest_vote = highest_vote.max(started_vote(details, now).unwrap_or(0));
         }
 
-        // If the ledger's protocol has never been reported, assume that a vote which has already started has passed.
+        // A vote that has started may already have passed, and no report says otherwise.
         if highest_protocol == 0 && !has_voter_report {
             highest_protocol = highest_vote;
         }
@@ -59,7 +66,11 @@ impl Baseline {
         }
     }
 
-    /// Returns `true` if a vote for `protocol` need not wait, because it cannot prevent a rollback to an older release.
+    /// Returns `true` if a vote for `protocol` need not wait for unproven nodes (`waits_for_unproven_nodes` in
+    /// `support`).
+    ///
+    /// An upgrade waits because it can prevent a rollback to an older release. A vote for a protocol that the network
+    /// has already reached adds no such risk, and a new network has nothing to roll back to.
     pub(super) fn covers(self, protocol: u32) -> bool {
         match self {
             Self::NewNetwork => true,

@@ -140,7 +140,8 @@ impl Settings {
             builder = builder.with_config(key, value);
         }
 
-        // The builder's own error is not used, because it quotes the value and does not name the variable.
+        // The builder's own error is not used, because it quotes the value and does not name the variable. If no
+        // `AWS_…` variable is to blame, the certificates are the only other variable that the builder was given.
         builder.build().map_err(|_| match self.find_rejected_variable(base) {
             Some(name) => invalid(name, "remove the variable, or use a value listed in docs/backup.md"),
             None => invalid_certificates(),

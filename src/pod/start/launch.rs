@@ -37,7 +37,10 @@ const FORGET_VOTE_TIMEOUT: Duration = Duration::from_secs(120);
 const SAVED_VOTES_METRIC: &str = "scp.envelope.emit";
 const MAX_METRICS_BYTES: usize = 1 << 20;
 
-/// Runs the remaining tasks. The handover is saved before each, so a restarted container continues where it stopped.
+/// Rechecks the external archives of an unverified volume, and runs the permit's tasks.
+///
+/// The handover is saved before each task, so a restarted container continues where it stopped. Once all tasks are
+/// finished, `has_run` is set, and later containers of this pod only check the volume for damage.
 pub(super) fn run(host: &Host, config: &RenderedConfig, http_port: u16) -> Result<(), StartError> {
     let mut handover = Handover::load(host)?.ok_or(StartError::Missing(HANDOVER))?;
     let is_core_restart = handover.has_run;
@@ -132,8 +135,11 @@ fn recheck_archive(host: &Host, archive: &Archive, handover: &Handover) -> Resul
 
 /// Returns `true` if the archive's newest checkpoint, which its `ROOT_STATE` file names, is later than the permit
 /// assumes.
+///
+/// Normally, the permit assumes the checkpoint that `new-db` reported. A permit to restore assumes that the archive
+/// ends no later than the ledger to restore.
 fn has_archive_advanced(host: &Host, archive: &Archive, handover: &Handover) -> Result<bool, StartError> {
-    // Before a restore, the archive must be readable, and must not extend beyond the ledger to restore.
+    // Resuming below the archive's end would fork the history, so a restore does not go ahead without this check.
     if let Some(Task::Restore { ledger, .. }) = handover.tasks.front() {
         let Some(state) = archive.state(host, ROOT_STATE).present() else {
             return Err(StartError::RestoreArchiveUnreadable);
@@ -145,7 +151,7 @@ fn has_archive_advanced(host: &Host, archive: &Archive, handover: &Handover) -> 
     let Some(reported_checkpoint) = handover.checkpoints.get(&archive.name).copied().flatten() else {
         return Ok(false);
     };
-    // Except for a restore, an outage of the archive must not keep the validator from starting.
+    // This check only repeats a successful read by `new-db`, so an outage of the archive does not block the start.
     let Some(state) = archive.state(host, ROOT_STATE).present() else {
         return Ok(false);
     };

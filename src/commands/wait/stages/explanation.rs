@@ -1,8 +1,10 @@
 //! Explains why the StellarNodes of a start-up stage are not voting or serving.
 //!
-//! `wait` shows one [`Blocker`] per stage, so each node is diagnosed and the most informative result wins. A blocker is
-//! *pending* if it is expected during a normal start, and a *fault* if waiting for the earlier stages would not
-//! clear it. `pods` are the pods of the whole namespace.
+//! `wait` divides a network's start into *stages*, each with a `Goal`, such as that the validators vote. It shows one
+//! [`Blocker`] per stage, so each node is diagnosed and the most informative result wins. A blocker is *pending* if it
+//! is expected during a normal start, and a *fault* if waiting for the earlier stages would not clear it.
+//!
+//! `pods` are the pods of the whole namespace.
 
 use kube::ResourceExt as _;
 
@@ -87,8 +89,9 @@ fn diagnose_node(node: &CompleteNode, pods: &[Pod]) -> Blocker {
 fn most_relevant_condition(node: &CompleteNode) -> Option<Condition<'_>> {
     let conditions = Condition::stored(&node.base).map(|(condition, _)| condition);
 
-    // Keep the conditions that need the user or can keep a node down. Without a pod, `Voting` is left out, so that the
-    // caller falls back to `Ready`, which says why there is no pod.
+    // Keep the conditions that need the user, and the three that explain a slow start: `PodBlocked`, `Ledger` and
+    // `Voting`. Without a pod, `Voting` is left out, so that the caller falls back to `Ready`, which says why there is
+    // no pod.
     diagnosis::diagnose(conditions.filter(|condition| {
         condition.severity == Severity::NeedsUser
             || condition.has_type(ConditionType::PodBlocked)

@@ -27,13 +27,15 @@ pub(super) fn stateful_set_state(
     ordinals: &PodsByOrdinal,
     claiming_stellar_node: Option<String>,
 ) -> UserManagedStatefulSet {
-    // The admission record counts only if it is well formed and was written for this peer list.
+    // The admission record is normally in the template. Failing that, the hold record has a copy. Either counts only if
+    // it is well formed and was written for this peer list.
     let admission = set
         .admission_record()
         .filter(|record| record.list == peer_list && is_subdomain(peer_list) && record.peer_port != 0);
 
     let requests_protection = set.join_label().is_some() && is_true(user_setting(set, labels::PROTECT));
     let strategy_blocks_pod_updates = leaves_updates_to_a_person(set);
+    // If the update strategy lets Kubernetes replace the pods, they are unprotected whatever the hold record says.
     let hold_record = if strategy_blocks_pod_updates {
         set.hold_record()
     } else {
@@ -41,7 +43,11 @@ pub(super) fn stateful_set_state(
     };
 
     // *Admitted* means that the StatefulSet has all of the webhook's changes. An update that was stored while the
-    // webhook was down lacks them.
+    // webhook was down can fail each of the three tests:
+    //
+    // - `admission`: the template was not prepared for this peer list.
+    // - `template_matches_join_label`: the label was added or removed, but the template did not follow.
+    // - `is_protected_if_requested`: the user asked for protection, but the update strategy was not replaced.
     let is_protected_if_requested = hold_record.is_some() || !requests_protection;
     let is_admitted = admission.is_some() && template_matches_join_label(set) && is_protected_if_requested;
 

@@ -174,9 +174,9 @@ impl<'s, 'a> Stop<'s, 'a> {
 
     /// Returns `true` if a pod that looks broken may only have lost its quorum to another validator's update.
     ///
-    /// For example, the user recreates A's StatefulSet around its running pod, which erases the record that A has
-    /// voted. A bad update of B then halts the network. A now seems never to have worked, but it must not get B's
-    /// update as a repair. The sign of this case is that B was updated after A's pod started.
+    /// A pod that was never up normally counts as broken. However, recreating A's StatefulSet around its running pod
+    /// erases the record that A was up. If a bad update of B then halts the network, A would get the same update as a
+    /// repair. A therefore does not count as broken if a validator of its group was changed after A's pod started.
     fn may_be_halted_by_another_update(&self, pod: UserManagedPod<'_>) -> bool {
         let Some(started) = self.validator.pod.as_ref().and_then(|pod| pod.started) else {
             return false;
@@ -194,6 +194,10 @@ impl<'s, 'a> Stop<'s, 'a> {
     }
 
     /// Returns `true` if the validator is not voting, and the stop may fix that.
+    ///
+    /// Such a stop costs no vote, so `quorum::quorum_sets` and `one_at_a_time::other_restarts` let it pass. A new
+    /// template, a new quorum set, a reconnection and an eviction all count as possible fixes. A routine reload of
+    /// changed peers does not: a restart that is needed to reach the group has the cause `NotLinked` instead.
     pub(super) fn may_restore_voting(&self) -> bool {
         let only_reloads_peers = self.cause() == Some(Cause::PeersChanged) && self.change() == Some(Change::Peers);
         !self.validator.is_voting() && !only_reloads_peers

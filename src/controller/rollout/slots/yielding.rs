@@ -1,11 +1,12 @@
 //! Releases a slot early if its holder may be unable to vote until another validator has restarted.
 //!
-//! The *holder* normally keeps its slot until its new pod votes, so the two validators would wait for each other. The
-//! holder *yields* only if that pod serves its peer port, and the other validator has a *ready* need: a reason to
-//! restart that has no wait of its own.
+//! The *holder* normally keeps its slot until its new pod votes. If that takes the restart of another validator, which
+//! needs the slot, the two would wait for each other. The holder then *yields*, provided that:
 //!
-//! `record` lists the validators that have received a changed template in this rollout. `Slot::began` is set only if
-//! the slot was renewed for a further restart.
+//! - its new pod serves the peer port, so the restart itself has worked (`serves_without_voting`);
+//! - the other validator's restart has only the gate left to pass (`ready_need`).
+//!
+//! Yielding only frees the slot. The gate still checks the next restart.
 
 use super::Planner;
 use crate::controller::model::snapshot::{Cause, Slot, Validator};
@@ -34,8 +35,8 @@ impl Planner<'_, '_> {
     /// Returns `true` if the group is halted, and another validator needs the slot for a template that may end the
     /// halt.
     ///
-    /// That template is either a new quorum set or the correction of a failed change. For example, if a bad version has
-    /// broken A, and the holder B cannot vote without A, then B must release the slot so that A can be reverted.
+    /// For example, a bad version has broken A, and the holder B cannot vote without A. B must release the slot so that
+    /// A can be reverted. No validator of the group is voting, so a second restart costs the group no vote.
     pub(super) fn yields_to_template_change(&mut self, slot: &Slot, holder: &Validator) -> bool {
         let Some(group) = self.gate.group(&slot.group) else {
             return false;
@@ -60,6 +61,9 @@ impl Planner<'_, '_> {
     }
 
     /// Returns `true` if the pending restart of `other` may end the halt in which the holder of `slot` is stuck.
+    ///
+    /// A new quorum set may do so, by changing whose votes are needed. Any other spec change counts only if `other` may
+    /// have caused the halt, in which case the change may be the correction.
     fn may_end_halt(&self, other: &Validator, slot: &Slot) -> bool {
         // If a new generated quorum set and a spec change are both pending, the validator first loads only the set.
         // That restart has the cause `PeersChanged`.
@@ -70,7 +74,8 @@ impl Planner<'_, '_> {
         let Some(need) = self.ready_need(other, Cause::SpecChanged) else {
             return false;
         };
-        // Yielding is pointless if the gate would hold the spec change back anyway.
+        // Yielding is pointless if `held_change::keep_holding` would refuse the change even with a free slot. That
+        // check covers changes that were already held back while `other` voted, and so were not meant as a correction.
         if self
             .gate
             .check_only(&[HELD_CHANGE_CHECK], other, need, self.network)
@@ -85,7 +90,8 @@ impl Planner<'_, '_> {
 
     /// Returns `true` if the halt may be due to an earlier change of `other`, rather than to the restart in `slot`.
     fn may_have_caused_halt(&self, other: &Validator, slot: &Slot) -> bool {
-        // If this slot is the holder's first attempt at a change, that change is the likelier cause.
+        // If the holder was voting until this slot changed its template, that change is the likelier cause. This no
+        // longer applies once the slot has been renewed for a further restart, which sets `began`.
         let is_first_attempt = slot.began.is_none();
         if is_first_attempt
             && record::changed_validators(self.gate).any(|changed| record::was_changed_in(&changed, &[slot]))
@@ -93,6 +99,7 @@ impl Planner<'_, '_> {
             return false;
         }
 
+        // Normally, `other` is a suspect only if the rollout record shows that it has received a changed template.
         let was_changed = record::changed_validators(self.gate).any(|changed| changed.node == other.id);
         // The record omits templates applied during a suspension, so after the deadline any validator is a suspect.
         let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;

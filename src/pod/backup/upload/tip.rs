@@ -91,10 +91,10 @@ impl TipUploader<'_> {
         Ok(Some(tip))
     }
 
-    /// Makes `tip` safe, uploads the checkpoints after it, and makes the new tip safe.
+    /// Makes `tip` safe, uploads the volume's checkpoints after it, and makes the new tip safe.
     ///
-    /// The old tip is repaired first, because new checkpoints share its bucket files. The upload goes ahead even if
-    /// that repair fails.
+    /// The old tip is repaired first, because new checkpoints share its bucket files. If that repair fails, the upload
+    /// goes ahead anyway. This is safe because `append` ensures the buckets of each new checkpoint itself.
     async fn repair_and_append(&self, tip: &mut Headers, volume_end: u32, backup_end: u32) -> Result<(), BackupError> {
         let old_tip_result = Box::pin(self.make_safe(tip, volume_end)).await;
         if tip.last.number >= volume_end {
@@ -103,7 +103,8 @@ impl TipUploader<'_> {
 
         let append_result = Box::pin(self.append_all(tip, volume_end)).await;
 
-        // A restore starts from the newest checkpoint, so damage in the old tip matters only while it is still the tip.
+        // A restore starts from the newest checkpoint. If the backup has a new tip, a failed repair of the old tip is
+        // therefore ignored. Otherwise, that failure is still the state of the backup.
         let has_new_tip = tip.last.number > backup_end;
         let tip_result = if has_new_tip {
             Box::pin(self.make_safe(tip, volume_end)).await
@@ -114,6 +115,9 @@ impl TipUploader<'_> {
     }
 
     /// Uploads the checkpoints after `tip` in order, moving `tip` along. Stops early if another writer comes first.
+    ///
+    /// A checkpoint that is damaged on the volume waits in `holes`, and is uploaded with the next intact checkpoint. If
+    /// no intact checkpoint follows, the damage is returned as an error.
     ///
     /// No checkpoint is skipped, even if the backup is far behind. A restore to a volume at an earlier ledger replays
     /// every later ledger. Also, sidecars of earlier releases assume that everything below the tip is backed up, and
@@ -172,7 +176,8 @@ impl TipUploader<'_> {
         let required_result = self.backup.repair_required_checkpoints(tip).await;
         let ledger_before_required = required_result.inspect_err(|error| self.reset_safe_ledger_if_damaged(error))?;
 
-        // Only Stellar RPC needs the checkpoint that ends at that ledger, so `tip` is safe even if this repair fails.
+        // Stellar RPC also needs the checkpoint before the required checkpoints. A validator's restore does not, so
+        // `tip` is safe even if this repair fails.
         let previous_result = self.backup.repair_if_present(ledger_before_required).await;
         self.report_safe(tip, volume_end);
         previous_result
@@ -207,8 +212,9 @@ impl Backup {
         self.remote.clear_check_cache().await;
         self.remote.ensure_files(&self.volume, first.bucket_files()).await?;
 
-        // The origin file records which history may start the backup. The claim on it can expire while this writer
-        // waits to claim the headers, so the origin is checked again.
+        // Two writers may try to start the backup at different checkpoints, so claiming the headers is not enough. They
+        // first compete for a single *origin* file (`claim_origin`). That claim can expire while `claim_headers` waits,
+        // so `has_origin` confirms it afterwards.
         let has_won = self.remote.claim_origin(first.last_ledger()).await?
             && self.remote.claim_headers(&self.volume, &first.headers).await?
             && self.remote.has_origin(first.last_ledger()).await?;

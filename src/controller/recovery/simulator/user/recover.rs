@@ -56,6 +56,8 @@ impl World {
     }
 
     /// Sets the annotation that requests a comparison, naming the validator's current pod.
+    ///
+    /// `stops_voters` is the user's consent to stopping validators that may still be closing ledgers.
     fn request(&mut self, index: usize, stops_voters: bool) {
         // Any unique value can stand in for the time of the request.
         let time = self.uid("time");
