@@ -10,6 +10,9 @@
 //!
 //! Work that needs the stellar-core binary is left to the main container, as tasks in the [`Handover`] file.
 //!
+//! `--step hold` has nothing to do with the volume. It blocks a pod that has no generated quorum set yet, until the
+//! operator replaces that pod.
+//!
 //! Pod templates from older releases differ in two ways. They may run this command twice in one container, without
 //! `--step`. They may also start stellar-core from shell scripts, in which case they pass `--offline-info`, and
 //! [`script_files`] stands in for the handover.
@@ -138,8 +141,7 @@ struct PodState {
     public_key: String,
     /// The marker on the volume. A marker that cannot be parsed counts as absent, so that the volume is verified again.
     marker: Option<Marker>,
-    /// The volume's own default for `MAX_SLOTS_TO_REMEMBER`, which this pod passes on in the marker. With `None`, the
-    /// value in the config applies.
+    /// The `MAX_SLOTS_TO_REMEMBER` to save in the marker for later pods. See `apply_remembered_ledgers`.
     remembered_ledgers: Option<u32>,
 }
 
@@ -171,13 +173,14 @@ impl AwaitLedger {
 
     /// Lets a verified volume start at once. Otherwise, reports the volume or waits for a permit, as the step requires.
     pub(super) async fn run_step(&self) -> Result<ExitCode, AwaitError> {
-        // The flag file counts only once: `remove` returns whether the previous run left it.
+        // Only a run without `--step` leaves this file (see below). `remove` returns whether the file existed.
         let has_reported = remove(&self.beside_config(HAS_REPORTED))?;
         let mut pod = self.read_pod_state()?;
         if self.step != Some(Step::Report) {
             self.apply_remembered_ledgers(&mut pod)?;
         }
 
+        // This is the normal restart. The report step has nothing to do, and the wait step only records the start.
         if let Some(marker) = self.verified_marker(&pod) {
             if self.step != Some(Step::Report) {
                 self.finish(&pod, marker, Started::default())?;
@@ -218,12 +221,14 @@ impl AwaitLedger {
         })
     }
 
-    /// Replaces the default for `MAX_SLOTS_TO_REMEMBER` (a number of ledgers, unrelated to restart slots) with the
-    /// value that is recorded on the volume.
+    /// Chooses this volume's `MAX_SLOTS_TO_REMEMBER`, the number of ledgers for which stellar-core saves its votes.
     ///
-    /// stellar-core reads back only that many ledgers' saved votes, so lowering the setting for an existing database
-    /// would hide votes. The config therefore has the higher default, `FOR_OLD_VOLUMES`, and only a volume that is
-    /// still empty gets a record of the lower default, `FOR_NEW_VOLUMES`, with which returning peers catch up faster.
+    /// The config arrives with `FOR_OLD_VOLUMES`. The lower `FOR_NEW_VOLUMES` lets returning peers catch up faster, but
+    /// lowering the setting for an existing database would hide saved votes (see `core_config::remembered_ledgers`).
+    ///
+    /// - An empty volume gets `FOR_NEW_VOLUMES`, which `finish` records in the marker.
+    /// - A used volume gets the value in its marker, or keeps `FOR_OLD_VOLUMES` if the marker has none.
+    /// - A value that the user has set is never replaced.
     fn apply_remembered_ledgers(&self, pod: &mut PodState) -> Result<(), AwaitError> {
         // If this container has restarted, its earlier run may already have written `FOR_NEW_VOLUMES`.
         let has_default_value = matches!(
@@ -231,7 +236,8 @@ impl AwaitLedger {
             Some(remembered_ledgers::FOR_OLD_VOLUMES | remembered_ledgers::FOR_NEW_VOLUMES)
         );
         if self.has_user_supplied_slots || !has_default_value {
-            // Once stellar-core has run with a higher value, the volume must not return to the recorded value.
+            // Erase the marker's lower value. Otherwise it would apply again if the user later removed the setting, and
+            // would hide the votes saved in between.
             if pod.config.remembered_ledgers() > Some(remembered_ledgers::FOR_NEW_VOLUMES) {
                 pod.remembered_ledgers = None;
             }
@@ -251,8 +257,9 @@ impl AwaitLedger {
 
     /// Returns the updated marker if it shows that the volume is verified, or `None` if the pod needs a permit.
     fn verified_marker(&self, pod: &PodState) -> Option<Marker> {
-        // A volume that is behind an external archive (one that the validator publishes to outside the volume) may be
-        // outdated, whatever the marker says.
+        // The validator may publish to an archive outside its volume. If that archive is ahead of the volume, the
+        // volume may have been reverted to a snapshot. The marker cannot show this, because it would be in the snapshot
+        // too.
         if let Some(ledger) = pod.handover.ledger
             && let Some(archives) = pod.handover.archives()
             && ledger.number < archives.checkpoint

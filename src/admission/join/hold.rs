@@ -2,7 +2,7 @@
 //!
 //! A user requests protection with the [`PROTECT`](labels::PROTECT) annotation. The webhook then places a *hold*: it
 //! forces the update strategy to `OnDelete`, and saves the user's strategy as a [`HoldRecord`] in the
-//! [`HELD`](labels::HELD) annotation.
+//! [`HELD`](labels::HELD) annotation. This is unrelated to the hold that the gate puts on a restart.
 //!
 //! Removing `PROTECT` or the join label does not end the hold, because that removal can itself change the pod template,
 //! and Kubernetes would then roll the pods.
@@ -49,8 +49,7 @@ pub(crate) fn is_protection_requested(object: &Json<'_>) -> bool {
 ///   `requested_stripped` become the webhook's patch.
 /// - `desired` describes the additions to make. It is `None` without the join label, or if the settings are invalid.
 ///
-/// A StellarNode can *adopt* the StatefulSet, which makes it operator-managed. Fails if that happens before the hold
-/// can end.
+/// Fails if the request hands the StatefulSet over to a StellarNode (*adoption*) while the hold cannot end yet.
 pub(super) fn update(
     requested_stripped: &mut Value,
     requested: &Json<'_>,
@@ -69,9 +68,9 @@ pub(super) fn update(
         return Err(FieldError::forbidden("spec.updateStrategy", message));
     }
 
-    // A StatefulSet is *only labelled* if the user added the join label, and has not otherwise changed the template.
-    // Its old pods have no sidecar to report their keys, but the operator can then assume that their replacements have
-    // the same keys.
+    // Pods from before the join label have no sidecar to report their keys, so the user normally has to confirm that
+    // each replacement has the same key (see `had_unknown_role`). That is unnecessary if the StatefulSet is *only
+    // labelled*: the user added the label, and has changed nothing else in the template since.
     let is_only_labelled = was_only_labelled(stored, stored_hold.as_ref())
         && stored_stripped.is_some_and(|stored_stripped| has_same_user_template(stored_stripped, requested_stripped));
 
@@ -79,15 +78,16 @@ pub(super) fn update(
     let previous_hold = read_hold(requested).or(stored_hold);
     let strategy = user_strategy(&requested_stripped["spec"]["updateStrategy"], previous_hold.as_ref());
 
-    // A hold keeps a copy of the additions in its `pods` field. Once the join label is removed, `desired` is `None` but
-    // the running pods still have the additions, so the previous record is kept.
+    // The StatefulSet is held if it asks for protection, or if its earlier hold cannot end yet. The hold records which
+    // additions the pods have, which is normally `desired`. After the join label is removed, `desired` is `None` but
+    // the running pods are unchanged, so the previous hold's record is kept.
     let additions_to_record = if must_keep_hold || is_protection_requested(requested) {
         desired.or(previous_hold.as_ref().map(|hold| &hold.pods))
     } else {
         None
     };
     let Some(additions) = additions_to_record else {
-        // There is nothing to hold, so end any previous hold.
+        // Either no hold is needed, or invalid settings prevent a first hold. Give back any saved strategy.
         if previous_hold.is_some() {
             requested_stripped["spec"]["updateStrategy"] = strategy;
         }
@@ -105,7 +105,7 @@ pub(super) fn update(
     let hold = HoldRecord {
         strategy,
         pods: AdmissionRecord {
-            // Needed only to edit the template, and not to describe the pods.
+            // The pull secret's name is needed only to edit the template, so the hold omits it.
             pull_secret: None,
             ..additions.clone()
         },
@@ -197,8 +197,9 @@ fn all_pods_are_current(requested: &Json<'_>, stored: &Json<'_>) -> bool {
 
 /// Refuses a partition on a protected StatefulSet. With `OnDelete`, any deleted pod returns with the newest template.
 ///
-/// The message must not quote the partition's value. Validation turns an error into a warning if the stored object has
-/// an identical error. Lowering an existing partition from 2 to 1 is allowed only because both give the same message.
+/// A user who already has a partition must be able to lower it in steps, say from 2 to 1. Validation allows this by
+/// turning an error into a warning if the stored object has the identical error. The message must therefore not quote
+/// the partition's value.
 pub(super) fn check_partition(object: &Json<'_>, verdict: &mut Verdict) {
     if !is_protection_requested(object) {
         return;

@@ -18,7 +18,7 @@ impl Organisation<'_> {
             return Vec::new();
         }
         if self.awaits_first_report() {
-            // A new leader keeps the previous leader's result.
+            // Until the pod has been polled, as after a change of leader, keep the result stored in the status.
             return self.membership.stored_status.missing.clone();
         }
 
@@ -45,6 +45,7 @@ impl Organisation<'_> {
         self.validator.is_voting() || self.poll.report().is_none_or(|report| report.ledger.is_some())
     }
 
+    /// Returns `true` if the member shares this validator's budget, so that Kubernetes itself notices its absence.
     fn is_counted_by_budget(&self, member: &OrgMember<'_>) -> bool {
         member
             .node()
@@ -56,7 +57,8 @@ impl Organisation<'_> {
             return !is_in_consensus;
         }
 
-        // A member that the pod does not monitor would stay unknown for ever, so it must not block drains.
+        // The member's state is unknown. A monitored member counts as missing until a report says otherwise. A member
+        // that the pod does not monitor would stay unknown for ever, so it must not block drains.
         let monitored_keys = self.membership.monitored_keys.as_ref();
         monitored_keys.is_some_and(|keys| keys.contains(member.key))
     }

@@ -204,15 +204,20 @@ impl<'a> Participant<'a> {
         }
     }
 
-    /// Returns the ledger that the pod reported before it started.
+    /// Returns the last ledger that the pod found on its volume at startup.
     ///
-    /// Returns `None` if the pod has sent no report, could not read its volume, or has voted and so left that ledger.
+    /// Returns `None` in these cases:
+    ///
+    /// - The pod has not reported yet, or could not read its volume.
+    /// - The volume was already verified, so the pod needed no permit and reported no ledger.
+    /// - The pod has voted since it started, so the volume has moved past the reported ledger.
     pub(super) fn startup_ledger(&self) -> Option<Ledger> {
         let (Some(pod), Some((started, started_at))) = (self.pod, self.started()) else {
             return self.volume_report()?.ledger;
         };
 
-        // `silent_since` is when the pod last ceased to be Ready. If that was after its start, it has voted in between.
+        // A pod that has never voted has been not Ready since before `started_at`. A later `silent_since` therefore
+        // shows that the pod has voted and then stopped.
         let stopped_voting_after_start = pod.silent_since.is_some_and(|since| since > *started_at);
         if pod.voting_since.is_some() || stopped_voting_after_start {
             return None;
@@ -275,19 +280,21 @@ impl<'a> Participant<'a> {
         }
     }
 
-    /// Returns `true` if the data is still on the PVC on which the validator last ran with its own quorum set.
+    /// Returns `true` if the data is still on the PVC for which it was verified, and has not been copied to another.
     pub(super) fn has_original_pvc(&self) -> bool {
-        // The reported UID comes from a file on the volume, so it does not match once the data is on another PVC.
+        // The pod reads the UID from the marker file, which is copied along with the data. A follower that has not
+        // caught up reports no UID, because it may have forgotten votes (see `Marker::report`).
         let reported_uid = self.volume_report().and_then(|report| report.claim.as_ref());
         reported_uid.is_some() && reported_uid == self.volume.map(|volume| &volume.uid)
     }
 
     /// Returns `true` if the validator remembers all of its votes, as far as the operator can tell.
     ///
-    /// It must still have the PVC with which it voted, and that must contain at least the last live ledger.
+    /// A recovery plan relies on intact validators to prove that it loses no ledger. Normally, a validator is intact if
+    /// it still has the PVC with which it voted, and that PVC is not behind the last live ledger.
     pub(super) fn is_intact(&self) -> bool {
-        // Ephemeral data contains votes only in a running pod that has voted or that needed no permit. In both cases,
-        // the pod has no `startup_ledger`.
+        // Ephemeral data has no PVC to check, and lasts only as long as its pod. A pod that still has a
+        // `startup_ledger` began with an unverified volume and has not voted since, so it remembers no votes.
         if self.is_ephemeral() {
             return self.is_running() && self.startup_ledger().is_none();
         }
@@ -304,7 +311,8 @@ impl<'a> Participant<'a> {
             return false;
         };
 
-        // Once the new pod runs, polling returns later ledgers, so only the status still dates from before the stop.
+        // The volume is compared with the ledger that the previous pod reached. Once the new pod runs,
+        // `highest_live_ledger` includes the new pod's progress, and would make a good volume look behind.
         let ledger_before_stop = if self.is_running() {
             self.live_ledger_in_status()
         } else {
@@ -316,8 +324,9 @@ impl<'a> Participant<'a> {
 
     /// Returns `true` if the user may have reverted the data to a snapshot without replacing the PVC.
     ///
-    /// The PVC's UID cannot reveal such a rollback. The user announces it by suspending the validator, requesting a
-    /// comparison and resuming. After an ordinary request, the operator stops the pod for an inspection instead.
+    /// Normally, a request for a comparison finds the validator running, and the operator replaces its pod for an
+    /// inspection. If the pod was not created for an inspection, the validator was already stopped, and the user had
+    /// the chance to revert its volume. The PVC's UID would not reveal that, so the operator assumes the worst.
     fn may_be_rolled_back(&self) -> bool {
         let started_without_inspection = self.start.is_some_and(|start| !start.is_for_inspection());
         self.is_comparison_requested() && started_without_inspection && Clause::RequestShowsRollback.applies()
@@ -347,7 +356,7 @@ impl<'a> Participant<'a> {
         }
     }
 
-    /// Returns `true` if the pod does not match the spec, and the operator can replace it with one that does.
+    /// Returns `true` if the pod needs a newer template, and the operator can replace the pod without the user's help.
     pub(super) fn is_outdated(&self) -> bool {
         let Some(workload) = &self.validator.workload else {
             return false;
@@ -355,7 +364,8 @@ impl<'a> Participant<'a> {
 
         let differs_from_spec =
             workload.spec_hash != self.validator.spec_hash || self.pod.is_some_and(|pod| workload.is_outdated(pod));
-        // A pod from an older release keeps its report in a failed container, which the kubelet may garbage-collect.
+        // A legacy pod, built by an older operator release, is outdated even if it matches the spec. Its volume report
+        // is the termination message of a failed container, which the kubelet may garbage-collect.
         let may_lose_report = self.is_waiting() && self.start.is_some_and(|start| start.is_legacy);
 
         let is_updated_manually = workload.waits_for_person;

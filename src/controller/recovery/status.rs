@@ -35,7 +35,7 @@ pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
             phase,
             volume: volume_ledger.map(Into::into),
             last_reported: ledger_to_remember(participant).map(Into::into),
-            // Despite its name, this field is cleared while an active validator votes.
+            // This field is set only while the validator is stopped or not voting. A voter needs no such record.
             has_voted: must_remember_history(participant),
             follows: participant.followed_key().map(str::to_owned),
             // Readiness already shows a voting validator. This flags one that may be working without being Ready.

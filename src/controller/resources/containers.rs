@@ -252,8 +252,7 @@ fn health(validator: &ValidatorInput<'_>) -> Value {
             read_only(labels::UPGRADES_VOLUME, pod_paths::UPGRADES_DIR),
             // The data volume is mounted to measure its free space.
             read_only(DATA_VOLUME, DATA_DIR),
-            // This directory also holds the file in which each container passes its findings to the next. The sidecar
-            // reads the progress of a start from that file.
+            // The sidecar reads the progress of a start from the handover file.
             validator.network().is_private().then(|| program_mount(Access::Read)),
         ],
         "ports": [{ "name": "health", "containerPort": labels::HEALTH_PORT, "protocol": "TCP" }],
@@ -454,7 +453,8 @@ enum Access {
     Write,
 }
 
-/// Mounts the directory that holds the copy of the operator's binary.
+/// Mounts the directory with the copy of the operator's binary and the handover file, in which each container passes
+/// its findings to the next.
 ///
 /// The rest of the `/tmp` volume stays hidden. It is the `HOME` of the user's archive commands, which may store
 /// credentials there.

@@ -1,6 +1,8 @@
 //! Finds validators that are down, or about to stop, without holding an active slot.
 //!
 //! The gate counts them towards `--max-unavailable`, and names them in the status of a restart that has to wait.
+//! `members_not_voting` looks at one group, and finds members that are down for any reason. `unavailable_others` looks
+//! at the whole network, but finds only validators that are affected by a restart.
 //!
 //! Slots are stored in the network's Lease. A slot is *active* until its deadline, and *stalled* afterwards.
 
@@ -75,14 +77,15 @@ pub(crate) fn unavailable_others(
     let mut unavailable = Vec::new();
 
     for slot in other_slots {
+        // A holder that was already down before its restart has cost no vote. The gate counts active slots separately.
         let holder_was_voting = slot.voting;
         if !holder_was_voting || deadline(slot, snapshot, options) > snapshot.now {
             continue;
         }
         let is_down = match snapshot.validators.iter().find(|holder| holder.uid == slot.uid) {
             Some(holder) => !holder.is_voting(),
-            // The holder is not in the snapshot, for example because its StellarNode cannot be parsed. A tenant can
-            // cause that, so the holder counts as down only within its own namespace.
+            // The holder's state is unknown, for example because its StellarNode cannot be parsed. Its own namespace
+            // assumes that it is down. Other namespaces do not, or a tenant could block them with a malformed object.
             None => slot.node.namespace == validator.id.namespace,
         };
         if is_down {
@@ -90,8 +93,11 @@ pub(crate) fn unavailable_others(
         }
     }
 
-    // A pod replacement without a slot is normally a tenant's doing, and so blocks only its own namespace. But if the
-    // Lease is missing or new, the slot may have been lost with the previous Lease, so every namespace waits.
+    // The operator takes a slot before it changes a template, so a replacement without a slot is normally a tenant's
+    // own edit. That blocks only the tenant's namespace.
+    //
+    // If the Lease was deleted, however, the replacement may be the operator's, and its slot was lost. Every namespace
+    // therefore waits until the new Lease is `rollout_deadline` old.
     let slots_may_be_lost =
         lease_created.is_none_or(|created| !is_past(created, options.rollout_deadline, snapshot.now));
     for other in &snapshot.validators {

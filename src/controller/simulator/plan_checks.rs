@@ -91,8 +91,9 @@ fn taken_down<'a>(snapshot: &'a Snapshot, plan: &'a Plan) -> Vec<(&'a Slot, &'a 
         .collect()
 }
 
-/// R3: a voter, or a validator whose peers changed, restarts only while fewer than `--max-unavailable` others are down.
-/// A slot holder counts as down until its deadline, even if it is voting.
+/// R3: a validator restarts only while fewer than `--max-unavailable` others are down, according to the snapshot.
+///
+/// A validator counts as down if it holds a slot that is not overdue, or if it is a member that is not voting.
 ///
 /// Also checks that no paused validator restarts.
 fn restarts_stay_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups: &[Group<'_>], options: &Options) {
@@ -101,8 +102,9 @@ fn restarts_stay_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups
         assert!(!paused, "{} is paused and restarts", holder.id);
 
         let group = groups.iter().find(|group| group.id == holder.list).unwrap();
-        // Restarting a validator that is not voting costs no vote, and may repair the validator. A validator on another
-        // network is no member, so the group does not lose its vote either.
+        // Two restarts are exempt, because they cost the group no vote:
+        // - The holder is not voting, and the restart may fix that. A routine reload of changed peers is not a fix.
+        // - The holder names this peer list but has another network's passphrase, and so is not a member.
         let may_restore_voting = !holder.is_voting() && slot.cause != Cause::PeersChanged;
         if may_restore_voting || group.network != holder.network {
             continue;
@@ -139,7 +141,8 @@ fn restarts_stay_within_max_unavailable(snapshot: &Snapshot, plan: &Plan, groups
 
 /// R3: when a voter restarts, fewer than `--max-unavailable` other established members are not voting.
 ///
-/// This uses the API server's current state, rather than the operator's possibly stale snapshot.
+/// `restarts_stay_within_max_unavailable` judges the plan by the operator's snapshot, which may be stale. This function
+/// judges the restart by the API server's current state.
 pub(super) fn assert_that_the_others_vote(world: &World, slot: &Slot) {
     let truth = world.snapshot();
     let groups = groups::form(&truth, &world.operator.options);
@@ -298,9 +301,11 @@ fn assert_group_converged(world: &World, group: &Group<'_>) {
             panic!("{report:?}")
         };
 
-        // For a pod that cannot report its view, `loaded_view` is the operator's assumption, whereas `loaded` is the
-        // truth. If the operator assumes the current view, the two must agree. Two cases are exempt: a lagging kubelet
-        // may have mounted an older list, and an empty view means that the operator assumes nothing.
+        // If a pod cannot report its view, the operator has to guess it (`assumed`), whereas the simulator knows the
+        // truth (`loaded`). Wrongly assuming the current `view` would skip a restart, so that guess must be right.
+        //
+        // With `kubelet_lag`, the guess may be wrong, because the pod may have mounted an older list. An empty
+        // `assumed` view is no guess: it stands for "unknown".
         let can_report_view = workload.reports;
         if !can_report_view
             && world.timing.kubelet_lag == 0

@@ -251,6 +251,7 @@ fn apply<K>(store: &mut Store<K>, id: &NodeId, write: &Write, now: Millis) -> bo
         // The last field is the `resourceVersion` that the controller read, or `None` if the object did not exist.
         Change::Apply(object, _, None) => store.create(id, object.clone(), whole_second(now)),
         Change::Apply(object, _, version) => {
+            // The first patch only tests the precondition, and fails if `version` is stale.
             store.patch(id, &json!({ "metadata": { "resourceVersion": version } })) && store.patch(id, object)
         }
         Change::Metadata(patch, _) => store.patch(id, patch),

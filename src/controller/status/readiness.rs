@@ -94,7 +94,8 @@ pub(super) fn validator_condition(
         return Some(condition);
     }
 
-    // The controller also reports `Done` while its objects only wait for a restart slot.
+    // Peer discovery, not the StellarNode controller, replaces pods. The controller can therefore report `Done` before
+    // the restart has finished.
     let is_being_replaced = has_slot || !is_pod_current;
     if matches!(controller_progress, Progress::Done) && is_being_replaced {
         let message = "the pod is being replaced, and the restart has not finished";
@@ -108,7 +109,8 @@ fn blocked_pod_condition(now: Timestamp, validator: &Validator, findings: &[Find
     // A transient blocker is not marked as a warning.
     let blocked = find(findings, ConditionType::PodBlocked).filter(|blocked| blocked.warns)?;
 
-    // There is no grace period if its start is unknown, for example because there is no pod.
+    // The grace period begins when the pod ceases to be Ready. If that time is unknown, for example because the pod
+    // could not be created, the validator is `Stalled` at once.
     let not_voting_since = validator.pod.as_ref().and_then(|pod| pod.silent_since);
     if not_voting_since.is_none_or(|since| is_past(since, BLOCKED_POD_TIMEOUT, now)) {
         return Some(stalled(Stalled::PodBlocked, blocked));

@@ -52,8 +52,10 @@ pub(super) fn condition(
     // A template has drifted if someone other than the operator has edited it.
     let workload = validator.workload.as_ref();
     let has_drifted = workload.is_some_and(|workload| workload.drift.is_some());
-    // A slot does not prove that the latest spec is rolling out. If the user has since corrected the spec and that
-    // correction is blocked, the status must name the blocker.
+    // Holding a slot normally means that the update is rolling out. Three cases get a more specific message below:
+    // - `is_for_peers`: this restart keeps the old template.
+    // - `has_drifted`: the user must be warned of the edit.
+    // - `next_change_waits`: the slot was granted for an earlier spec, and the latest spec is blocked.
     let next_change_waits = slot.is_for_older_spec && need.wait.is_some();
     if slot.is_held && !slot.is_for_peers && !has_drifted && !next_change_waits {
         let message = format!("the new pod template is being rolled out{halt_suffix}");

@@ -4,9 +4,11 @@
 //! `[[HOME_DOMAINS]]` from which stellar-core derives the set (see `validators`). Unlike stellar-core, the parser
 //! continues after an error, so that the user sees all problems at once.
 //!
-//! stellar-core adds the validator itself to `[[VALIDATORS]]`. A whole group usually shares one text that lists every
-//! validator, so each pod first removes its own entry. Outside the pod, the validator's public key is often unknown, so
-//! the parser tries the entries of the validator's home domain, the *members* of its organisation.
+//! A whole group usually shares one `[[VALIDATORS]]` text that lists every validator. stellar-core adds the validator
+//! itself to that list, so each pod first removes its own entry (`config_for_member`).
+//!
+//! Outside the pod, the validator's public key is often unknown, and so is the entry to remove. The parser then tries
+//! each candidate: the entries with the validator's home domain, which this module calls *members*.
 
 pub(crate) mod generated;
 mod names;
@@ -55,18 +57,20 @@ impl ParsedQuorum {
 }
 
 /// Parses the quorum set of a validator. `own_key` is the validator's public key, if known.
+///
+/// Without a key, this first assumes that the validator has no entry in `[[VALIDATORS]]`. If the resulting set is
+/// invalid, it accepts any member for which the set is valid.
 pub(crate) fn parse_quorum(document: &Table, own_key: Option<&str>) -> ParsedQuorum {
     let parsed = Parser::new(document, own_key.unwrap_or(SELF)).parse();
     if own_key.is_some() || parsed.problems.is_empty() {
         return parsed;
     }
-    // Only a problem of the set as a whole is worth a second attempt.
+    // Counting the validator twice can make the set invalid, but cannot explain a malformed entry.
     if !parsed.entries_are_valid {
         return parsed;
     }
 
-    // With its key unknown, the validator was added to the entries, and so may have been counted twice. Try again,
-    // treating one of the entries as the validator's own.
+    // If the validator does have an entry, the first attempt counted it twice: under its key and as `SELF`.
     valid_member_quorums(document).next().unwrap_or(parsed)
 }
 
@@ -102,9 +106,10 @@ impl QuorumSet {
     }
 }
 
-/// Like [`parse_quorum`], for a validator whose key is unknown but probably has a `[[VALIDATORS]]` entry.
+/// Parses the quorum set of a validator whose key is unknown, to estimate how many failures the set tolerates.
 ///
-/// If several entries could be the validator's, this assumes the entry whose set tolerates the fewest failures.
+/// Unlike [`parse_quorum`], this first assumes that the validator has an entry in `[[VALIDATORS]]`. If several entries
+/// could be the validator's, it picks the entry whose set tolerates the fewest failures.
 pub(crate) fn parse_member_quorum(document: &Table) -> ParsedQuorum {
     valid_member_quorums(document)
         .min_by_key(|parsed| parsed.set.as_ref().map(QuorumSet::min_failures_to_block))
@@ -175,8 +180,8 @@ impl<'a> Parser<'a> {
 
         let entries_are_valid = self.problems.is_empty();
         let has_quorum_settings = has_explicit_set || !entries.is_empty();
-        // A validator always needs a set. A watcher's set is built only from valid settings, which may be absent
-        // because the operator can fill them in later.
+        // A validator always needs a set. A watcher may lack quorum settings, because the operator can fill them in
+        // later, so no set is built and no problem is reported for their absence.
         let set = if self.is_validator || (entries_are_valid && has_quorum_settings) {
             self.build_set(&entries)
         } else {

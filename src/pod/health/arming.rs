@@ -177,7 +177,8 @@ pub(super) fn update_command(due: &Parameters, armed: &Parameters, ledger_info: 
         return Some(CLEAR_COMMAND.to_owned());
     }
 
-    // Compare effective times, so that a vote on a private network is not armed again after every ledger.
+    // On a private network, `due.time` advances with every ledger. Advance the armed time in the same way before
+    // comparing, or the same vote would be armed again after every ledger.
     let is_already_armed = due.has_values_of(armed) && ledger_info.effective_time(armed) == due.time;
     if is_already_armed {
         return None;

@@ -25,7 +25,8 @@ pub(super) fn record_update(
     let workload = validator.workload.as_ref().filter(|workload| workload.ours)?;
     let member = match group.member(validator) {
         Some(member) => Some(Cow::Borrowed(&member.record)),
-        // A validator on a different network is not a member of this group, but keeps its record.
+        // A validator that names this peer list but has another network's passphrase is left out of the group, and
+        // still keeps its record. For an inactive validator, the result is `None`, which clears the record.
         None => groups::membership_with(validator, roster, snapshot.now, options).map(Cow::Owned),
     };
     let pod_reports_loaded_peers = workload.reports;

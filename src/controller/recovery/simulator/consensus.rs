@@ -182,7 +182,7 @@ impl World {
             return self.oracle.add(parent, distance);
         }
 
-        // Extending the head is never a fork, so the cause is unused in that case and need not be worked out.
+        // `close` uses the cause only if `parent` is not the head. For the head, `Violation` is just a placeholder.
         let cause_if_fork = if parent == self.oracle.head {
             Fork::Violation
         } else {

@@ -203,7 +203,8 @@ impl World {
 
     /// Returns the user's next action, or `None` if the status suggests nothing.
     pub(super) fn remedy(&self) -> Option<Remedy> {
-        // `lacks` lists the missing validators that the written quorum sets need.
+        // The user confirms the plan that `recover` shows, unless the plan `lacks` validators that a written quorum set
+        // needs. `recover` refuses such a plan, so the user first repairs any faults, and then edits the sets.
         let plan_to_confirm = self.prompt();
         if let Some((_, plan)) = plan_to_confirm
             && plan.lacks.is_empty()
@@ -215,7 +216,6 @@ impl World {
         if self.is_broken() {
             return Some(Remedy::Repair);
         }
-        // `recover` refuses a plan whose written quorum sets need missing validators.
         if plan_to_confirm.is_some() {
             return Some(Remedy::EditSets);
         }

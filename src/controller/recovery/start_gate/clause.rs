@@ -1,6 +1,7 @@
 //! Names the safety checks of recovery, so that tests can prove that each check is needed.
 //!
-//! A test disables each clause in turn, and expects the simulator to find a violation.
+//! A test disables each clause in turn, and expects the simulator to find a violation. Each check is implemented and
+//! explained where its variant's `applies` is called. A *lossless* plan is proven to keep every ledger that has closed.
 
 /// The individual safety checks of recovery. All of them apply in production.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::VariantArray)]
@@ -9,7 +10,8 @@ pub(crate) enum Clause {
     VoterInEachSlice,
     /// A Ready pod counts as voting only if it has a quorum or its ledger is advancing.
     ReadyIsNoProof,
-    /// Only one new validator at a time counts towards its own quorum.
+    /// Only one new validator at a time counts towards its own quorum, because two quorums that overlap only in new
+    /// validators could fork.
     OneNewcomer,
     /// A validator in a joined namespace counts only if a local quorum set names it.
     OwnKeysOnly,
@@ -21,7 +23,8 @@ pub(crate) enum Clause {
     IntactInEachQuorum,
     /// A plan is lossless only if no intact validator's written set has changed since it voted.
     UneditedSets,
-    /// A plan is lossless only if no lost volume can have contained the ledger after the newest.
+    /// A validator whose volume is lost may have closed one more ledger than the others. A plan is then lossless only
+    /// if the others' saved votes would reproduce that ledger.
     NextLedgerKept,
     /// A plan is lossless only if no higher ledger was reported.
     NothingHigherReported,

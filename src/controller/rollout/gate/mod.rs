@@ -50,8 +50,8 @@ pub(super) const HELD_CHANGE_CHECK: &str = "held change";
 
 /// All checks, in the order in which they run.
 ///
-/// The checks for a free slot and for the ledger precede those that `restart-anyway` overrides, so that the annotation
-/// is not suggested while one of the former would still block the restart.
+/// The user sees only the first failure. The slot and ledger checks come first because `restart-anyway` cannot override
+/// them. Otherwise, the status could suggest that annotation when setting it would not release the restart.
 ///
 /// Tests refer to the checks by name. "labelled pods" are user-managed pods, and "witnesses" are quorum observers.
 #[rustfmt::skip]
@@ -169,8 +169,8 @@ pub(crate) struct Hold {
     /// What the pod is waiting for. If the remedy is a command, the message ends with that command.
     pub(crate) wait: Wait,
     pub(crate) remedy: Remedy,
-    /// The objection of a quorum observer, if any. The leader stores the objection on the pod, so that programs which
-    /// do not poll the observers reach the same decision.
+    /// The objection of a quorum observer, if any. The leader stores the objection on the pod, so that the gate reaches
+    /// the same decision in a process that does not poll the observers.
     pub(crate) veto: Option<Veto>,
 }
 
@@ -184,11 +184,14 @@ pub(crate) struct Gate<'a> {
     pub(super) groups: &'a [Group<'a>],
     /// Judges from the quorum sets in the specs whether a validator can be spared.
     pub(crate) quorums: Guard<'a>,
+    /// The user-managed pods that the operator restarts by deleting them. They have no spec for `quorums` to read.
     pub(crate) user_managed: UserManagedPods<'a>,
+    /// Judges whether a validator's organisation keeps its vote without that validator.
     pub(super) organisations: OrganisationGuard<'a>,
     /// The result of `organisations.plan()`, which includes the missing members of each validator's organisation.
     pub(crate) organisation_plan: OrganisationPlan,
-    /// The quorum observers of each peer list. Empty with `--quorum-guard off`.
+    /// The quorum observers of each peer list. Unlike `quorums`, they judge from the votes that running nodes actually
+    /// receive. Empty with `--quorum-guard off`.
     observers: BTreeMap<&'a ListId, Observers<'a>>,
     /// Which groups can affect each other's quorum. Computed on first use, because only a stalled restart needs it.
     dependence: OnceCell<Dependence<'a>>,
@@ -229,6 +232,9 @@ impl<'a> Gate<'a> {
     }
 
     /// Collects the nodes whose quorum reports decide whether a validator of `list` can be spared.
+    ///
+    /// Normally these are the group's voters, which `Observers::new` selects. This function adds two kinds of
+    /// user-managed pod that are in sync but do not count as voters.
     fn find_observers(&self, list: &ListId, group: Option<&'a Group<'a>>) -> Observers<'a> {
         // Watchers are not in the peer list, but they receive votes and can report which are missing.
         let mut extra_observers: Vec<&Validator> = Vec::new();
@@ -245,9 +251,9 @@ impl<'a> Gate<'a> {
             }
         }
 
-        // A pod whose predecessor had no sidecar may be waiting for the user to confirm that its key is the same. If
-        // the template changes meanwhile, the pod counts as broken (`needs_repair`). It still serves as an observer,
-        // because it may be the only pod with a sidecar.
+        // A pod that `votes_with_unconfirmed_key` is in sync, but does not count as up until the user confirms its key.
+        // If its template changes before then, it also `needs_repair`. That repair costs a vote, so an observer must
+        // agree to it. The pod serves as an observer itself, because it may be the only pod with a sidecar.
         if let Some(user_managed) = self.user_managed.lists.get(list) {
             let unconfirmed = user_managed
                 .pods
@@ -372,7 +378,7 @@ impl<'a> Gate<'a> {
         self.groups.iter().find(|group| group.id == *list)
     }
 
-    /// Returns the validator or user-managed watcher that holds `slot`, or `None` if that node is gone or unreadable.
+    /// Returns the validator or user-managed watcher that holds `slot`, or `None` if it is deleted or unreadable.
     pub(super) fn holder(&self, slot: &Slot) -> Option<&'a Validator> {
         if let Some(pod) = self.user_managed.holder(slot) {
             return Some(pod.validator);

@@ -18,7 +18,9 @@ use crate::peers::NodeId;
 
 /// Refuses a restart while another restart in the group is past its deadline.
 pub(super) fn stalled_slot(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // Reconnecting or repairing this validator may be what the stalled restart is waiting for.
+    // The stalled validator may be unable to vote until this validator is reconnected or repaired, so waiting could
+    // deadlock. A reconnecting validator has no vote to lose. A repair that may cost a vote
+    // (`Stop::is_repair_of_a_voter`) must still pass the checks in `quorum`.
     if stop.is_reconnecting() || stop.is_repair() {
         return None;
     }
@@ -53,21 +55,25 @@ pub(super) fn free_slot(stop: &Stop<'_, '_>) -> Option<Refusal> {
     Some(wait_for_slot(stop, active.first()?))
 }
 
-/// Returns `true` if the budget must stay closed for `slot`, whose holder Kubernetes may still count as healthy.
+/// Returns `true` if the group's budget must stay closed because of `slot`.
+///
+/// Kubernetes knows nothing of slots. It counts a holder that is about to restart as healthy, and would let a drain
+/// evict a second voter.
 fn blocks_evictions(stop: &Stop<'_, '_>, slot: &Slot) -> bool {
     let holder_was_voting = slot.voting;
     if !holder_was_voting || !stop.list.includes(&slot.group) {
         return false;
     }
 
-    // A stuck holder may itself need to be drained.
+    // A stuck holder may itself need to be drained. Its pod is not Ready, so Kubernetes already counts it as down.
     let is_stuck = stop.is_overdue(slot) && !stop.gate.holder(slot).is_some_and(Validator::is_voting);
     !is_stuck
 }
 
-/// Keeps a restart that may cost a vote from overlapping with another in its peer list, if either pod is user-managed.
+/// Keeps a user-managed pod from restarting at the same time as any other pod of its peer list.
 ///
-/// A user-managed pod has no spec that shows whether its quorum set tolerates two restarts at once.
+/// This applies even if `--max-unavailable` is above 1, because a user-managed pod has no spec that shows whether its
+/// quorum set tolerates two restarts at once.
 pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let has_user_managed_pods = stop.list.user_managed.is_some();
     let lease = match stop.purpose {
@@ -79,8 +85,8 @@ pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return Some(wait_for_slot(stop, slot));
     }
 
-    let may_cost_a_vote = stop.waits_for_user_managed_pods();
-    if !may_cost_a_vote {
+    let may_cost_a_vote_or_spread_bad_update = stop.waits_for_user_managed_pods();
+    if !may_cost_a_vote_or_spread_bad_update {
         return None;
     }
 
@@ -123,13 +129,15 @@ fn has_user_managed_holder(slot: &Slot) -> bool {
 
 /// Counts other groups' stalled restarts, and pods that Kubernetes is about to replace, towards `--max-unavailable`.
 pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // `may_restore_voting` implies that the validator is not voting, so its restart costs the network no further vote.
+    // Neither exemption takes away a known vote. `may_restore_voting` holds only for a validator that is not voting. In
+    // a list without known validators, `one_pod_of_a_list` still keeps the restarts apart.
     let has_known_validators = stop.list.group.is_some();
     if stop.may_restore_voting() || !has_known_validators {
         return None;
     }
 
     let down = unavailable(stop);
+    // If nothing else is down, the check passes: `free_slot` has already counted the active slots.
     let (node, reason) = down.first()?;
     if down.len() + stop.active_slots().len() < stop.max_unavailable() {
         return None;
@@ -138,9 +146,12 @@ pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
     Some(Refusal::waiting(format!("waiting for {node}, {reason}"), Remedy::Wait))
 }
 
-/// Refuses a restart for changed peers while the group is halted. Reconnecting or recovering the group comes first.
+/// Refuses a restart that would only reload changed peers, while no member of the group votes.
+///
+/// Reconnecting or recovering the halted group comes first.
 pub(super) fn another_voter(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // The check applies only to a validator that is not voting, and would merely reload changed peers.
+    // If this validator is voting, the group is not halted. If the restart may restore voting, as a new spec or a
+    // reconnection may, it could end the halt and must not wait for another voter.
     if stop.validator.is_voting() || stop.may_restore_voting() {
         return None;
     }
@@ -156,8 +167,9 @@ pub(super) fn another_voter(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
 /// Stops a voter from using its slot until the group's stored budgets allow no eviction.
 ///
-/// Otherwise a drain could evict a second pod at the same moment. A budget closes in response to a slot, so this check
-/// must not prevent the slot from being granted.
+/// Otherwise a drain could evict a second pod at the same moment. The gate runs both before a slot is granted and
+/// before it is used. This check passes the first time, because only a granted slot closes the budget (see
+/// `free_slot`).
 pub(super) fn closed_budget(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let gate = stop.gate;
     let has_slot = gate.stored_slots().any(|slot| slot.uid == stop.validator.uid);

@@ -1,6 +1,7 @@
 //! Remembers the keys of deleted validators, which would otherwise be mistaken for validators outside the cluster.
 //!
-//! A key is kept while a quorum set in its group names the key, unless another validator has taken the key over.
+//! The gate's `Observers` count these keys as down, and know that waiting will not bring them back. A key is kept while
+//! a quorum set in its group names the key, unless another validator has taken the key over.
 //!
 //! `lease` is the key of the network's Lease, which stores the rollout record. A group *may be incomplete* if its
 //! namespace is not synced or has an unreadable node. Such a group keeps its stored entries.
@@ -15,7 +16,7 @@ use crate::controller::rollout::gate::Gate;
 
 /// Returns the keys of the validators that were deleted from `list`, or from a peer list that its `group` has joined.
 ///
-/// These are the keys in the record, and those of pods that are still terminating.
+/// The keys come from the rollout record, and from pods that have outlived their StellarNode (`keys_without_node`).
 pub(crate) fn deleted_keys<'a>(observed: &'a Observed, list: &ListId, group: Option<&Group<'_>>) -> Vec<&'a str> {
     let joined_lists = group.into_iter().flat_map(|group| group.joined.iter().copied());
     let lists = joined_lists.chain([list]);

@@ -1,9 +1,15 @@
 //! Remembers the spec changes that must keep waiting even if their validator stops voting.
 //!
-//! A change to a validator that is not voting normally goes ahead as a repair. A change that was already pending while
-//! the validator voted is no repair. Such a change is stored if [`held_change::must_outlast_outage`]: other validators
-//! have yet to get the current generated quorum set, or the group needs this validator because another was removed. An
-//! entry names the change by its target hash (`update.to`), so a further edit no longer matches.
+//! A change to a validator that is not voting normally goes ahead at once, because it may be a repair. But suppose that
+//! A's change is waiting, and B's restart briefly halts the network. A stops voting, so its change now looks like a
+//! repair. If the change went ahead and were bad, the halt would last.
+//!
+//! This module therefore records the change while A still votes, and the gate's `keep_holding` check reads the entry.
+//! [`held_change::must_outlast_outage`] selects the changes at risk: those that wait while the group adapts to a new
+//! generated quorum set or a removed validator.
+//!
+//! An entry names the change by the hash of the new spec (`update.to`). An edit during the outage has a different hash,
+//! and so still counts as a repair.
 //!
 //! `lease` is the key of the network's Lease, which stores the rollout record. A group *may be incomplete* if its
 //! namespace is not synced or has an unreadable node. Such a group keeps its stored entries.
@@ -26,7 +32,7 @@ pub(crate) fn was_held_while_voting(gate: &Gate<'_>, validator: &Validator) -> b
         .any(|held| held.uid == validator.uid && held.hash == update.to)
 }
 
-/// Builds the record's list of held changes.
+/// Builds the record's list of held changes, with at most `MAX_ENTRIES` for each namespace.
 pub(super) fn next_held(gate: &Gate<'_>, lease: &str) -> Vec<HeldChange> {
     let mut held: Vec<HeldChange> = stored_record(gate, lease)
         .into_iter()
@@ -54,6 +60,9 @@ pub(super) fn next_held(gate: &Gate<'_>, lease: &str) -> Vec<HeldChange> {
     held
 }
 
+/// Returns the entry for the validator's pending change, if the change needs an entry.
+///
+/// Only a voter gets a new entry. A validator that has stopped voting can only keep the entry that it has.
 fn held_entry(gate: &Gate<'_>, group: &Group<'_>, validator: &Validator) -> Option<HeldChange> {
     let update = gate.observed.roster.get(&validator.id).pending_update.as_ref()?;
     let was_pending_while_voting = validator.is_voting() || was_held_while_voting(gate, validator);

@@ -122,6 +122,7 @@ impl Facts {
     }
 }
 
+/// Creates the database on an empty volume or after an interrupted `new-db`. Keeps any other files as an import.
 fn first_start_with_sqlite(facts: &Facts, sqlite: &SqliteFacts) -> Result<Action, StartError> {
     let has_main_file = sqlite.main.exists()?;
     let ledger_files = facts.files()?;
@@ -132,7 +133,8 @@ fn first_start_with_sqlite(facts: &Facts, sqlite: &SqliteFacts) -> Result<Action
         return Ok(create);
     }
 
-    // Repeat an interrupted creation, unless the files turn out to be a working ledger.
+    // Repeat an interrupted creation, unless the files are a working ledger: a main file and a bucket that stellar-core
+    // can open. Repeating it erases nothing, because `create` in `mod.rs` first moves the files to `.set-aside/`.
     if facts.may_be_interrupted_creation()? {
         if !has_main_file || buckets.is_empty() {
             return Ok(create);
@@ -146,7 +148,8 @@ fn first_start_with_sqlite(facts: &Facts, sqlite: &SqliteFacts) -> Result<Action
         }
     }
 
-    // The files are an imported ledger, and must be kept.
+    // The files are an imported ledger, and must be kept. Remove the marker before any check can fail, so that a later
+    // start cannot mistake them for an interrupted creation.
     if facts.begun_marker.exists()? {
         return Ok(Action::RemoveBegunMarker);
     }
@@ -180,6 +183,9 @@ fn use_sqlite(sqlite: &SqliteFacts) -> Result<Action, StartError> {
     Ok(Action::Use)
 }
 
+/// Chooses between creating the database and adopting an imported ledger, mainly from the files on the volume.
+///
+/// Unlike SQLite, the database may have tables although the volume is empty. `create_postgres` protects those tables.
 fn first_start_with_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, StartError> {
     if !facts.ledger_files.exists()? {
         return create_postgres(postgres);
@@ -202,7 +208,10 @@ fn first_start_with_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<
     }
 }
 
-/// Allows `new-db` if the user has confirmed it, or if the database is empty or belongs to this StellarNode.
+/// Allows `new-db`, which drops the tables, unless they may belong to someone else.
+///
+/// An empty database has nothing to lose. Tables with this StellarNode's owner record are useless, because the caller
+/// has found no ledger on the volume to go with them. Any other case needs the user's confirmation.
 fn create_postgres(postgres: &PostgresFacts) -> Result<Action, StartError> {
     if postgres.is_confirmed {
         return Ok(Action::Create { is_confirmed: true });
@@ -233,6 +242,7 @@ fn adopt_postgres(facts: &Facts, postgres: &PostgresFacts) -> Result<Action, Sta
         return use_postgres(facts, postgres);
     }
 
+    // Without `psql`, the only test is whether stellar-core can open the database.
     match &facts.usable_database {
         None => Ok(Action::TryOpen),
         Some(Observation::Present(())) => Ok(Action::Use),
