@@ -36,7 +36,8 @@ pub fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) 
             _ => add_stellar_node_defaults(object),
         },
         Some("StatefulSet") if join::applies_to(object, old) => {
-            // A `Mutation` cannot express a refusal. The webhook calls `join::mutate` directly to get that error.
+            // This arm serves `stellar-operator check`, which only previews the patch and stores nothing. The webhook
+            // calls `join::mutate` directly (see `decide.rs`), so that it can refuse the object on an error.
             join::mutate(object, old, &Sidecar::default()).unwrap_or_default()
         }
         Some("StatefulSet") => mutate_stateful_set(object, old, context),
@@ -84,6 +85,9 @@ fn add_stellar_node_defaults(node: &Json<'_>) -> Mutation {
 }
 
 /// Completes the port annotation and the pod template of a StatefulSet that is not user-managed.
+///
+/// The annotation can be patched on any request, because it is outside the template. The template is patched only on a
+/// create, or on an update that changes the template anyway.
 fn mutate_stateful_set(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -> Mutation {
     let mut mutation = Mutation::default();
 
@@ -98,6 +102,7 @@ fn mutate_stateful_set(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn 
     let core_container = set.core();
     let owning_node = set.owner();
 
+    // If a StellarNode owns the StatefulSet, the controller writes the port annotation from that node's spec.
     let peer_port = match owning_node {
         Some(_) => usable_peer_port(set, core_container),
         None => mutation.sync_port_annotation(object, old, set, core_container),
@@ -109,6 +114,8 @@ fn mutate_stateful_set(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn 
             return mutation;
         }
 
+        // The operator restarts a StellarNode's pod in a restart slot. A direct edit of the template bypasses the slot,
+        // unless the update strategy keeps Kubernetes from replacing the pod (`replaces_pods`).
         if let Some(node) = owning_node
             && !is_operator_restart(object, old)
             && replaces_pods(object)
@@ -177,13 +184,13 @@ fn container_peer_port(set: ValidatorSet<'_>) -> Option<u16> {
 
 /// Returns `true` if the update changes one of the template annotations that mark a restart by the operator.
 ///
-/// If the operator merely reverts a user's edit of the template, these annotations stay the same, and the result is
-/// `false`.
+/// The result only suppresses a warning, so this approximation is enough.
 fn is_operator_restart(object: &Json<'_>, old: &Json<'_>) -> bool {
     let new_annotations = &object["spec"]["template"]["metadata"]["annotations"];
     let old_annotations = &old["spec"]["template"]["metadata"]["annotations"];
 
-    // These change with a new spec, a user's restart request and a reload of the peer list, respectively.
+    // `SPEC_HASH` changes with the spec, `RESTART` with a user's request, and `RESTARTS` with a reload of the peer
+    // list.
     [labels::SPEC_HASH, labels::RESTART, labels::RESTARTS]
         .into_iter()
         .any(|name| new_annotations[name] != old_annotations[name])

@@ -209,9 +209,10 @@ impl<'a> Progress<'a> {
     }
 }
 
-/// Returns `true` if only a comparison can help the network, even though some validators may be closing ledgers.
+/// Returns `true` if a validator reports a halt or a fork, or if no validator is voting.
 ///
-/// That includes a network in which no validator is Ready, although such validators may still be closing ledgers.
+/// Some validators may still be closing ledgers in either case. The caller checks that with `Row::may_close_ledgers`,
+/// and asks the user before stopping them.
 pub(super) fn needs_comparison(rows: &[Row]) -> bool {
     let is_stuck = rows
         .iter()

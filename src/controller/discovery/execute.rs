@@ -39,7 +39,8 @@ use crate::util::retry::Failures;
 
 /// How long the other writes wait for the membership records (annotations on the StatefulSets) to be written.
 ///
-/// If a new member reached the peer list before its record was stored, a crash could drop the member again.
+/// If a new member reached the peer list before its record was stored, a crash could drop the member again. The wait is
+/// limited so that one slow write cannot delay every group. Unfinished records continue alongside the other writes.
 const RECORDS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The client, caches and configuration that the discovery loop runs with.

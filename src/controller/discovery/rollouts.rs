@@ -36,7 +36,7 @@ pub(super) struct RolloutPlanner<'r, 'a> {
 impl RolloutPlanner<'_, '_> {
     /// Grants and ends slots. `needs` lists the reasons why each validator needs a restart.
     pub(super) fn plan_slots(&self, recovery: &Recovery, needs: &BTreeMap<NodeId, Vec<Need>>, plan: &mut Plan) {
-        // This stands in for a Lease that does not exist yet. An unreadable Lease would block all restarts.
+        // This stands in for a Lease that does not exist yet. `readable` defaults to false, which would block restarts.
         let empty_lease = SlotLease {
             readable: true,
             ..SlotLease::default()
@@ -125,6 +125,7 @@ impl RolloutPlanner<'_, '_> {
     ///
     /// Call this after [`Self::plan_slots`], so that the cycle that grants a slot also blocks evictions.
     pub(super) fn plan_budgets(&self, plan: &mut Plan) -> DrainPlan {
+        // A slot counts from the cycle that plans it until its removal from the Lease has been stored.
         let stored = self.snapshot.slots.values().flat_map(|lease| &lease.slots);
         let planned = plan
             .slots

@@ -104,8 +104,8 @@ impl Volume {
 
     /// Returns `true` if the validator has voted with this very PVC, and not only with a PVC that it was restored from.
     pub(crate) fn was_used_to_vote(&self) -> bool {
-        // The operator never writes a record on an unlabelled PVC, so a missing record proves nothing. Assuming a vote
-        // avoids mistaking an existing network for a new one.
+        // The operator never writes a record on an unlabelled PVC, so a missing record proves nothing, and a vote is
+        // assumed. That alone does not make the volume intact: `Participant::is_intact` has further checks.
         if !self.is_labelled {
             return true;
         }

@@ -107,6 +107,8 @@ impl Watches {
         let changed = Arc::clone(&self.changed);
         let triggers = self.triggers.clone();
         let task = async move {
+            // `change_filter` decides when to wake discovery, and `reconcile_digests` when to reconcile a node. The two
+            // are separate because discovery and a reconcile read different fields.
             let mut change_filter = ChangeFilter::default();
             let mut reconcile_digests = Digests::default();
             let mut outage = Outage::default();
@@ -121,24 +123,33 @@ impl Watches {
                     }
                 };
 
+                // A node needs a reconcile if the fields that a reconcile reads have changed, which shows as a new
+                // digest. Compute the digest first, because trimming may drop those fields.
                 let nodes_to_reconcile = reconcile_digests.update(&event, K::reconcile_digest);
                 let event = trimmed(event, &known_nodes);
 
                 let previous = previous_version(&event, &task_cache);
 
                 // Update both halves of the cache under one lock, because the object may be moving between them.
+                // `route_event` updates the packed store, and returns the `store_event` for the reflector store. That
+                // is normally the original event. An update to a packed object becomes a `Delete`, which removes any
+                // earlier version from the reflector store.
                 let mut packed_store = task_cache.lock();
                 let routed = packed_store.route_event(event, K::placement);
                 let Some(store_event) = routed.store_event else {
-                    // The packed store took an item of a list response. Nobody is woken until the list is complete.
+                    // The watch is listing all objects, and this object does not belong in the reflector store. No
+                    // reconcile is lost: `nodes_to_reconcile` is empty until the list is complete (`Digests::update`).
                     continue;
                 };
                 writer.apply_watcher_event(&store_event);
                 drop(packed_store);
 
                 triggers.send(nodes_to_reconcile);
-                // A packed object matters only if discovery's latest cycle looked it up, as a ConfigMap with the name
-                // of a peer list or an object with the instance label of a StellarNode.
+                // Wake discovery in three cases:
+                // - `is_relevant`: the event itself can affect discovery's plan.
+                // - `changed_requested_object`: a packed object changed, and the latest cycle requested that object's
+                //   name through `SplitStore::read`. An example is another program's ConfigMap with a peer list's name.
+                // - `previous`: the object concerned a node before this update, even if the new version does not.
                 if change_filter.is_relevant(&store_event, &known_nodes)
                     || routed.changed_requested_object
                     || previous.is_some_and(|previous| previous.concerns(&known_nodes))
@@ -187,7 +198,9 @@ fn previous_version<K: Cached + Clone + 'static>(event: &Event<K>, cache: &Split
 
 /// Filters out the events that cannot affect peer discovery.
 ///
-/// Most updates to a StellarNode's status are irrelevant, so the filter keeps a digest of the relevant fields, by UID.
+/// For most kinds, every change to an object that `concerns` a node is relevant. StellarNodes are filtered further,
+/// because most updates to their status are irrelevant. An update counts only if the digest of the fields that
+/// discovery reads has changed.
 #[derive(Debug, Default)]
 struct ChangeFilter {
     digests_by_uid: HashMap<String, u64>,

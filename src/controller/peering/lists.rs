@@ -51,7 +51,8 @@ pub(crate) fn desired_list<'a>(
     published: Option<&'a PublishedList>,
 ) -> Cow<'a, PeerList> {
     let previous = published.and_then(|published| published.list.as_ref());
-    // An edited version must not be carried over, although the list's entries can still be reused.
+    // If someone has edited the version, the list gets a fresh version. Its entries can still be reused, because
+    // `desired_entry` checks each entry against its member.
     let previous_with_valid_version = if published.is_some_and(has_edited_version) {
         None
     } else {
@@ -63,6 +64,8 @@ pub(crate) fn desired_list<'a>(
         return Cow::Borrowed(list);
     }
 
+    // The rebuilt list may have the same entries after all, for example because `is_up_to_date` does not expect the
+    // entry of an unparsable StellarNode. The list then keeps its version.
     let entries = desired_entries(snapshot, members, previous);
     let mut list = PeerList::new(next_version(previous_with_valid_version, snapshot.now), entries);
     list.network = Some(network.passphrase().to_owned());

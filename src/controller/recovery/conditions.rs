@@ -174,7 +174,8 @@ pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> b
         return false;
     }
 
-    // A Ready pod whose quorum set is unknown may have a quorum that the operator cannot see.
+    // A Ready pod whose quorum set is unknown may have a quorum that the operator cannot see. A follower does not
+    // count, because it trusts only its source.
     let has_unknown_quorum = group
         .voting()
         .any(|participant| participant.pod_quorum_set().is_none() && !participant.is_follower());

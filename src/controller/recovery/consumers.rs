@@ -29,23 +29,27 @@ pub(super) fn in_group<'a>(group: &RecoveryGroup<'a>) -> impl Iterator<Item = &'
     })
 }
 
-/// Returns `true` if the consumer's data may contain a ledger that is lost when the network resumes from
-/// `resume_ledger`.
+/// Returns `true` if the consumer's data may contain a ledger that is lost by resuming from `resume_ledger`.
+///
+/// The operator sees only the captive core's ledger, not the database, so a reset is the default. A consumer is spared
+/// if it has no persistent data, cannot have ingested a ledger, or is provably at `resume_ledger`.
 pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, resume_ledger: Ledger) -> bool {
     if consumer.data == PersistentData::Nothing {
         return false;
     }
 
-    // A stopped consumer cannot report its ledger, so reuse the decision that was stored when the operator stopped it.
-    // "Needs a reset" applies to every later plan. "Needs no reset" applies only to the same ledger: data that is fine
-    // for a plan from ledger 100 is too new for a plan from ledger 90.
+    // A stopped consumer cannot report its ledger, so reuse the decision that is stored in its hold:
+    // - If `hold.needs_reset` is true, the decision applies to any plan, until the user has reset the consumer.
+    // - Otherwise, the decision applies only to a plan from `hold.ledger`. Data that is fine for a plan from ledger 100
+    //   is too new for a plan from ledger 90.
     if let Some(hold) = consumer.hold()
         && (hold.needs_reset || hold.ledger == resume_ledger.into())
     {
         return awaits_reset(consumer, hold);
     }
 
-    // A consumer that has never been Ready, in a cluster that has never had a ledger, cannot have ingested any.
+    // `Unused` means only that the consumer has never been Ready. To rule out ingested ledgers, neither the validators
+    // (`is_new_cluster`) nor the consumer (`last_ledger`) may have reported a ledger after genesis.
     if consumer.data == PersistentData::Unused && is_new_cluster(group) && is_none_or_genesis(consumer.last_ledger) {
         return false;
     }
@@ -55,8 +59,9 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, resume
         return true;
     }
 
-    // A matching ledger proves nothing at genesis or at a checkpoint. For example, a captive core that restarts during
-    // the halt stays at checkpoint 63, although the consumer's database has already ingested ledger 70.
+    // The captive core is at `resume_ledger`, so the database normally ends there too. But a captive core that has
+    // restarted can be behind the database, at genesis or at a checkpoint. For example, it stays at checkpoint 63
+    // during the halt, although the database has already ingested ledger 70.
     let may_be_checkpoint = resume_ledger.number % MIN_CHECKPOINT_LENGTH == MIN_CHECKPOINT_LENGTH - 1;
     may_be_checkpoint || resume_ledger.is_genesis()
 }
@@ -83,7 +88,8 @@ pub(super) fn stop<'a>(
     plan: &Plan<'_, '_>,
     recovery: &mut Recovery,
 ) -> Option<&'a Consumer> {
-    // Consumers must stop before the validators start. Once no validator is waiting, that step is over.
+    // A lossless plan keeps every ledger, so the consumers can keep running. For any other plan, they must stop before
+    // the validators start. Once no validator waits for a start permit, that step is over, and `keep_holds` takes over.
     let has_waiting_validators = group.waiting().next().is_some();
     if plan.is_lossless || !has_waiting_validators || !Clause::ConsumersStop.applies() {
         return None;

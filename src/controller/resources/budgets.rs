@@ -1,7 +1,11 @@
 //! Builds the variants of the PodDisruptionBudget that limits how many of a group's validators a drain may evict.
 //!
-//! Each variant starts from [`disruption_budget`], which selects the StellarNode pods of the peer list named `list`,
-//! sets `maxUnavailable`, and always allows the eviction of a pod that is not Ready.
+//! The base is [`disruption_budget`], which selects the StellarNode pods of the peer list named `list`. The variants
+//! differ in the pods that they protect:
+//!
+//! - The ordinary budget protects Ready pods only. Any other pod can always be evicted.
+//! - The strict budget, which organisations get, also protects pods that are not Ready.
+//! - The user-managed budget selects the user's own pods too, and is normally strict.
 
 use serde_json::{Value, json};
 
@@ -24,7 +28,9 @@ pub(crate) fn disruption_budget_for_pods(list: &str, max_unavailable: u32, pods:
     budget
 }
 
-/// Like [`disruption_budget_for_pods`], but also protects pods that are not Ready, because they may still be voting.
+/// Like [`disruption_budget_for_pods`], but also protects pods that are not Ready.
+///
+/// Such a pod may still be voting, because a kubelet can mark a pod as not Ready while stellar-core is closing ledgers.
 pub(crate) fn strict_disruption_budget(list: &str, max_unavailable: u32, pods: u32) -> Value {
     let mut budget = disruption_budget_for_pods(list, max_unavailable, pods);
     budget["spec"]["unhealthyPodEvictionPolicy"] = json!(labels::STRICT_EVICTION);

@@ -50,7 +50,7 @@ pub(super) enum Excuse {
     NotOnRecord,
 }
 
-/// A voter that the operator has updated to a bad version.
+/// A voter that the operator has updated to a bad version. `failed_changes` checks that the version does not spread.
 #[derive(Clone, Debug)]
 struct Trial {
     /// The key that the validator voted with before the update.
@@ -127,7 +127,9 @@ impl World {
             .is_some_and(|values| !values.exists || KeySet::original(key) >= values.seed + values.replicas)
     }
 
-    /// Marks the trials that an older operator would have forgotten. It remembers a change only while its slot lasts.
+    /// Marks each trial whose slot has ended as forgotten, when a test simulates the state left by an older operator.
+    ///
+    /// That operator kept no rollout record, so a slot was its only memory of an update.
     pub(super) fn forget_ended_slots(&mut self) {
         for (pod, trial) in &mut self.tally.trials {
             let has_slot = self
@@ -184,8 +186,9 @@ impl World {
         let options = &self.operator.options;
 
         for lease in snapshot.slots.values() {
-            // A slot that was once overdue never counts again, although its deadline can move. That happens when a
-            // rollback, or a StellarNode becoming readable, gives the holder time to catch up.
+            // A slot is active until its deadline. The deadline can later move into the future again, after a rollback
+            // or when an unreadable StellarNode is corrected. The operator may have granted another slot by then, so a
+            // slot that was once overdue never counts again.
             let overdue = lease
                 .slots
                 .iter()
@@ -228,9 +231,15 @@ impl World {
 
     /// Checks and records a restart by the operator. The replacement pod will run `next`.
     ///
-    /// In order: `next` is not a held-back version (R17), the ledger survives (R12), the restart has a cause (R2), and
-    /// no failed change spreads (R18). The others must be able to spare a voter (R15, R17), unless
-    /// the user set `restart-anyway`.
+    /// Every restart must meet these rules:
+    ///
+    /// - R17: `next` is not a version that was held back (see `record_held_version`).
+    /// - R12: the ledger survives on a PVC, or the user has accepted its loss.
+    /// - R2: the restart has a cause.
+    /// - R18: no failed change spreads.
+    ///
+    /// If the pod votes, the other validators must also be able to spare it (R15, R17). The user can waive that rule
+    /// for one restart with `restart-anyway`.
     pub(super) fn check_restart(&mut self, pod: &NodeId, slot: &Slot, next: &Program) {
         self.hosts.entry(pod.clone()).or_default().restarts.push(self.now);
         self.check_held_version(pod, slot, next.version);
@@ -269,8 +278,9 @@ impl World {
             self.tally.excused.insert(Excuse::Approved);
             return;
         }
-        // Such a restart may be what removes an absent validator from the quorum set, so it cannot wait for that
-        // validator. Only StellarNodes qualify, because the operator cannot read a user-managed node's next config.
+        // A restart that keeps the same `Program` can change only the peers or the quorum set. It may be the very
+        // restart that drops an absent validator from the set, so it need not wait for that validator. Only
+        // StellarNodes qualify, because the operator cannot read a user-managed node's next config.
         let changes_only_peers_or_quorum_set = process.is_stellar_node && process.program == *next;
         let keys_allowed_down = if changes_only_peers_or_quorum_set {
             self.unawaited_keys(&process, slot.cause)
@@ -306,11 +316,11 @@ impl World {
         self.tally.max_down = self.tally.max_down.max(down.count());
     }
 
-    /// Records the user's pending version as *held back*, if the pod restarts without that version and is needed for a
-    /// quorum only because the user has removed other validators.
+    /// Remembers a new version that the operator has rightly *held back* from a restart, for `check_held_version`.
     ///
-    /// For example, the quorum set needs three of four validators, and the user has deleted one. Each restart now halts
-    /// the network. That is acceptable for reloading peers, but a bad version would make the halt permanent.
+    /// For example, the quorum set needs three of four validators, and the user has deleted the fourth. Each restart
+    /// now halts the network. That is acceptable for reloading peers, but a bad version would make the halt permanent.
+    /// The pod therefore restarts with its old version (`next`), although the user has asked for `release.version`.
     fn record_held_version(&mut self, pod: &NodeId, process: &Process, next: Version) {
         let quorum_set = process.quorum_set.as_ref().unwrap();
         let others = quorum_set.keys().without(KeySet::single(process.key));
@@ -325,7 +335,10 @@ impl World {
         }
     }
 
-    /// R17: a version that was held back does not reach a pod just because the operator itself has taken the pod down.
+    /// R17: a version that was held back from a restart stays held back while the pod is down for that restart.
+    ///
+    /// The pod has no vote to lose at that moment, so an update looks harmless. But the network is halted until the pod
+    /// returns, and a bad version would keep the pod from returning.
     fn check_held_version(&self, pod: &NodeId, slot: &Slot, next: Version) {
         // The version is held back until the user sets `restart-anyway`, or brings all removed validators back.
         let is_held_back = self.tally.held_versions.get(pod) == Some(&next)
@@ -338,7 +351,10 @@ impl World {
         );
     }
 
-    /// Checks an eviction that a budget has allowed. A budget reflects a change only one cycle later.
+    /// Checks that the other validators can spare an evicted pod.
+    ///
+    /// Kubernetes decides by the budget, which reflects a change one cycle later. Without a leader, nothing updates the
+    /// budget, so an eviction during or just after that time is excused.
     pub(super) fn check_eviction(&mut self, pod: &NodeId) {
         let process = self.processes[pod].clone();
         let was_leaderless_recently = self.now <= self.operator.away_until + 2 * self.timing.step;

@@ -3,8 +3,9 @@
 //! The operator writes the vote's `Parameters` to a pod annotation. The sidecar arms stellar-core with them, and
 //! reports its progress together with a digest of the parameters that it has read.
 //!
-//! On a private network, a new protocol is withheld from the parameters until every node can run it. On a public
-//! network, a vote *expires* 15 minutes after its start.
+//! On a private network, a new protocol is *withheld* from the parameters until every node can run it
+//! (`ProtocolSupport::allowed_protocol`). On a public network, a vote *expires* 15 minutes after its start
+//! (`Upgrades::has_expired`).
 
 use jiff::Timestamp;
 
@@ -92,6 +93,8 @@ impl Voter<'_> {
         Some(format!("upgrades.{field}: {message}"))
     }
 
+    /// Returns `status.ledger` from the sidecar's report. While a polled pod does not respond, the stored value is
+    /// kept.
     fn ledger_status(&self) -> Option<LedgerStatus> {
         if let Some(report) = self.report {
             let armed = report.upgrades.armed.as_ref();
@@ -139,6 +142,10 @@ impl Voter<'_> {
             && !self.support.is_protocol_requested
     }
 
+    /// Returns the reason and message of the `Upgraded` condition for the spec's `upgrades`.
+    ///
+    /// Normally, the condition repeats the progress that the sidecar reports. What the operator knows by itself takes
+    /// precedence: the vote has expired, is invalid, has no sidecar to arm it, or waits for other nodes.
     fn describe_vote(&self, upgrades: &Upgrades, ledger_protocol: Option<u32>) -> (UpgradedReason, String) {
         if self.has_expired(upgrades) {
             return self.describe_expired_vote(upgrades, ledger_protocol);
@@ -167,6 +174,7 @@ impl Voter<'_> {
             return (UpgradedReason::Waiting, message);
         }
 
+        // A report with another digest is about earlier parameters, and says nothing about this vote.
         let reported_vote = self.report.and_then(|report| report.upgrades.vote.as_ref());
         let Some(vote) = reported_vote.filter(|vote| vote.parameters == parameters.digest()) else {
             return self.describe_unreported_vote(upgrades, protocol_wait);
@@ -186,11 +194,16 @@ impl Voter<'_> {
         }
     }
 
-    /// Returns `true` if `parameters` omit the protocol, unless an earlier vote for it may have passed unnoticed.
+    /// Returns `true` if the status may say that the protocol upgrade is still `Waiting`.
     ///
-    /// A vote can pass while the sidecar is unreachable (`NotReported`). A restart then erases the pod's annotation,
-    /// the operator's only record of that vote. `Waiting` would wrongly suggest that the upgrade is still to come, so
-    /// the status stays `NotReported` until the ledger's protocol is known.
+    /// Normally, that is the case whenever `parameters` omit the protocol. The exception is an upgrade that may already
+    /// have happened:
+    ///
+    /// 1. The operator writes the vote to the pod, but cannot reach the sidecar. The status says `NotReported`.
+    /// 2. The vote may pass without the operator noticing.
+    /// 3. The pod restarts and loses its annotation, the operator's only record of the vote.
+    ///
+    /// The status then stays `NotReported` until the ledger's protocol is known. The vote itself is not affected.
     fn is_protocol_withheld(&self, parameters: &Parameters) -> bool {
         if self.support.is_ledger_protocol_unknown() && self.stored_condition(UpgradedReason::NotReported).is_some() {
             return false;
@@ -198,6 +211,10 @@ impl Voter<'_> {
         parameters.protocol_version.is_none()
     }
 
+    /// Describes an applied vote, with a note if a newer protocol is delayed or available.
+    ///
+    /// A vote can be applied and still have a `protocol_wait`. With `Newest`, the validator votes for the protocol that
+    /// all nodes support, while a later protocol waits for the nodes that lag behind.
     fn describe_applied_vote(&self, upgrades: &Upgrades, protocol_wait: Option<String>) -> (UpgradedReason, String) {
         let note = protocol_wait.or_else(|| {
             let desired = upgrades.protocol_version?;

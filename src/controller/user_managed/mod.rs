@@ -155,8 +155,10 @@ pub(crate) fn plan(
         }
 
         let label_write = label_unwatched_pod(validator, node);
-        // Plan again soon while a pod is unwatched, because its changes trigger no cycle. Also do so while the kubelet
-        // has to be prompted, by a changing annotation, to mount a new peer list.
+        // Two cases need a timer, because no event would start the next cycle:
+        // - A pod that still needs its `label_write` is invisible to the operator's watch.
+        // - While `is_prompting_kubelet`, a pod annotation has to keep changing, so that the kubelet mounts the new
+        //   peer list (`list_version_annotation`).
         let retry_at = if label_write.is_some() || is_prompting_kubelet(node) {
             Some(later(snapshot.now, REMINDER_INTERVAL))
         } else {

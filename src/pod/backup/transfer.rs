@@ -4,9 +4,10 @@
 //! only if they pass. Valid files that are already there are kept, so the same methods also resume and repair a copy.
 //!
 //! A checkpoint is normally written in this order: buckets (the files of ledger entries), ledger headers, the remaining
-//! files, and the state file, which marks it as complete. The caller must first show that the checkpoint belongs to the
-//! destination's history. The destination may still have files of *another history*, if a writer on the other side of a
-//! fork was interrupted.
+//! files, and the state file, which marks the checkpoint as complete.
+//!
+//! The caller must first show that the checkpoint belongs to the destination's history (see `lineage.rs`). The
+//! destination may still have files of *another history*, if a writer on the other side of a fork was interrupted.
 
 use std::time::SystemTime;
 
@@ -49,8 +50,13 @@ impl Archive {
         Box::pin(self.complete_checkpoint(source, checkpoint)).await
     }
 
-    /// Adds a checkpoint's headers. They may replace an incomplete checkpoint of another history, but never a complete
-    /// one.
+    /// Adds a checkpoint's headers.
+    ///
+    /// Normally, this archive has no headers for the checkpoint yet, or has the same headers. If it has the headers of
+    /// another history, the state file decides:
+    ///
+    /// - With a state file, the other checkpoint is complete and must be kept. The result is `BackupError::Foreign`.
+    /// - Without a state file, the other writer has not finished, and its files are replaced.
     pub(super) async fn add_headers(&self, source: &Self, headers: &Parsed<Headers>) -> Result<(), BackupError> {
         let number = headers.content.last.number;
         if self.try_write_headers(headers).await? == HeadersWrite::Stored {
@@ -60,11 +66,12 @@ impl Archive {
             return Err(BackupError::Foreign);
         }
 
-        // The checkpoint is left over from another history, which reverses the usual order. If the headers were
-        // replaced first, an interruption would leave the other history's files under this history's headers.
+        // Replace the headers last, contrary to the usual order. Otherwise, an interruption would leave the other
+        // history's files under this history's headers.
         let [transactions, results] = headers.content.tx_and_result_files();
         for file in [transactions, results, scp_file(number)] {
-            // A file that is missing or damaged in `source` is skipped.
+            // Skip a file that is missing or damaged in `source`. The other history's file then remains, but
+            // `complete_checkpoint` checks the transactions and results again before it writes the state file.
             none_if_damaged(self.transfer(source, &file, PutMode::Overwrite).await)?;
         }
         self.write(&headers_path(number), headers.bytes.clone(), PutMode::Overwrite)
@@ -106,7 +113,10 @@ impl Archive {
         Ok(())
     }
 
-    /// Adds the remaining files of a checkpoint whose buckets and headers are already in this archive.
+    /// Completes a checkpoint whose buckets and headers are already in this archive.
+    ///
+    /// This copies the consensus messages, transactions and results, and then writes the state file. A state file that
+    /// is damaged, or that contradicts the headers, is overwritten.
     pub(super) async fn complete_checkpoint(&self, source: &Self, checkpoint: &Checkpoint) -> Result<(), BackupError> {
         let number = checkpoint.number();
         let tx_and_result_files = checkpoint.headers.content.tx_and_result_files();
@@ -126,7 +136,8 @@ impl Archive {
             Box::pin(self.ensure_file_of_same_history(source, file)).await?;
         }
 
-        // If this upload was slow, the other side of a fork may have considered it abandoned and replaced the headers.
+        // Check that the headers are still this history's. If the upload was slow, a writer on the other side of a fork
+        // may have considered it abandoned and replaced them.
         if self.try_write_headers(&checkpoint.headers).await? != HeadersWrite::Stored {
             return Err(BackupError::Foreign);
         }
@@ -136,6 +147,9 @@ impl Archive {
     }
 
     /// Copies a file from `source`, unless this archive's version provably belongs to the same history.
+    ///
+    /// This is stricter than `ensure_file`, which keeps any `Valid` file. A `Valid` file is merely not known to be
+    /// wrong, whereas `is_verified` means that the headers confirm its content.
     async fn ensure_file_of_same_history(&self, source: &Self, file: &GzipFile) -> Result<(), BackupError> {
         let status = self.check_file(file).await?;
         if let FileStatus::Valid(content) = &status {
@@ -221,10 +235,11 @@ impl Archive {
         result
     }
 
-    /// Streams a file through its check into this archive.
+    /// Streams a file into this archive, where the file appears only after its whole content has passed the check.
     ///
-    /// A file larger than [`PART_BYTES`] needs a multipart upload, to which `mode` does not apply. That upload is left
-    /// in `upload`, so that the caller can abort it after an error.
+    /// A file of up to [`PART_BYTES`] is buffered, and written in one request with `mode`. A larger file needs a
+    /// multipart upload, which ignores `mode` and replaces any existing file. That upload is left in `upload`, so that
+    /// the caller can abort it after an error.
     async fn stream(
         &self,
         source: &Self,

@@ -9,9 +9,9 @@
 //! - Publishing overwrites whatever is there. [`next_action`] refuses an archive that belongs to another network or, on
 //!   a private network, is ahead of a verified volume.
 //!
-//! An *unverified* volume (one that is new, restored or resumed) may legitimately be behind its archive. Its pod waits
-//! for a start permit anyway, so the operator decides. The findings go into the [`Handover`], the file through which
-//! the pod's containers communicate.
+//! An *unverified* volume (new, restored or resumed) may legitimately be behind its archive. Its pod waits for a start
+//! permit, so the operator makes the comparison instead (`controller/recovery/archives.rs`). The archive's checkpoint
+//! reaches the pod's report through the [`Handover`], the file that the pod's containers share.
 //!
 //! Each read yields an `Observation`: a value that is present, absent, or unknown because the read itself failed.
 
@@ -47,7 +47,10 @@ enum Action {
     ReadLedger,
     /// Use the archive. `checkpoint` is its newest checkpoint, or 0 if it has none.
     Accept { checkpoint: u32 },
-    /// Continue without reading the archive. An outage of a known archive must not keep the validator from starting.
+    /// Continue although the archive is unreadable, so that an outage does not keep the validator from starting.
+    ///
+    /// This happens only if the archive has passed the check before, and the volume is now unverified. The pod reports
+    /// the archive as unread, and the operator then blocks any recovery plan that may lose ledgers.
     Skip { cause: String },
 }
 
@@ -98,8 +101,13 @@ pub(super) fn prepare(
 
 /// Downloads the root state. Returns `Absent` only if there is good evidence that the archive is empty.
 ///
-/// `get` fails in the same way for a missing file as for an outage. To tell them apart, this uploads a probe file. The
-/// archive counts as empty if its state files repeatedly fail to download while the probe can be read back.
+/// Normally, the first download succeeds. A failure is ambiguous, because `get` fails in the same way for a missing
+/// file as for an outage. This function then uploads a probe file, and calls the archive empty only if every retry
+/// shows that:
+///
+/// - The root state is still missing.
+/// - `INITIAL_STATE`, the state file of ledger 0, is missing too.
+/// - The probe can be read back, which proves that `get` works.
 fn read_root_state(host: &Host, archive: &Archive) -> Observation<State> {
     if let state @ Observation::Present(_) = archive.state(host, ROOT_STATE) {
         return state;
@@ -122,7 +130,8 @@ fn read_root_state(host: &Host, archive: &Archive) -> Observation<State> {
             return state;
         }
 
-        // An interrupted `new-hist` of this validator may have written `INITIAL_STATE` alone, which is not history.
+        // If this validator's own `new-hist` was interrupted, it may have left `INITIAL_STATE` behind. Ignoring that
+        // file is safe, because `initialise` ran only after the archive had been found empty.
         if !initialisation_was_interrupted && let Err(cause) = check_never_initialised(host, archive) {
             return Observation::Unknown(cause);
         }
@@ -170,9 +179,11 @@ fn next_action(facts: &Facts, archive: &Archive, network: &Network) -> Result<Ac
         return Err(StartError::ForeignArchive { name, field });
     }
 
-    // A validator with a verified volume starts without consulting the operator, so the comparison has to happen here.
-    // A validator never publishes beyond its own last ledger, so a later checkpoint must have come from another
-    // validator.
+    // Check that the archive is not ahead of the volume. A validator never publishes beyond its own last ledger, so a
+    // later checkpoint comes from another writer and would be overwritten. Three cases need no check:
+    // - A public network has a single history, so the validator would publish the same ledgers again.
+    // - For an unverified volume, the operator compares the two before it issues the start permit.
+    // - At checkpoint 0, the archive has no history to lose.
     let checkpoint = state.ledger;
     if network.is_private() && !facts.volume_is_unverified && checkpoint > 0 {
         let Some(observation) = facts.volume_ledger.clone() else {
@@ -209,7 +220,8 @@ fn initialise(host: &Host, archive: &Archive) -> Observation<State> {
 
 /// Records `archive` as the source for a restore, if it is ahead of the volume and of all archives checked so far.
 fn offer_for_restore(host: &Host, archive: &Archive, checkpoint: u32, handover: &mut Handover) {
-    // Without a ledger, the volume is either verified and needs no restore, or unreadable and cannot be compared.
+    // `handover.ledger` is `None` for a verified volume, which needs no restore. It is also `None` for an unreadable
+    // volume, which cannot be compared with the archive.
     let Some(volume_ledger) = handover.ledger else {
         return;
     };

@@ -71,9 +71,8 @@ pub(super) fn decide_with_foreign_pvc(
 
 /// Adds a validator's writes to `decision`. Stops with an error at the first object that belongs to somebody else.
 ///
-/// If the node does not own its StatefulSet yet, adopting it is the only write: further writes would have a stale
-/// resource version, so `again` requests another pass. Otherwise, scaling down and the Service come first. The other
-/// objects are written only if no other validator uses the seed or database.
+/// Normally, this brings the Service, ConfigMap, StatefulSet and PVC up to date. Scaling down and writing the Service
+/// cannot start a pod, so both come first. The other writes wait while another validator uses the seed or database.
 fn add_validator_writes(
     node: &StellarNode,
     objects: &ValidatorObjects,
@@ -82,6 +81,7 @@ fn add_validator_writes(
     decision: &mut Decision,
 ) -> Result<(), Obstacle> {
     if let Some(stateful_set) = stored.managed_stateful_set() {
+        // Adoption changes the StatefulSet's resource version, so the other writes need a fresh read (`again`).
         if let Some(adoption) = adoption(node, stateful_set)? {
             decision.writes.push(adoption);
             decision.again = true;
@@ -99,11 +99,12 @@ fn add_validator_writes(
         .writes
         .extend(ensure(stored.service.as_ref(), &objects.service)?);
 
-    // Two validators must never run with the same seed or database. If this validator is about to start using either,
-    // `contest` says which (`kinds`), and whether another validator is starting (`is_under_way`) or running with them.
-    // Otherwise, `contest` is empty.
+    // Two validators must never run with the same seed or database. `stored.contest` describes the rivals for both. It
+    // is filled in only if this reconcile is about to acquire the seed or database (`exclusivity::taken_into_use`), so
+    // the next two checks never affect a validator that is already running.
     let stateful_set = stored.stateful_set.as_ref();
     if stored.contest.is_under_way {
+        // Another reconcile is starting a rival right now. Keep the status as it is until the outcome is known.
         decision.report = None;
         decision.next = Action::requeue(RETRY);
         return Ok(());
@@ -114,8 +115,9 @@ fn add_validator_writes(
         return Ok(());
     }
 
-    // The first quorum set is generated from public keys, which pods normally start early to report. If the user has
-    // declared the key instead, the StatefulSet is not needed until that set exists (`declared_key` is then `None`).
+    // A group's first quorum set is generated from the validators' public keys. Normally, the pod starts early to
+    // report its key. If the user has declared the key in an annotation, the pod can wait for the set instead. The wait
+    // ends when the set exists, because `declared_key` then returns `None`.
     if stateful_set.is_none() && declared_key(node).is_some() {
         return Ok(());
     }
@@ -162,8 +164,10 @@ fn add_updates(
     Ok(())
 }
 
-/// Returns the write for an existing StatefulSet, if any. `part` says how much can change without restarting a
-/// validator.
+/// Returns the write for an existing StatefulSet, if any.
+///
+/// Normally, `part` decides: `WorkloadStep::new` has worked out how much can change without restarting the validator. A
+/// validator that resumes may need a new template regardless, which is safe because no pod is running.
 fn update_stateful_set(
     node: &StellarNode,
     objects: &ValidatorObjects,
@@ -222,14 +226,16 @@ fn update_pvc(
         return Ok(update);
     }
 
-    // The ledger record notes on the PVC that the validator has voted. The record goes before an expansion, which the
-    // storage class may reject forever.
+    // The ledger record notes on the PVC that the validator has voted. An ordinary update goes before the record. An
+    // expansion goes after the record, because the storage class may reject the expansion forever.
     let ledger_record = pvc.and_then(|pvc| ledger::record(node, &objects.spec_hash, stateful_set, pvc));
     Ok(ledger_record.or(update))
 }
 
-/// Creates the StatefulSet. If a pod has outlived an earlier StatefulSet, that pod's template is reused if known, so
-/// that Kubernetes does not replace the pod.
+/// Creates the StatefulSet, normally from the current spec.
+///
+/// A pod may have outlived an earlier StatefulSet (`stored.orphan`). The new StatefulSet then gets that pod's template,
+/// if known. With any other template, Kubernetes would replace the pod without a restart slot.
 fn create_stateful_set(
     node: &StellarNode,
     objects: &ValidatorObjects,

@@ -1,7 +1,8 @@
 //! Decides whether a recovery plan is *lossless*, and tells the user what the plan may lose.
 //!
-//! A plan is lossless if it keeps every ledger that can have closed, and no node has reported a later ledger. For a
-//! plan that resumes from ledger 100 (`newest`), the [`Coverage`] says what is at risk:
+//! A plan is lossless if it keeps every ledger that can have closed, and no node has reported a later ledger. The
+//! parent module computes the plan's [`Coverage`], which says what is at risk. For a plan that resumes from ledger 100
+//! (`newest`), the cases are:
 //!
 //! - `Unknown`: any number of later ledgers may have closed without a trace on an intact volume.
 //! - `NewestLedger`: only ledger 101 is at risk.
@@ -32,6 +33,10 @@ pub(super) struct LossAssessment {
 }
 
 /// Works out whether resuming from `newest` may lose a ledger that has closed.
+///
+/// A lossless plan must pass two independent tests. `covers_all_closed_ledgers` reasons from the volumes about which
+/// ledgers can have closed. `lost_up_to` uses what the nodes reported while they ran, and so can disprove that
+/// reasoning.
 pub(super) fn assess_loss(
     group: &RecoveryGroup<'_>,
     volumes: &[&Volume],
@@ -50,7 +55,9 @@ pub(super) fn assess_loss(
     let all_intact = group.active().all(counts_as_intact) || !Clause::NextLedgerKept.applies();
     let covers_all_closed_ledgers = match coverage {
         Coverage::Unknown => false,
-        // If every volume is present and intact, no validator can have closed the ledger after `newest`.
+        // The saved votes may not reproduce the next ledger, which is harmless if no validator has closed that ledger.
+        // A validator that had closed it would have it on its volume. So it is enough that no volume is missing from
+        // the comparison (`not_compared`), and that each volume still has its validator's last ledger (`all_intact`).
         Coverage::NewestLedger => not_compared.is_empty() && all_intact,
         Coverage::NextLedger => true,
     };
@@ -73,11 +80,14 @@ fn highest_live_ledger(group: &RecoveryGroup<'_>) -> Option<u32> {
     from_validators.chain(from_consumers).map(|ledger| ledger.number).max()
 }
 
-/// Names the validators in the quorum sets whose volumes are not part of the comparison.
+/// Names the validators and PVCs that may have later ledgers, but are not part of the comparison.
 ///
-/// With `Coverage::Unknown`, later ledgers could be on any volume, so this also names the other uncompared `volumes`.
+/// Normally, these are the members of the quorum sets that are not active, such as suspended validators. If the
+/// coverage is unknown, later ledgers could be on any volume, so the other PVCs without an active validator are named
+/// too.
 fn not_compared(group: &RecoveryGroup<'_>, volumes: &[&Volume], is_coverage_known: bool) -> BTreeSet<String> {
-    // The volume of every active validator is compared.
+    // The volume of every active validator is compared. A quorum set may still name such a validator by an earlier key,
+    // from before a change of seed.
     let compared_keys = current_and_earlier_keys(group, |_participant| true);
     let absent_keys: BTreeSet<&str> = group
         .quorum_sets()

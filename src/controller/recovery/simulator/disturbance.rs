@@ -188,7 +188,7 @@ impl World {
         Bits(self.select(who)).for_each(|index| action(self, index));
     }
 
-    /// Applies a disturbance. One that is not possible in the current state changes nothing.
+    /// Applies a disturbance, or does nothing if the current state makes the disturbance impossible.
     pub(super) fn disturb(&mut self, disturbance: Disturbance) {
         use Disturbance as D;
 

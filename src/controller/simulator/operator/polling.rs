@@ -122,8 +122,8 @@ fn hide_inputs_of_disabled_checks(observed: &mut Observed) {
         }
     }
 
-    // An observer that reports a missing validator and then becomes unreachable keeps blocking restarts, until that
-    // validator becomes Ready after `stale_since`. With the latest possible time, this veto never ends.
+    // If an observer becomes unreachable, its last report is stale but can still veto restarts. The safeguard ends that
+    // veto once the missing validator becomes Ready after `stale_since`. `Timestamp::MAX` makes that impossible.
     if is_disabled("stale veto")
         && let Some(reports) = &mut observed.quorum_reports
     {

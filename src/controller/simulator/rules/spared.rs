@@ -1,7 +1,7 @@
 //! Checks invariants R15 and R17 in the simulator: a voter stops only if its organisation and network can spare it.
 //!
-//! A harmful stop needs an [`Excuse`], which is a documented exception, or `require` panics. Either waiting would not
-//! have helped, or the operator could not have known that another validator was absent.
+//! A harmful stop makes `require` panic, unless a documented exception (an [`Excuse`]) applies. There are two kinds of
+//! excuse here: waiting for the absent validators would not have helped, or the operator could not see their absence.
 //!
 //! A [`Process`] is the true state of a pod, and a *release* is a manifest that the user applied. A validator is
 //! *removed* if the user has suspended, scaled away or deleted it.
@@ -19,7 +19,8 @@ use crate::peers::NodeId;
 impl World {
     /// Returns the keys that a restart need not wait for if it changes only the peers or the quorum set.
     ///
-    /// These validators may never vote again, or are no longer trusted once the pod has loaded its next config.
+    /// A dropped key is missing from the pod's next config, so the new pod will not need its vote. A validator that is
+    /// removed, or has never voted, may stay absent forever.
     pub(super) fn unawaited_keys(&self, process: &Process, cause: Cause) -> KeySet {
         let trusted_keys = self
             .processes
@@ -51,12 +52,16 @@ impl World {
         record.is_none_or(|json| json.contains("neverVoted"))
     }
 
-    /// R15 and R17: the pod's organisation and its network can both spare it.
+    /// Checks that the pod's organisation (R15) and its network (R17) can both spare the pod.
     ///
-    /// The stop need not wait for the `unawaited` keys. `lag` is how out of date the decision may be: zero for a
-    /// restart, and one step for an eviction, which relies on the budget from the previous cycle.
+    /// The check computes who votes with and without the pod. Normally, the organisation is complete and all other
+    /// voters keep their quorum. Otherwise, each absent organisation member and each broken quorum set needs an excuse.
+    ///
+    /// `unawaited` comes from `unawaited_keys`. `lag` is how old the operator's decision may be. A restart has no lag.
+    /// An eviction has a lag of one step, because Kubernetes uses the budget from the previous cycle.
     pub(super) fn check_spared(&mut self, pod: &NodeId, process: &Process, unawaited: KeySet, lag: Millis) {
-        // Nothing is promised if the test ignores quorum sets, or `--quorum-guard` is `warn` or `off`.
+        // With `needs_majority`, the test replaces the quorum sets with a simple majority, so there are no sets to
+        // check. With `--quorum-guard` at `warn` or `off`, the operator does not promise to keep the quorum.
         if self.consensus.needs_majority || self.operator.options.quorum_guard != QuorumGuard::Hold {
             return;
         }
@@ -90,7 +95,8 @@ impl World {
             }
         }
 
-        // R17: check only the quorum sets that this stop breaks directly. Any other halt follows from those.
+        // R17: find the validators that stop voting because their own quorum set needs this pod. Others may stop voting
+        // as a consequence, and need no separate excuse.
         let stopping = KeySet::single(process.key);
         let broken_sets = others
             .iter()
@@ -103,12 +109,15 @@ impl World {
             let other_keys = set.keys().without(stopping);
             let absent = set.keys().without(voters_before);
             let excuse = if !set.is_met_by(other_keys.without(replaced_keys)) {
-                // The set would need this pod even if all absent validators returned. A replaced key never returns.
+                // The set would need this pod even if all absent validators returned. The `replaced_keys` are left out,
+                // because a key from before a change of seed never returns.
                 Some(Excuse::WaitingCannotHelp)
             } else if !set.is_met_by(other_keys.without(absent.intersection(unawaited))) {
-                // Only the return of an unawaited validator would let the set spare this pod.
+                // The set can spare this pod only if an unawaited validator returns. A restart that changes only the
+                // peers or the quorum set need not wait for that.
                 Some(Excuse::OnlyPeers)
             } else {
+                // Waiting would have helped, so the stop is excused only if an absence was hidden from the operator.
                 absent.iter().find_map(|key| self.excuse_for_overlooking(key, lag))
             };
             self.require(excuse.is_some(), "R17: the network halts without it", pod);
@@ -118,7 +127,10 @@ impl World {
         self.tally.excused.extend(excuses);
     }
 
-    /// Returns why the operator could not have known that `key` is not voting, or `None` if it could have.
+    /// Returns why the operator could not have known that `key` is not voting, or `None` if it should have known.
+    ///
+    /// The operator learns of an absence in two ways: from the validator's own objects in the cluster, or from another
+    /// node's quorum report.
     pub(super) fn excuse_for_overlooking(&self, key: Key, lag: Millis) -> Option<Excuse> {
         if self.is_absence_visible_in_cluster(key, lag) {
             return None;
@@ -140,15 +152,22 @@ impl World {
     }
 
     /// Returns `true` if the operator can tell that `key` is not voting without any quorum report.
+    ///
+    /// That takes three things:
+    ///
+    /// - The operator knows of the validator (`is_tracked`).
+    /// - The pod does not look healthy: it is missing, is terminating (`ends_at`), or no longer claims to be in sync.
+    /// - The last vote is old enough for a decision with this `lag` to reflect the absence.
     fn is_absence_visible_in_cluster(&self, key: Key, lag: Millis) -> bool {
         let Some(release) = self.find_release(key) else {
             return false;
         };
 
         let is_tracked = if self.is_removed(key) {
-            // The operator tracks a removed validator only if it can read the quorum sets, which requires StellarNodes,
-            // and if the validator was still voting when the current leader took over. `away_until` is 0 if the leader
-            // has never changed.
+            // The operator must remember the removed validator, so the current leader must have seen it vote. The
+            // operator must also be able to read the quorum sets, so all releases must be StellarNodes.
+            //
+            // `away_until` is the end of the last period without a leader, or 0 if there has been no such period.
             let leader_since = self.operator.away_until;
             let leader_saw_it_vote = leader_since == 0 || self.has_voted_within(key, self.now - leader_since);
             leader_saw_it_vote && self.releases.iter().all(|release| release.kind == Kind::StellarNode)

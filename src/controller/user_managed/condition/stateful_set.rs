@@ -33,7 +33,9 @@ pub(super) fn check_stateful_set(validator: &Validator, node: &UserManagedNode) 
         ));
     }
 
-    // The operator does not watch an unprotected pod from before the StatefulSet joined, so `pod` is `None`.
+    // A pod from before the StatefulSet joined has no sidecar. With `OnDelete` or a partition (`waits_for_person`),
+    // Kubernetes does not replace that pod, and without protection neither does the operator. The old pod is not
+    // watched, so `pod` is `None`. If the validator is `blocked`, that explains the missing pod instead.
     let is_updated_manually = workload.waits_for_person && !node.is_protected();
     if is_updated_manually && validator.pod.is_none() && validator.blocked().is_none() {
         let message = "the StatefulSet has no pod with the operator's sidecar, and its updateStrategy does not replace pods: \

@@ -1,8 +1,9 @@
 //! Asks the quorum observers whether a pod may stop (rule R17).
 //!
 //! The stop is put to the observers as a [`Proposal`]. An observer *vetoes* the proposal if the observer would lose its
-//! quorum, and waiting for an absent validator would help. An absent validator is *excused* if the stop need not wait
-//! for its return. Without a veto, the stop may still wait briefly for fresh reports.
+//! quorum, and waiting for an absent validator would help (`objects_to_stop` in `rollout/observers.rs`). An absent
+//! validator is *excused* if the stop need not wait for its return. Without a veto, the stop may still wait briefly for
+//! fresh reports.
 //!
 //! A [`Stop`] is either a restart by the operator or an eviction by a drain. Refusing an eviction *closes* the peer
 //! list's PodDisruptionBudget (its *budget*), which then allows no eviction.
@@ -32,8 +33,9 @@ pub(in crate::controller::rollout::gate) fn observers(stop: &Stop<'_, '_>) -> Op
     if !is_enforced {
         return None;
     }
-    // Observers can object to an eviction only while some validator is absent. An observer that has not been polled yet
-    // may know of such a validator.
+    // A veto waits for an absent validator, so an eviction needs no check if no validator is absent. An `unpolled`
+    // observer may still reveal an absence. A restart is checked in any case, because `find_veto` also counts the other
+    // slot holders as absent.
     let may_have_absence = observers.know_of_absence() || observers.unpolled.is_some();
     if stop.is_eviction() && !may_have_absence {
         return None;
@@ -42,6 +44,8 @@ pub(in crate::controller::rollout::gate) fn observers(stop: &Stop<'_, '_>) -> Op
         return None;
     }
 
+    // The leader finds a veto in its quorum reports. A command such as `stellar-operator peers` has no reports, and
+    // falls back on the veto that the leader stored.
     if let Some(veto) = find_veto(stop, observers).or_else(|| stored_veto(stop)) {
         return Some(refusal_for_veto(veto));
     }
@@ -65,7 +69,9 @@ fn refusal_for_veto(veto: Veto) -> Refusal {
 /// Delays a stop until this leader has polled every observer.
 fn wait_for_first_poll(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Option<Refusal> {
     let observer = observers.unpolled?;
-    // The lack of a report keeps a closed budget closed, but is no reason to close an open budget.
+    // A new leader starts without reports, so a missing report must not change the budget. A closed budget stays
+    // closed, because the previous leader may have had a veto. An open budget stays open, because no absence has been
+    // reported.
     if stop.is_eviction() && !stop.gate.is_budget_closed(stop.list.id) {
         return None;
     }
@@ -90,10 +96,15 @@ fn wait_after_list_change(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Opt
     Some(Refusal::new(Wait::Until(end, message.into()), Remedy::WaitBriefly))
 }
 
-/// Returns `true` if stopping the pod may remove a vote. The observers' reports take precedence over the pod's status.
+/// Returns `true` if stopping the pod may remove a vote.
+///
+/// Normally the observers decide: the stop costs a vote if they receive the validator's votes. If the validator's key
+/// is unknown, or the observers know nothing about that key, the pod's own status (`may_vote`) decides.
 fn costs_a_vote(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> bool {
-    // A repair replaces a broken pod, which still votes only if its sole fault is a key that the user has not
-    // confirmed. `is_reconnecting` applies only to a validator that is not voting.
+    // Two kinds of restart have no vote to lose:
+    // - A repair replaces a broken user-managed pod. The exception is `is_repair_of_a_voter`: that pod is in sync, and
+    //   counts as broken only because the user has not confirmed its key.
+    // - A validator that `is_reconnecting` is not voting, and restarts because it cannot reach its group.
     let repairs_non_voter = stop.is_repair() && !stop.is_repair_of_a_voter();
     if repairs_non_voter || stop.is_reconnecting() {
         return false;
@@ -101,7 +112,7 @@ fn costs_a_vote(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> bool {
 
     let may_vote = match stop.user_managed {
         Some(pod) => pod.node.is_expected_to_vote() && pod.availability != Availability::Down,
-        // The validator is not on the network of its peer list's group.
+        // This StellarNode names the group's peer list but has another passphrase, so it casts no vote in the group.
         None if stop.validator_group().is_none() => return false,
         None => stop.validator.is_voting(),
     };
@@ -145,20 +156,24 @@ fn find_veto(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Option<Veto> {
 
 /// Returns `true` if the validator's restart need not wait for the absent `key` to vote again.
 ///
-/// `is_dropped` says whether the validator's next quorum set omits the key.
+/// A restart normally waits. It may go ahead, even at the cost of a halt while the pod restarts, for three kinds of
+/// key:
+///
+/// - A *gone* key will not return without the user's help, as after a suspension or deletion.
+/// - A *dropped* key (`is_dropped`) is not in the quorum set that the validator loads with this restart.
+/// - A *retired* key belonged to a validator that has changed its seed, and is on its way out of the quorum set.
 fn is_excused(validator: &Validator, change: Change, observers: &Observers<'_>, key: &str, is_dropped: bool) -> bool {
-    // After a validator has changed its seed, its old key never votes again. A generated set drops that key only after
-    // the pending restarts, so waiting for the key would be a deadlock.
+    // A replaced key never votes again. A generated set drops that key only after the pending restarts, so waiting
+    // would be a deadlock. In a written set, the key is retired only once the user has dropped it.
     let has_generated_set = validator.made_quorum.is_some();
     let is_retired = observers.is_replaced(key) && (has_generated_set || is_dropped);
 
-    // A key is *gone* if it will not return without the user's help, as after a suspension or deletion. The group must
-    // still be able to update its peers and quorum sets in that case. A new template has to wait, because a bad
-    // template would turn a brief halt into a lasting halt.
+    // The group must be able to update its peers and quorum sets while a validator is gone. A new template has to wait
+    // for that validator, because a bad template would turn a brief halt into a lasting halt.
     match change {
         Change::Peers => observers.is_gone(key),
-        // The template is from an older release, so the change may include more than the written set, such as a new
-        // version. As for any other template change, a key that is merely gone is not excused.
+        // The user has edited the written set, and perhaps also the version: a template from an older operator lacks
+        // the hash that would tell. To be safe, the restart waits for a gone key unless the edit drops that key.
         Change::QuorumSetOrMore if !has_generated_set => is_dropped || is_retired,
         Change::GeneratedQuorumSet | Change::WrittenQuorumSet | Change::QuorumSetOrMore => {
             observers.is_gone(key) || is_dropped || is_retired
@@ -209,9 +224,11 @@ fn display_name(list: &ListContext<'_, '_>, key: &str) -> String {
     }
 }
 
-/// Returns how many pods may be evicted at once, up to `limit`. Refusing all evictions is left to `observers`.
+/// Returns how many pods may be evicted at once, up to `limit`.
 ///
-/// A budget is only a number, so the observers must be able to spare that many validators, whichever they are.
+/// A budget is only a number, so the observers must be able to spare that many validators, whichever they are. The
+/// limit is never lowered to zero here. Only the `observers` check above decides whether the first eviction has to
+/// wait.
 pub(in crate::controller::rollout::gate) fn max_concurrent_evictions(list: &ListContext<'_, '_>, limit: u32) -> u32 {
     let Some(observers) = list.observers else { return limit };
     if limit <= 1 || list.gate.options.quorum_guard != QuorumGuard::Hold {
