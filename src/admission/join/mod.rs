@@ -80,11 +80,14 @@ pub(crate) fn without_additions(object: Value) -> Value {
 
 /// Computes the patch for a user-managed StatefulSet.
 ///
-/// The previous additions are stripped and the hold is updated first. If the user's template and settings are
-/// unchanged, the stored template is then put back. Otherwise the template is rebuilt.
+/// 1. Strip the previous additions, which leaves the StatefulSet as the user wrote it.
+/// 2. Begin, keep or end the hold.
+/// 3. If neither the user's template nor the settings have changed, put the stored template back, so that no pod
+///    restarts. Otherwise, check that the pods can be replaced, and make new additions.
+/// 4. Label the StatefulSet with its peer list.
 ///
-/// Fails, among other cases, if changed additions would replace a pod and lose its ledger. The validating webhook
-/// cannot check that, because it cannot tell whether the user or the patch changed the template.
+/// Step 3 refuses the request if new additions would replace a pod and lose its ledger. Refusals are normally left to
+/// the validating webhook, but that webhook cannot tell whether the user or this patch changed the template.
 pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sidecar) -> Result<Mutation, FieldError> {
     // Both copies keep their additions, and neither is edited.
     let object_copy = copy_relevant_fields(object)?;
@@ -176,7 +179,8 @@ impl Change<'_> {
     ///
     /// `old_stripped` is the stored object without its additions.
     fn changes_settings(&self, old_stripped: Option<&Value>, template_changed: bool) -> bool {
-        // A StellarNode that adopts the StatefulSet replaces the pod later, in a slot.
+        // When a StellarNode adopts the StatefulSet, removing the additions would replace the pod at once. They stay
+        // until the operator writes its own template, in a restart slot.
         if is_operator_managed(self.object) {
             return false;
         }
@@ -190,8 +194,9 @@ impl Change<'_> {
         // Recompute the old additions instead of using the stored record. Another release may have derived a different
         // record from the same settings, and that difference alone must not restart the validator.
         let (mut old_desired, _) = settings::desired_additions(old_stripped);
-        // `has_claim` says whether the ledger is known to be on a PVC. An annotation that names the ledger's volume can
-        // change that flag alone, which is no reason to replace the pod.
+        // `has_claim` records whether the ledger is known to be on a PVC. The user can change that flag without
+        // touching the template, by naming the ledger's volume in an annotation. Ignore such a change: discovery
+        // inspects the volumes itself, so the flag is not worth a restart.
         if !template_changed && let (Some(old_desired), Some(desired)) = (&mut old_desired, self.desired_additions) {
             old_desired.has_claim = desired.has_claim;
         }
@@ -219,18 +224,18 @@ impl Change<'_> {
             return Ok(());
         };
 
-        // Without the `distinct-seeds` annotation, all pods are assumed to share a seed, and the operator's admission
-        // policy allows only pod 0. A rollout would stop the other pods, which could not return. The validating webhook
-        // only warns about an error that the stored object already has, so fail here unless the stored template already
-        // limits the StatefulSet to one pod.
+        // Without the `distinct-seeds` annotation, the operator's admission policy lets only pod 0 be created. Rolling
+        // out such a template to several replicas would stop the other pods for good. The validating webhook checks the
+        // replicas too, but only warns if the stored object has the same error, so the request is refused here.
+        //
+        // If the stored template already limits the StatefulSet to pod 0, the new template adds no such risk.
         let was_joined_with_one_seed = self.previous_additions.is_some_and(|previous| !previous.distinct_seeds);
         if self.desired_additions.is_some() && !was_joined_with_one_seed {
             check_replicas(self.object)?;
         }
 
         let has_pods = old["spec"]["replicas"] != 0 && self.object["spec"]["replicas"] != 0;
-        // The operator replaces held pods. Kubernetes replaces the others, unless `OnDelete` or a partition prevents
-        // it.
+        // The operator replaces held pods. Kubernetes replaces the others, except with `OnDelete` or a partition.
         let will_replace_pods = has_pods && (self.is_held || replaces_pods(self.object));
         if !will_replace_pods {
             return Ok(());
@@ -252,13 +257,14 @@ impl Change<'_> {
 
     /// Returns `true` if the webhook is responsible for checking that the ledger survives the pod's replacement.
     fn must_check_ledger(&self, settings_changed: bool) -> bool {
-        // The pods of a held StatefulSet may be older than its template, so only the operator can check their volumes.
+        // The webhook sees only templates, and a held pod may still run an older template with other volumes. The
+        // operator checks the pod itself before deleting it (see `rollout::ledgers`).
         if self.was_held && self.desired_additions.is_some() {
             return false;
         }
 
-        // Only a change to the additions is checked. Any other change, such as a new image, would replace the
-        // pod even without the webhook.
+        // The webhook checks only the replacements that its own additions cause. Any other change, such as a new image,
+        // would replace the pod even without the webhook.
         let is_joining = self.previous_additions.is_none() && self.desired_additions.is_some();
         is_joining || settings_changed
     }
@@ -268,9 +274,11 @@ impl Change<'_> {
         if let Some(desired) = self.desired_additions {
             template::add(set, desired, sidecar, edited_sidecar);
 
-            // On a user's restart request, the operator deletes the pod if the StatefulSet is held or has distinct
-            // seeds. Otherwise the operator copies the request into the template. Make that copy now, so that the new
-            // pod is not restarted again. An unneeded copy would keep a rollback from reproducing the earlier template.
+            // The operator normally carries out a user's restart request by copying it into the template. The pod is
+            // about to be replaced anyway, so copying the request now saves a second restart.
+            //
+            // If the operator restarts this StatefulSet by deleting pods, the template needs no copy. A copy would only
+            // keep a later rollback from reproducing the earlier template.
             let operator_deletes_pods = self.is_held || desired.distinct_seeds;
             if !operator_deletes_pods {
                 mark_restart_request_satisfied(set, self.object);

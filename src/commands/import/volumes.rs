@@ -164,9 +164,10 @@ impl Transfer {
             ..Self::default()
         };
 
-        // A file that already has its new name normally needs no move. But if, say, the buckets are at the root of the
-        // reused volume, everything left at the root ends up in `buckets/`. A move from `stellar.db` to `stellar.db`
-        // takes the database to the staging directory before that happens.
+        // A file that is already in its final place normally needs no move. The exception is a volume whose root is
+        // itself moved. If the buckets are at the root, for example, everything there would end up in `buckets/`,
+        // including the database. A move from `stellar.db` to `stellar.db` first takes the database to the staging
+        // directory.
         let is_volume_root_a_source = paths_to_move
             .iter()
             .any(|(location, _)| transfer.reuses(location.pvc) && location.path.is_empty());

@@ -66,14 +66,16 @@ pub(crate) fn plan_with(
     for (&id, &max_unavailable) in &desired_limits {
         let stored = snapshot.budgets.get(id);
 
-        // A strict budget lets Kubernetes evict an unready pod only while another pod is Ready. If all pods may be
-        // unavailable, as with a single validator, that could block a drain forever, so the budget stays ordinary.
+        // An organisation's budget is strict, provided that it requires at least one pod to stay available. If it
+        // requires none, as with a single validator, Kubernetes would never evict an unready pod under the strict
+        // policy, which would block a drain for ever.
         let is_strict = organisation_lists.contains(id) && expected_pods.count(id) > max_unavailable;
         if is_strict {
             strict_lists.insert(id.clone());
         }
 
-        // This is `None` if the stored budget is ordinary but should be strict, or the reverse, which forces a write.
+        // `stored_strict_limits` has only the limits of strict budgets, and `budget.max_unavailable` is set only for
+        // ordinary budgets. A stored budget of the wrong kind therefore yields `None`, and is rewritten.
         let stored_limit = if is_strict {
             stored_strict_limits.get(id).copied()
         } else {
@@ -89,7 +91,8 @@ pub(crate) fn plan_with(
         }
     }
 
-    // Keep unused budgets while any StellarNode cannot be parsed, because they may belong to that node's group.
+    // A budget that appears unused may belong to a StellarNode that cannot be parsed, so none is removed while such a
+    // node exists. If the user has disabled budgets, no group needs one, and the doubt does not arise.
     let may_remove = snapshot.unreadable.is_empty() || options.no_disruption_budgets;
     for (id, budget) in &snapshot.budgets {
         if may_remove && !desired_limits.contains_key(id) && !has_user_managed(id) {

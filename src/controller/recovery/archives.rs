@@ -28,7 +28,8 @@ const NEW_PATH_HINT: &str = "a new path in validatorConfig.history.commands or c
 
 /// Returns `true` if the validator's archives permit starting a new network from the genesis ledger.
 ///
-/// The archives must be readable and empty. A validator with an external archive or a backup has to report first.
+/// The archives must be readable and empty. Without a report they would appear empty, so an active validator with an
+/// external archive has to report first. The same goes for a backup, which `backup::allows_genesis` then checks.
 pub(super) fn allow_genesis(participant: &Participant<'_>) -> bool {
     if !Clause::GenesisOnEmptyArchives.applies() {
         return true;
@@ -36,7 +37,8 @@ pub(super) fn allow_genesis(participant: &Participant<'_>) -> bool {
 
     let volume = &participant.details.volume;
     let must_report = participant.is_active() && (volume.has_external_archive || volume.has_backup);
-    // An outdated pod may have read other archives than the spec names now. A running pod sends no further report.
+    // An outdated pod's report does not count, because the spec may name other archives by now. A running pod is not
+    // waited for, because it has already been allowed to start and sends no further report.
     let has_reported =
         participant.is_running() || (participant.volume_report().is_some() && !participant.is_outdated());
     if must_report && !has_reported {
@@ -49,8 +51,11 @@ pub(super) fn allow_genesis(participant: &Participant<'_>) -> bool {
 
 /// Returns `true` if the validator's archives permit it to join the running network.
 ///
-/// The network must have reached the archive's last ledger. If that cannot be checked, because the archive is unreadable
-/// or the voting pods do not respond to the operator, the validator may join, so that an outage does not keep it out.
+/// The network must have reached the archive's last ledger, and the archive must not be known to be foreign.
+///
+/// The ledgers cannot be compared if the archive is unreadable, or if no voter responds to the operator's polls. The
+/// validator then joins without that comparison. This accepts a risk, so that an outage does not keep the validator
+/// out.
 pub(super) fn allow_join(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
     let checkpoint = participant.archives().checkpoint;
     if checkpoint == 0 || !Clause::JoinBeyondArchives.applies() {
@@ -120,11 +125,11 @@ pub(super) fn describe_conflict(group: &RecoveryGroup<'_>, participant: &Partici
     (LedgerReason::ArchiveAhead, message)
 }
 
-/// Returns the `Ledger` condition's reason for `participant`, given the reason that applies to its whole group.
+/// Returns the `Ledger` condition's reason for `participant`, which is normally the reason of its whole group.
 ///
-/// `ForeignArchive` has two meanings: a foreign backup, or a foreign external archive. When [`is_foreign`] reads the
-/// condition back in the next cycle, it assumes the second meaning, and would blame a healthy archive for a bad backup.
-/// A validator with an external archive therefore gets the reason `ArchiveAhead` for a foreign backup.
+/// The exception is `ForeignArchive`, which a group gets for a foreign *backup*. In the next cycle, [`is_foreign`]
+/// would take that stored reason as proof that the validator's *external archive* is foreign. A validator with an
+/// external archive therefore gets `ArchiveAhead` instead.
 pub(super) fn reason_for(participant: &Participant<'_>, group_reason: LedgerReason) -> LedgerReason {
     let has_external_archive = participant.details.volume.has_external_archive || participant.archives().checkpoint > 0;
     if group_reason == LedgerReason::ForeignArchive && has_external_archive {

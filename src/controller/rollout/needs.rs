@@ -154,7 +154,7 @@ impl<'a> Context<'a> {
 
         if let Some(member) = self.group.member(validator) {
             if let Some(mut need) = self.peers_need(member) {
-                // A restart for the spec also reloads the peers, so waiting for it saves a restart.
+                // While a spec change is waiting, the peers wait too, so that one restart covers both.
                 need.wait = need.wait.or(spec_wait);
                 needs.push(need);
             }
@@ -217,8 +217,12 @@ impl<'a> Context<'a> {
     }
 
     /// Delays a restart for changed peers until the new pod is likely to load the final peer list.
+    ///
+    /// There is normally no delay. The restart waits if the list may be about to change again, or if a kubelet has been
+    /// seen to mount an outdated copy. Either could make a second restart necessary.
     fn wait_for_settled_peer_list(&self) -> Option<Wait> {
-        // A member with a closed peer port may be about to change the list. Wait for that, but only for `--quiet`.
+        // A member whose peer port is closed may come back with a new address. It may also stay down, so the wait ends
+        // once the list has been neither changed nor read for `--quiet`.
         if !self.all_peer_ports_open
             && let Some(wait) = self.timed_wait(
                 self.last_list_activity,
@@ -299,9 +303,10 @@ fn wait_for_new_validators(snapshot: &Snapshot, options: &Options, group: &Group
     Some(Wait::Until(end, message.into()))
 }
 
-/// Returns `true` if a member with an address is stopping, or is starting and has not loaded its peers yet.
+/// Returns `true` if a member that is listed with an address is between two pods.
 ///
-/// A member in a crash loop is doing neither: it keeps its pod and the peers that the pod loaded.
+/// That covers three stages: the member has no pod, its pod has no usable address, or its pod has yet to load the
+/// peers. A member in a crash loop is not being replaced: it keeps its pod and the peers that the pod loaded.
 fn is_being_replaced(member: &Member<'_>) -> bool {
     if member.address.is_none() {
         return false;

@@ -213,7 +213,8 @@ impl Process {
     }
 
     fn is_ready(&self, now: Millis) -> bool {
-        // Without a sidecar, the operator has only the probe to go by, so the probe is assumed to be accurate.
+        // Without a sidecar, the operator has only the user's probe to go by. The simulation assumes a perfect probe,
+        // which passes only if the pod can vote with the right key.
         if !self.has_sidecar {
             return self.can_vote() && self.program.version != Version::OtherKey;
         }

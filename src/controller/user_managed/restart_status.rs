@@ -78,19 +78,23 @@ struct Restart<'a> {
 }
 
 impl Restart<'_> {
-    /// Returns `true` if the pod is not up and is due for replacement.
+    /// Returns `true` if the pod is not up, and a replacement that may fix it is due.
+    ///
+    /// A replacement is normally due once neither the need's own wait nor a hold of the gate delays it.
     fn may_fix_pod(&self) -> bool {
         let Some(need) = self.need else { return false };
         if need.wait.is_some() || self.pod.availability.is_up() {
             return false;
         }
 
-        // A broken pod whose template has been corrected counts as due even while the gate blocks its replacement.
+        // A repair counts as due despite a hold. The user has already corrected the template, so the status should show
+        // what the repair is waiting for, and not the faults of the broken pod.
         self.pod.needs_repair() || self.hold.is_none()
     }
 
-    /// Describes the first of these that applies: a changed role, an unreadable Lease, a wait for the user, missing
-    /// votes, the progress within a slot, a wait for a slot, and the end of protection.
+    /// Returns the condition that describes the restart, or `None` if there is nothing to report.
+    ///
+    /// Problems that need the user come first, then a restart in progress, and then a restart that waits for a slot.
     fn describe(&self, snapshot: &Snapshot, options: &Options) -> Option<ConnectedCondition> {
         let validator = self.pod.validator;
 
@@ -251,8 +255,9 @@ fn describe_slot(
         ));
     }
 
-    // A repair reuses the slot of the failed restart, which resets `slot.since` but not the deadline. The user is
-    // alerted only once the latest attempt has also taken too long.
+    // If the new pod fails and the user corrects the template, the repair is a second attempt in the same slot. The
+    // slot's deadline counts from the first attempt, whereas `slot.since` is the start of the latest attempt. Both must
+    // be overdue, so that a repair that has only just begun is not reported as stalled.
     let is_slot_overdue = deadline(slot, snapshot, options) <= now;
     let is_attempt_overdue = is_past(slot.since, options.rollout_deadline, now);
     if is_slot_overdue && is_attempt_overdue {

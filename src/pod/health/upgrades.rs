@@ -56,13 +56,17 @@ impl UpgradeVoter {
         }
     }
 
-    /// Brings stellar-core in line with the file. Returns `None` if nothing is requested or the validator is still at
-    /// the genesis ledger.
+    /// Brings stellar-core's vote in line with the request in the file, and returns the state of that vote.
+    ///
+    /// Normally, stellar-core is armed with the requested upgrades that are due. If the request has been removed or has
+    /// expired, the sidecar withdraws its own vote. If the file cannot be read or parsed, the vote stays as it is.
+    ///
+    /// Returns `None` if there is no readable request, or if the validator is still at the genesis ledger.
     async fn round(&mut self, info: &Value) -> Result<Option<Vote>, CommandError> {
         // The kubelet leaves the file empty while the pod has no such annotation.
         let text = tokio::fs::read_to_string(&self.file).await;
         if text.as_deref().is_ok_and(str::is_empty) {
-            // Recognise the sidecar's vote by its values alone, whatever time it is scheduled for.
+            // The request is gone, so withdraw a vote for the same values, whatever time it is scheduled for.
             self.withdraw(Parameters::has_values_of).await?;
         }
 
@@ -77,8 +81,9 @@ impl UpgradeVoter {
 
         let has_expired = ledger_info.has_expired(&desired);
         let progress = if has_expired {
-            // The sidecar's vote may still be armed, if the user has moved the requested time into the past. It is
-            // recognised by its values and its time, so that a manual second attempt with the same values stays armed.
+            // The sidecar's vote is still armed if the request expired because the user moved its time into the past.
+            // Unlike above, the time must match as well as the values: the user may be retrying the expired upgrade by
+            // hand, with a new time, and that vote must stay armed.
             self.withdraw(Parameters::eq).await?;
             match progress {
                 Progress::Applied => progress,
@@ -122,6 +127,7 @@ impl UpgradeVoter {
         }
 
         // Read the vote back. Only the time is compared, because a ledger may have applied the values in the meantime.
+        // If nothing is due, the command cleared the vote, so there is no time to compare.
         let armed = self.fetch_armed().await?;
         let was_stored = armed.is_some_and(|armed| due.is_empty() || armed.time == due.time);
         if !was_stored {

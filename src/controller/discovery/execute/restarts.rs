@@ -1,8 +1,15 @@
 //! Restarts the holder of a restart slot, after checking once more that this is safe.
 //!
-//! The group's pods and quorum reports are read again, and a second plan is made from them. If that plan no longer
-//! contains the step, the restart fails with [`ApplyError::Outdated`] and is left to a later cycle. The write to a
-//! StatefulSet is still built from the cycle's original plan and state (`self.plan` and `self.observed`).
+//! The cycle's plan was made from caches, in which a validator that went down may still appear to vote. The operator
+//! therefore lists the group's pods again, and asks their `health` sidecars for three kinds of report:
+//!
+//! - A *quorum report* says whose votes a node receives.
+//! - An *identity report* gives the network, key and sync state of a user-managed node.
+//! - The holder's *maintenance report* says whether the other validators of its organisation are voting, even in other
+//!   clusters. The report also has the current ledger number, by which those validators take turns to restart.
+//!
+//! A second plan is made from this fresh state, only to confirm the restart. If that plan lacks the restart, the result
+//! is [`ApplyError::Outdated`], and a later cycle decides again.
 
 use tokio::time::Instant;
 
@@ -18,13 +25,10 @@ use crate::controller::rollout::plan::Step;
 use crate::controller::user_managed::UserManagedWrite;
 
 impl Execution<'_> {
-    /// Restarts the holder of `slot`, provided that this restart (`step`) is still planned with fresh pods and reports.
-    ///
-    /// The caches alone are not enough: while a watch is broken, a validator that went down still appears to vote.
+    /// Restarts the holder of `slot`, provided that a plan made from fresh pods and reports still contains `step`.
     pub(super) async fn take_down(&self, step: &Step, slot: &Slot) -> Result<(), ApplyError> {
         let mut fresh = self.observe_group_again(slot).await?;
 
-        // The holder's maintenance report shows whether its organisation's validators in other clusters are voting.
         let requested_at = Instant::now();
         let has_maintenance_report = maintenance::refresh_report(&mut fresh, &slot.uid).await;
         let fresh_plan = make_plan(&fresh, &self.executor.config.options);
@@ -32,16 +36,22 @@ impl Execution<'_> {
             return Err(ApplyError::Outdated);
         }
 
-        // A user-managed node that is protected, or is one of several replicas, keeps its template.
+        // A user-managed node that is protected, or is one of several replicas, is restarted by deleting its pod. The
+        // time limit below does not apply, because only StellarNodes are polled for a maintenance report here.
         if slot.deletes_pod() {
             return self.delete_user_managed_pod(&fresh, slot).await;
         }
 
-        // If the plan relies on the maintenance report, abandon the restart once the report is too old. A late restart
-        // could overlap with that of a validator in another cluster.
+        // Most writes need no time limit. The exception is a holder whose organisation has validators elsewhere, which
+        // the operator sees through the holder's maintenance report. That report allows a restart only during the
+        // holder's turn, so a late write could overlap with a restart in another cluster.
+        //
+        // If no report arrived, `fresh_plan` allowed the restart without a report, so there is nothing to expire.
+        // `OrganisationGuard::check_members` blocks a voter while the state of another validator in its organisation is
+        // unknown, unless the user overrides that check.
         let write = Box::pin(self.restart(slot));
-        let has_remote_org_members = fresh_plan.organisations.reporters.contains(&slot.node);
-        let depends_on_report = has_maintenance_report && has_remote_org_members;
+        let reports_on_validators_elsewhere = fresh_plan.organisations.reporters.contains(&slot.node);
+        let depends_on_report = has_maintenance_report && reports_on_validators_elsewhere;
         if !depends_on_report {
             return write.await;
         }
@@ -52,7 +62,8 @@ impl Execution<'_> {
 
     /// Returns this cycle's state with fresh pods and quorum reports for the group of `slot`.
     ///
-    /// Fails if a user-managed node no longer matches the status recorded on its StatefulSet, which planning relies on.
+    /// Planning judges a user-managed node by the status recorded on its StatefulSet. This function fails if the fresh
+    /// identity reports do not confirm those statuses.
     async fn observe_group_again(&self, slot: &Slot) -> Result<Observed, ApplyError> {
         let Executor {
             client, caches, config, ..
@@ -86,12 +97,15 @@ impl Execution<'_> {
     }
 
     /// Restarts the holder of `slot` by updating its StatefulSet.
+    ///
+    /// The write is built from the cycle's original state. It is conditional on the StatefulSet's resource version in
+    /// that state, so the API server rejects the write if the StatefulSet has changed since.
     async fn restart(&self, slot: &Slot) -> Result<(), ApplyError> {
         let Executor {
             client, caches, config, ..
         } = self.executor;
 
-        // A new generated quorum set is loaded in a separate restart, ahead of any pending spec change.
+        // If a new generated quorum set and a spec change are both pending, this restart loads only the quorum set.
         if self.observed.roster.get(&slot.node).loads_only_quorum_set(slot.cause) {
             return Box::pin(quorum_set_restart::restart(
                 client,

@@ -92,7 +92,8 @@ impl Execution<'_> {
                     message,
                 });
             }
-            // `slot.cause` has no variants for hangs, checkpoints or quorum sets, so those are looked up separately.
+            // Restarts for a hang or a checkpoint share the cause `NotLinked`, so they are recognised first, from the
+            // recovery plan. Restarts for a quorum set have no cause of their own either.
             Step::Restart(slot) if self.plan.recovery.hang_restart(&slot.node).is_some() => {
                 ("RestartForHang", format!("{}: restarting the validator", hangs::CAUSE))
             }

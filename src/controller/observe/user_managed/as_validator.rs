@@ -74,6 +74,7 @@ fn to_workload(id: &NodeId, set: &StatefulSet, pod: Option<&Pod>, node: &UserMan
         // Each node appears to have its own StatefulSet, which is scaled to zero if the node's ordinal is scaled away.
         replicas: i32::from(node.ordinal < set_state.replicas),
         member: member_record(set.annotations(), &record_name(labels::MEMBER, node.ordinal), id),
+        // An unused slot is marked on the object that the restart would have changed: the StatefulSet or the pod.
         given_back: set_workload.given_back.max(slot_returned_at),
         spec_hash: Some(template::identity(PLACEHOLDER_SPEC_HASH, applied_restart)),
         // The next four fields apply only to StatefulSets that the operator builds. `convert_workload` may have set

@@ -38,9 +38,9 @@ impl RecoveryGroup<'_> {
             return;
         };
 
-        // Any new volume name replaces the pod. An inspection's name also tells later cycles that the operator, and not
-        // the user, stopped the validator, so that they do not suspect a rolled-back volume. Keep the same kind of
-        // name.
+        // Both names are new, so either replaces the pod. They differ in what they tell later cycles: an inspection's
+        // name means that the operator stopped the validator. With an ordinary name, the user may have stopped it to
+        // roll back the volume (see `may_be_rolled_back`). The next pod must keep that distinction.
         let next_name = if start.is_for_inspection() {
             inspected_volume_name(&pod.uid)
         } else {
@@ -56,7 +56,10 @@ impl RecoveryGroup<'_> {
         });
     }
 
-    /// Replaces the validator's pod. The new pod has the current spec, reports its volume and waits for a permit.
+    /// Makes sure that the validator gets a pod that has the current spec, reports its volume and waits for a permit.
+    ///
+    /// A pod that runs stellar-core is replaced. A pod that has not been allowed to start is normally kept, unless its
+    /// template is outdated.
     ///
     /// Does nothing if the operator cannot update the pod template, for example because the spec is invalid.
     pub(in crate::controller::recovery) fn stop_for_inspection(
@@ -70,13 +73,12 @@ impl RecoveryGroup<'_> {
         }
 
         let next_name = match participant.start {
-            // A pod from an older release keeps its report in a failed container, which the kubelet may
-            // garbage-collect. Replace such a pod even if its spec is current. The suffix serves only to change the
-            // template.
+            // A pod of format 3 keeps its report in a failed container, which the kubelet may garbage-collect. The
+            // suffix changes the template, so that the pod is replaced even if its spec is current.
             Some(start) if !participant.is_running() && start.is_legacy => format!("{}.4", start.volume_name),
-            // stellar-core has not started. With the same name, the pod is replaced only if its template is outdated.
+            // Keeping the name leaves an up-to-date template, and therefore the pod, unchanged.
             Some(start) if !participant.is_running() => start.volume_name.clone(),
-            // A new name makes the next pod report and wait.
+            // The pod is running, or has no `await-ledger` container. A new name makes the next pod report and wait.
             _ => inspected_volume_name(&pod.uid),
         };
         let node = participant.id().clone();

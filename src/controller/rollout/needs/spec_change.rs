@@ -59,6 +59,7 @@ impl Context<'_> {
     ///
     /// A validator that is not voting does not wait, because the change may be what fixes it.
     fn wait_for_related_spec_edits(&self, validator: &Validator) -> Option<Wait> {
+        // A validator on another network only names the group's peer list, and never restarts for its members.
         let is_in_group = self.group.network == validator.network;
         if !validator.is_voting() || !is_in_group || !self.restarts_for_changed_peers() {
             return None;

@@ -35,6 +35,9 @@ pub(crate) enum Outcome {
 }
 
 /// Determines whether a changed validator has resumed voting.
+///
+/// The entry normally refers to one active node, which must have been voting for `--min-ready`. If it refers to
+/// several, the node that has been voting the longest decides.
 pub(crate) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
     let active: Vec<&Validator> = nodes_of_entry(gate, changed)
         .filter(|validator| validator.is_wanted() && !has_uncheckable_key(gate, changed, validator))
@@ -51,27 +54,29 @@ pub(crate) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
         return Outcome::NotVoting;
     };
 
-    // A pod stays Ready for a while after stellar-core hangs. Its slot normally lasts until a hang has been ruled out,
-    // but in a halted network the slot ends before the pod votes, so the check is repeated here.
+    // A pod stays Ready for a while after stellar-core hangs, so being Ready for `--min-ready` is not enough. The
+    // validator normally keeps its slot until a hang has been ruled out. In a halted network, however, the slot ends
+    // before the pod votes, so the outcome has to wait for the same check.
     match outcome_for_voter(gate, since) {
         Outcome::Voting => early_hangs::possible_until(gate, voter).map_or(Outcome::Voting, Outcome::ProvenAt),
         unproven => unproven,
     }
 }
 
-/// Determines the outcome when there is no local pod to judge by. The validator's key may be voting somewhere else.
+/// Determines the outcome when the entry has no active node to judge by.
+///
+/// Such a validator normally counts as stopped, unless the observers confirm that its key votes somewhere else.
 fn outcome_from_observers(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
     let key = changed.key.as_deref();
     if changed.has_left {
-        // The validator was voting when the operator stopped managing it, so it counts as voting unless the observers
-        // miss its votes.
+        // The validator was already voting again when the operator stopped managing it (see `has_left` in the parent
+        // module). No further confirmation is needed, so only a report of missing votes counts against it.
         return match gate.vote_status(&changed.group, key) {
             VoteStatus::Missing => Outcome::NotVoting,
             VoteStatus::ReceivedSince(_) | VoteStatus::Unknown => Outcome::Voting,
         };
     }
 
-    // Otherwise, the observers must confirm its votes.
     match voting_elsewhere_since(gate, &changed.group, key) {
         Some(since) => outcome_for_voter(gate, since),
         None => Outcome::Stopped,
@@ -85,9 +90,11 @@ fn outcome_for_voter(gate: &Gate<'_>, voting_since: Timestamp) -> Outcome {
     }
 }
 
-/// Returns `true` if the user recreated the StatefulSet before the operator had learnt the validator's key.
+/// Returns `true` if a user-managed pod reports a key, but there is no earlier key to compare it with.
 ///
-/// Neither the entry nor the new StatefulSet then says which key is right, so the new pod's votes prove nothing.
+/// The entry has no key if the old pod had no sidecar. The records on the StatefulSet then normally keep the new pod
+/// from counting as up until the user confirms its key (see `UserManagedNode::changed_role`). Recreating the
+/// StatefulSet erases those records, so the new pod could be up with the wrong key.
 fn has_uncheckable_key(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> bool {
     let node = gate.details(validator).user_managed.as_ref();
     let was_recreated = changed.uid.as_ref().is_some_and(|uid| *uid != validator.uid);
@@ -98,7 +105,7 @@ fn has_uncheckable_key(gate: &Gate<'_>, changed: &ChangedValidator, validator: &
 /// Returns when the validator began voting with the expected key, according to both its pod and the observers.
 fn voting_since(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validator) -> Option<Timestamp> {
     let pod_voting_since = match &gate.details(validator).user_managed {
-        // There is no key to compare, so it is enough for the user-managed pod to be up.
+        // The old or the new pod had no sidecar to report its key, so all that can be checked is that the pod is up.
         Some(node) if changed.key.is_none() || node.lacks_sidecar => {
             node.availability(validator.pod.as_ref()).up_since()?
         }
@@ -117,7 +124,9 @@ fn voting_since(gate: &Gate<'_>, changed: &ChangedValidator, validator: &Validat
 
 /// Returns when a key that has left the peer list began voting somewhere else.
 ///
-/// No local pod can confirm this, so all observers must agree, and must have had time to notice the old pod stopping.
+/// No local pod can confirm the votes, so all observers must receive them. Just after the validator has left, the
+/// observers may still report its old pod's votes. Their reports therefore count only once the stored peer list is up
+/// to date and has been unchanged for `MAX_DETECTION_DELAY`.
 pub(super) fn voting_elsewhere_since(gate: &Gate<'_>, list: &ListId, key: Option<&str>) -> Option<Timestamp> {
     let key = key?;
     let group = gate.group(list)?;

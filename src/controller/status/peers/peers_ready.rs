@@ -87,11 +87,13 @@ impl Reporter<'_> {
     fn describe_pending_restart(&self, need: &Need) -> String {
         let is_group_connected = self.reconnection.is_none();
         let cause = match need.cause {
+            // `recovery::hangs` and `recovery::lagging` also use this cause, for a validator that is stuck.
             Cause::NotLinked if is_group_connected => "the validator is out of sync, so the operator must restart it",
             Cause::NotLinked => "the group is not connected, so the validator must reload the peer list",
             Cause::PeersChanged | Cause::SpecChanged => "the group's members have changed since the pod started",
         };
 
+        // `is_held` means that the validator has a slot, so its restart is no longer waiting.
         match need.wait.as_ref().map(Wait::reason).or(self.slot.wait_reason) {
             Some(wait) if !self.slot.is_held => format!("{cause}; {wait}"),
             _ => format!("{cause}; the validator is being restarted{}", self.halt_suffix()),

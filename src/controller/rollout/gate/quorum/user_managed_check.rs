@@ -27,11 +27,14 @@ pub(in crate::controller::rollout::gate) fn user_managed_pods(stop: &Stop<'_, '_
     Some(Refusal::waiting(format!("waiting for {absent}"), Remedy::Override))
 }
 
-/// Describes a node that must come back before the restart, if there is one.
+/// Describes a node that must come back before the restart, or returns `None` if this check allows the restart.
+///
+/// A restart normally waits until the other user-managed pods are up. The restart of a user-managed validator also
+/// waits until the group's other members, including StellarNodes, are voting.
 fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
-    // If a pod's predecessor had no sidecar, the user may have to confirm that the key is unchanged. Until then the pod
-    // is not up, although it may be voting. Replacing such a pod is the only repair that waits here. Other pods with
-    // unconfirmed keys are skipped, because such pods would otherwise wait for each other.
+    // A repair normally does not wait, because it replaces a broken pod. This pod, however, is in sync, and counts as
+    // broken only because the user has not confirmed its key. The network may need its vote, so the repair waits. Other
+    // pods in the same state do not block the repair, or two such pods would wait for each other for ever.
     if stop.is_repair_of_a_voter() {
         let absent = stop
             .other_user_managed_pods()
@@ -46,8 +49,8 @@ fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
         return Some(other.describe_absence());
     }
 
-    // A user-managed validator also waits for every group member. For other validators, the `quorum_sets` check
-    // decides which members are needed.
+    // Only a user-managed validator goes on to wait for the group's members. For a StellarNode, the `quorum_sets` check
+    // in the parent module decides which members are needed. A watcher has no vote to lose.
     let pod_to_stop = stop.user_managed?;
     if !pod_to_stop.node.is_expected_to_vote() {
         return None;
@@ -64,9 +67,12 @@ fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
     .pop()
 }
 
-/// Describes a validator that is down without Kubernetes subtracting it from the budget.
+/// Describes a validator whose absence must block evictions, because Kubernetes cannot see that absence.
 ///
-/// Either the validator's pod is still Ready by the user's own probe, or the budget does not cover that pod.
+/// Kubernetes normally counts a failed pod against the budget by itself. It misses two cases:
+///
+/// 1. The budget selects the pod, but the user's probe keeps the pod Ready although it is not up.
+/// 2. A member has stopped voting, but the budget does not select its pod.
 fn describe_eviction_blocker(list: &ListContext<'_, '_>) -> Option<String> {
     // This check applies only if the budget covers at least one user-managed pod.
     let list_pods = list.user_managed.filter(|pods| pods.covered().next().is_some())?;
@@ -85,8 +91,13 @@ fn describe_eviction_blocker(list: &ListContext<'_, '_>) -> Option<String> {
 }
 
 impl<'a> Stop<'_, 'a> {
-    /// Returns `true` if the stop has to wait for the other user-managed pods, as it may cost a vote or spread a bad
-    /// update.
+    /// Returns `true` if the stop has to wait for the other user-managed pods.
+    ///
+    /// A StellarNode waits only while it has a vote to lose. A user-managed pod waits, with two exceptions:
+    ///
+    /// - The pod needs a repair. It already counts as broken, and the new template may fix it.
+    /// - The pod is known to be down, so its restart costs no vote, and its update is not suspected of causing the
+    ///   outage.
     pub(in crate::controller::rollout::gate) fn waits_for_user_managed_pods(&self) -> bool {
         let Some(pod) = self.user_managed else {
             return self.validator.is_voting();
@@ -98,9 +109,9 @@ impl<'a> Stop<'_, 'a> {
             return true;
         }
 
-        // The pod is down, so its restart costs no vote, but could still spread a bad update. For example, the update
-        // breaks A and B, and C loses its quorum before its own turn. C then keeps waiting for the other pods, unless
-        // one of them shows that the update works.
+        // An update is suspect if it was already pending while the pod was still up. For example, the update breaks A
+        // and B, and C goes down because it has lost its quorum. Updating C would spread the fault, so C keeps waiting
+        // unless another pod shows that the update works.
         let went_down_with_update_pending = self.validator.is_outdated() && pod.has_same_revisions_as_when_up();
         went_down_with_update_pending
             && !self
@@ -114,7 +125,8 @@ impl<'a> Stop<'_, 'a> {
             return false;
         };
 
-        // Revisions cannot be compared across StatefulSets, so any change in this rollout counts as the same update.
+        // Pods of one StatefulSet get the same update. Revisions of different StatefulSets cannot be compared, so any
+        // validator that was changed in the current rollout is assumed to have got the same update too.
         let has_the_change = other.node.stateful_set.uid == pod.node.stateful_set.uid
             || record::changed_validators(self.gate).any(|changed| changed.node == other.validator.id);
         has_the_change
@@ -141,12 +153,13 @@ impl<'a> Stop<'_, 'a> {
     fn depends_on(&self, other: &UserManagedPod<'_>) -> bool {
         let member = self.list.group.and_then(|group| group.member(other.validator));
         if self.user_managed.is_none() {
-            // A StellarNode is being stopped. `quorum_sets` covers the group members, which leaves the protected pods
-            // outside the group.
+            // A StellarNode is being stopped. The `quorum_sets` check decides which group members it waits for, so this
+            // check adds only the protected pods that are not members.
             return member.is_none() && other.node.is_protected();
         }
 
-        // A new pod that has not come up within `--join-wait` must not block the others for ever.
+        // A user-managed pod waits for every other pod, except for a new member that has not come up within
+        // `--join-wait`. That member has never been seen to vote, and could otherwise block restarts for ever.
         let failed_to_join = !other.was_ever_up()
             && member.is_some_and(|member| member.is_given_up(self.gate.options.join_wait, self.gate.snapshot.now));
         !failed_to_join
