@@ -3,7 +3,9 @@
 //! The ordinary checks return only messages. The functions here also work out which key or list entry is responsible,
 //! so that `stellar-operator import` can print a line number.
 //!
-//! A [`Keys`] value identifies the version of stellar-core. Only [`Keys::Of`] names a specific release.
+//! A [`Keys`] value selects the valid config keys. [`Keys::Of`] has the keys of one stellar-core release. If the
+//! release is unknown, `Keys::Listed` accepts only the keys that the operator knows, whereas `Keys::PerhapsMore` also
+//! allows for the keys of a newer release.
 
 use toml::de::DeTable;
 use toml::{Table, Value};

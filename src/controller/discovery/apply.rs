@@ -218,22 +218,22 @@ pub async fn slots(
     seen: Option<&SlotLease>,
     planned: &PlannedSlots,
 ) -> Result<(), ApplyError> {
-    let new_history = None;
-    write_slots_with_record(client, operator_namespace, network, seen, planned, new_history).await
+    let new_rollout_record = None;
+    write_slots_with_record(client, operator_namespace, network, seen, planned, new_rollout_record).await
 }
 
-/// Like [`slots`], but also writes the `history` of the current rollout. `None` keeps the stored history.
+/// Like [`slots`], but also writes the rollout record. `None` keeps the stored record.
 pub(super) async fn write_slots_with_record(
     client: &Client,
     operator_namespace: &str,
     network: &str,
     seen: Option<&SlotLease>,
     planned: &PlannedSlots,
-    history: Option<&RolloutRecord>,
+    rollout_record: Option<&RolloutRecord>,
 ) -> Result<(), ApplyError> {
     let api: Api<Lease> = Api::namespaced(client.clone(), operator_namespace);
     let name = labels::slots_lease_name(network);
-    let body = lease_body(network, seen, planned, history)?;
+    let body = lease_body(network, seen, planned, rollout_record)?;
 
     if seen.is_some() {
         deadline(api.patch(&name, &patch_params(labels::MANAGER_ROLLOUT), &Patch::Merge(&body))).await?;
@@ -252,7 +252,7 @@ pub(crate) fn lease_body(
     network: &str,
     seen: Option<&SlotLease>,
     planned: &PlannedSlots,
-    history: Option<&RolloutRecord>,
+    rollout_record: Option<&RolloutRecord>,
 ) -> Result<Value, serde_json::Error> {
     let PlannedSlots {
         slots,
@@ -283,8 +283,8 @@ pub(crate) fn lease_body(
     if !joined_peer_lists.is_empty() {
         annotations[labels::JOINED_LISTS] = json_annotation(Some(joined_peer_lists))?;
     }
-    if history.is_some() {
-        annotations[labels::ROLLOUT] = json_annotation(history)?;
+    if rollout_record.is_some() {
+        annotations[labels::ROLLOUT] = json_annotation(rollout_record)?;
     }
 
     Ok(body)

@@ -25,6 +25,10 @@ pub(super) type QuorumBlockers = BTreeMap<NodeId, String>;
 /// The first broken validator of each peer list and network, and a description of its failure.
 type BrokenValidators<'a> = BTreeMap<(&'a ListId, &'a str), (&'a NodeId, String)>;
 
+/// Finds a cause for each validator that is not voting, and adds that cause to the conditions in `plan`.
+///
+/// The cause normally comes from the validator's other conditions. The second choice is a stellar-core that does not
+/// respond, and the last is a generated quorum set that waits for the user.
 pub(super) fn report(
     observed: &Observed,
     quorum_blockers: &QuorumBlockers,
@@ -112,6 +116,10 @@ enum CoreResponse {
     NoSidecar,
 }
 
+/// Infers from two polls of the sidecar, for the ledger and for diagnostics, whether stellar-core responds.
+///
+/// A ledger report proves a response. A missing report is blamed on stellar-core only if the sidecar did return
+/// diagnostics, which rules out a failed sidecar or a blocked port.
 fn core_response(observed: &Observed, validator: &Validator, reports_startup_step: bool) -> CoreResponse {
     let details = observed.roster.get(&validator.id);
     let Some(pod) = validator.pod.as_ref().filter(|_| details.has_sidecar) else {

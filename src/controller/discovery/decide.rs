@@ -254,10 +254,9 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
         options,
     };
     let mut recovery = recovery::plan(input, &groups);
-    // `recovery.compared` has the groups whose generated set may shrink, because a comparison has checked their
-    // volumes. Each entry of `quorum_sets` is a set, the reason why there is none yet, or `None` if no set is
-    // requested.
+    // `recovery.compared` has the groups whose volumes have been compared, which allows their generated set to shrink.
     let generator = Generator::new(snapshot, roster, volumes, &departing, &recovery.compared, options);
+    // Each group gets `Ok` with its set, `Err` with the reason for a delay, or `None` if it requests no generated set.
     let quorum_sets: Vec<_> = groups.iter().map(|group| generator.generate(group)).collect();
 
     for (group, outcome) in groups.iter().zip(&quorum_sets) {

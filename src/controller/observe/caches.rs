@@ -225,6 +225,7 @@ impl Caches {
         wait_for_stores(for_part(&self.budgets, index)).await;
         self.namespaces.wait_for(part.name()).await;
 
+        // Listing is forbidden in a watched namespace that was deleted. `Skip` avoids waiting for that list for ever.
         if let Some(nodes) = self.nodes.get(index) {
             Cache::new(nodes, part).catch_up(client, IfForbidden::Skip).await;
         }

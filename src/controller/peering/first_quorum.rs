@@ -61,7 +61,8 @@ fn is_in_quiet_period(validator: &Validator, snapshot: &Snapshot, options: &Opti
 
 /// Returns the group's first set, or a status message that explains why it cannot be chosen yet.
 ///
-/// `percent` is the threshold that the validators' specs request.
+/// A new network gets a set of its staying validators, with the threshold `percent` that their specs request. A
+/// restored network gets the set recorded on its PVCs. Only a newly built set can need the user's approval.
 pub(super) fn for_group<'a>(
     snapshot: &Snapshot,
     options: &Options,
@@ -95,7 +96,8 @@ pub(super) fn for_group<'a>(
     };
     let group_pvcs = volumes_with_history(snapshot, &group.id, &group.network, &group.nodes, namespace_pvcs);
 
-    // Reuse the newest set on the PVCs, unless validators are already voting and so are more up to date.
+    // The newest set on the PVCs is the set with which the network last voted, so reusing it leaves out no voter. If a
+    // member is voting now, the running validators are more up to date than that record.
     let has_voter = members.iter().any(|member| member.is_voting());
     let recorded_sets = group_pvcs
         .iter()
@@ -132,9 +134,9 @@ fn initial_members<'a>(staying: &[&'a Validator]) -> Vec<&'a Validator> {
 
 /// Returns the PVCs that may contain a ledger of the group with these `validators`.
 ///
-/// The operator records the network and peer list on a PVC when its validator votes. A PVC without such a record may
-/// still hold a ledger, for example if it was restored from a VolumeSnapshot. It counts as empty only if it was created
-/// for a StellarNode that still exists.
+/// Normally the PVC's `record` decides. The operator writes the network and peer list there when the validator votes. A
+/// PVC without a record may still hold a ledger, for example if it was restored from a VolumeSnapshot. Such a PVC is
+/// judged by its *owner*, the StellarNode after which it is named.
 pub(crate) fn volumes_with_history<'a>(
     snapshot: &Snapshot,
     list: &ListId,

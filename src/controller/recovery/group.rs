@@ -167,21 +167,26 @@ impl<'a> RecoveryGroup<'a> {
 
     /// Returns `true` if the operator may stop validators and turn them into followers without asking the user.
     ///
-    /// A follower sets its quorum set aside, which needs the user's consent if the user wrote that set.
+    /// A follower trusts only its source in place of its quorum set. The operator may override a set that it generated,
+    /// but needs consent to override a set that the user wrote.
     pub(super) fn may_recover_automatically(&self) -> bool {
         self.generated_set().is_some() && self.allows_automatic_restarts()
     }
 
     /// Returns `true` if the operator may stop validators for a comparison without asking the user.
     ///
-    /// With written quorum sets, the user must confirm any plan that may lose ledgers, lacks a quorum or needs
-    /// followers. The operator then stops validators only for a plain resume, where none of these problems is expected.
+    /// This is weaker than `may_recover_automatically`, because a comparison changes no quorum set. A generated set
+    /// always qualifies. Written sets qualify only for a plain resume, whose plan is not expected to lose ledgers, lack
+    /// a quorum or need followers. Each of those outcomes would leave the validators stopped until the user confirms
+    /// the plan.
     pub(super) fn may_stop_automatically(&self) -> bool {
         (self.is_plain_resume() || self.generated_set().is_some()) && self.allows_automatic_restarts()
     }
 
-    /// Returns `true` if all waiting validators have intact volumes and unedited quorum sets, as after a suspension, and
-    /// the active validators can satisfy every quorum set.
+    /// Returns `true` if the group can probably continue where it stopped, as after a suspension.
+    ///
+    /// Each waiting validator must have an intact volume and an unedited quorum set. The active validators must also be
+    /// enough to satisfy every quorum set.
     fn is_plain_resume(&self) -> bool {
         let active_keys = self.keys_where(Participant::is_active);
 
@@ -295,9 +300,8 @@ impl<'a> RecoveryGroup<'a> {
             {
                 // No recovery can proceed until the user has resolved the fork.
                 Some(LedgerReason::Forked) => true,
-                // `NewSeed` warns that the validator's public key has changed, so written quorum sets need an edit. The
-                // warning causes an Event when it is stored, so it can give way once the StellarNode has a stored
-                // condition (`ledger_condition`).
+                // `NewSeed` warns that the validator's public key has changed. The user gets its Event only if the
+                // condition is written to the status, so it is kept while the status has no `ledger_condition`.
                 Some(LedgerReason::NewSeed) => participant.details.volume.ledger_condition.is_none(),
                 _ => false,
             };
@@ -309,7 +313,8 @@ impl<'a> RecoveryGroup<'a> {
         }
     }
 
-    /// Wraps every remote validator, relevant or not, so that local pods can wait for all their peers to start up.
+    /// Returns every remote validator, whereas `participants` has only the relevant ones. `find_pending_validator` uses
+    /// the result to wait for peers that are still starting.
     pub(super) fn remote_participants(&self) -> impl Iterator<Item = Participant<'a>> {
         let remote = self.remote.iter();
         remote.map(|validator| Participant::new(validator, self.input.roster))

@@ -40,7 +40,9 @@ pub(super) fn polled_ledger<'a>(gate: &Gate<'a>, pod: &Pod) -> Option<&'a Holder
     gate.observed.holder_ledgers.as_ref()?.get(&pod.uid)
 }
 
-/// Returns when readiness alone will rule out an early hang, unless that time has passed or the pod is not polled.
+/// Returns when the pod will have been Ready for long enough to rule out an early hang, whatever the polls show.
+///
+/// Returns `None` if that time has passed, or if the pod is not polled.
 pub(super) fn extended_trial_end(gate: &Gate<'_>, validator: &Validator) -> Option<Timestamp> {
     let pod = pod_to_poll(gate, validator)?;
     let start = trial_start(pod, gate.snapshot.now)?;

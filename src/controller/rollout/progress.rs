@@ -33,9 +33,10 @@ pub(crate) fn is_triggered(slot: &Slot, validator: &Validator) -> bool {
     };
     match slot.cause {
         Cause::SpecChanged => {
-            // *Drift* is another program's edit of the template, which leaves the spec hash unchanged. With drift, the
-            // hash is therefore not enough: the operator's last write (`drift.applied`) must fall within this slot.
-            // Kubernetes records that time in whole seconds.
+            // Normally, the StatefulSet gets the slot's spec hash with the write. A restart that undoes *drift*
+            // (another program's edit of the template) has the same hash before and after. In that case, the operator's
+            // last write (`drift.applied`) must also date from this slot. Kubernetes records that time in whole
+            // seconds.
             let drift = workload.drift.as_ref();
             let is_written = drift.is_none_or(|drift| drift.applied.as_second() >= slot.since.as_second());
             workload.spec_hash == slot.spec_hash && is_written
@@ -74,8 +75,11 @@ pub(super) fn new_pod<'a>(slot: &Slot, validator: &'a Validator) -> Option<&'a P
 
 /// Returns `true` if `pod` is the pod that the restart was meant to produce.
 ///
-/// A spec change does not require a new UID. If the change was reverted before Kubernetes observed it, the running pod
-/// already has the right revision and stays.
+/// The pod must run the StatefulSet's `update_revision`, which is current only once the StatefulSet controller has seen
+/// the spec. The pod must also have another UID than the old pod (`slot.pod_uid`).
+///
+/// `SpecChanged` needs no new UID. If the change was reverted before Kubernetes acted on it, the old pod already has
+/// the right revision, and no new pod will come.
 pub(crate) fn is_replaced(slot: &Slot, workload: &Workload, pod: &Pod) -> bool {
     let controller_has_seen_spec = workload.observed;
     controller_has_seen_spec
@@ -92,8 +96,9 @@ pub(crate) fn serves_without_voting(slot: &Slot, validator: &Validator) -> bool 
 
 /// Returns the time from which the slot counts as stalled.
 ///
-/// After a long outage, the holder may have to wait for the next archive checkpoint. The deadline is then extended,
-/// but by no more than one catch-up period, so that a crash loop cannot postpone it for ever.
+/// The deadline is normally `--rollout-deadline` after the slot began. A new pod that is catching up gets more time,
+/// because it may have to wait for the next archive checkpoint. That time begins anew whenever the container starts, so
+/// the extension is limited to one `--catch-up`. Otherwise a crash loop could postpone the deadline for ever.
 pub(crate) fn deadline(slot: &Slot, snapshot: &Snapshot, options: &Options) -> Timestamp {
     // Unlike `since`, `began` stays the same if the holder restarts again within its slot.
     let deadline = later(slot.began(), options.rollout_deadline);
@@ -110,6 +115,8 @@ pub(crate) fn deadline(slot: &Slot, snapshot: &Snapshot, options: &Options) -> T
 }
 
 /// Returns a copy of the slot marked as voting, if the holder's old pod began to vote after the slot was granted.
+///
+/// The other validators may now depend on that vote, so the restart is done only when the new pod votes too.
 ///
 /// Returns `None` if the slot needs no change. `triggered` is the result of `is_triggered`.
 pub(crate) fn mark_as_voting(slot: &Slot, validator: &Validator, triggered: bool) -> Option<Slot> {
@@ -139,7 +146,8 @@ pub(super) fn has_voted_for(pod: &Pod, duration: Duration, now: Timestamp) -> bo
         return false;
     };
 
-    // `voted_for` is measured by this process, so a kubelet whose clock is behind cannot shorten the wait.
+    // `voted_for` is measured by this process, so a kubelet whose clock is behind cannot shorten the wait. Outside a
+    // restart or rollout there is no measurement, and the kubelet's clock decides.
     let is_ready_by_local_clock = pod.voted_for.is_none_or(|measured| measured >= duration);
     // `since` comes from the kubelet. A time far in the future would stall the slot, so the local clock then decides.
     let is_ready_by_kubelet_clock = is_past(since, duration, now) || !is_credible(since, now);

@@ -288,7 +288,8 @@ impl World {
 
     /// Adds another tenant's validator with the same passphrase, and lets its restart stall on a bad version.
     pub(super) fn add_stalled_neighbour(&mut self, edit: impl Fn(&mut Values)) {
-        // Each release has a range of keys, and a StellarNode uses only the first. The second key is therefore free.
+        // The neighbour needs a key that no other validator has. Each release has a range of keys, of which a
+        // StellarNode uses only the first, so the neighbour takes the second key of a range.
         let key_range_index = 7;
         let mut values = Values::new(Kind::StellarNode, key_range_index);
         values.seed += 1;

@@ -409,8 +409,9 @@ impl Reporter<'_> {
 
 /// Returns the last address of a member that has lost its pod, and the time of the loss.
 ///
-/// Returns `None` while the peer list still has the address and the operator's StatefulSet records the loss. Otherwise
-/// the status keeps a copy, because the list drops the address after a grace period and the StatefulSet may be deleted.
+/// At first, the peer list has the address and the operator's StatefulSet has the time, so this returns `None`. The
+/// status needs its own copy once the list drops the address after the grace period. It also needs a copy if the
+/// StatefulSet is missing or is not the operator's.
 fn lost_address(member: &Member<'_>) -> Option<LostAddress> {
     let workload = member.validator.workload.as_ref();
     if member.address.is_some() && workload.is_some_and(|workload| workload.ours) {

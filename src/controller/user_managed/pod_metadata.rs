@@ -118,6 +118,7 @@ fn plan_pod_labels(validator: &Validator, node: &UserManagedNode, drains: &Drain
         if node.budget_label.as_ref() != Some(&value) {
             label_edits.insert(labels::PEERS.to_owned(), Some(value));
             operator_labels.push(labels::PEERS);
+            // The loop above has already listed the label if only its value changes.
             operator_labels.dedup();
         }
     }

@@ -32,8 +32,9 @@ pub(super) fn update(
 ) {
     let pod = validator.pod.as_ref().filter(|pod| !pod.deleting);
 
-    // The recorded status may date from a previous leader, so it counts as current only once a report confirms it.
-    // A pod without a sidecar is judged by its readiness, which is always current.
+    // `next_proven_state` judges the node by its recorded status, which may date from a previous leader. That status is
+    // current if this leader's report leaves it unchanged. A changed status is written now, and counts in a later
+    // cycle. A pod without a sidecar is judged by its readiness, which is always current.
     let mut is_status_current = node.lacks_sidecar;
     if node.is_sidecar_running
         && let (Some(pod), Some(report)) = (pod, report)
@@ -83,6 +84,9 @@ pub(super) fn role_approval_hash(validator: &Validator, role: &Role) -> String {
 }
 
 /// Returns the proven state to store, or `None` if the node needs no such record.
+///
+/// The revisions change only while the node is up. After a failure, they therefore show what last worked, and whether
+/// the user has since reverted or corrected the template.
 fn next_proven_state(validator: &Validator, node: &UserManagedNode, is_status_current: bool) -> Option<ProvenState> {
     let workload = validator.workload.as_ref()?;
     if !node.is_protected() || !validator.is_wanted() {
@@ -106,9 +110,8 @@ fn next_proven_state(validator: &Validator, node: &UserManagedNode, is_status_cu
         proven.role = node.role();
     }
 
-    // Record three revisions while the node is up: the pod's (`revision`), the one that worked before that (`earlier`),
-    // and the StatefulSet's latest (`template`). After a failure, they show whether the user has since reverted or
-    // corrected the template.
+    // `revision` is what the pod runs, and `earlier` is what worked before that. `template` is the StatefulSet's latest
+    // revision, which the pod may not run yet.
     let is_up = is_status_current && node.availability(pod).is_up();
     let controller_has_seen_spec = workload.observed;
     if is_up
@@ -140,8 +143,11 @@ fn next_status(
 ) -> RecordedStatus {
     let reported_identity = report.core.as_ref().filter(|identity| identity.is_valid());
 
-    // A stellar-core that serves its ports always has an *identity*, with its public key and network. If the report
-    // lacks a valid identity, it counts as no response.
+    // The reported state is normally recorded as it is. There are two exceptions:
+    // - A serving stellar-core always has an *identity* (its public key and network), so a report without a valid
+    //   identity counts as `Unanswered`.
+    // - `Behind` becomes `Undelivered` if the pod is still waiting for the published peer list. The sidecar cannot
+    //   report that state, because it sees only the list that is mounted.
     let state = if report.state.is_serving() && reported_identity.is_none() {
         State::Unanswered
     } else if peer_list.is_some_and(|peer_list| is_waiting_for_peer_list(validator, report, peer_list)) {

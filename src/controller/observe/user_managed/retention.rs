@@ -24,9 +24,9 @@ pub(super) fn ledger_retention(
     pod: Option<&Pod>,
     pod_admission: Option<&AdmissionRecord>,
 ) -> LedgerRetention {
-    // Users can name the volume that holds the ledger. A rollback or the removal of the join label can delete that
-    // annotation, so two copies count too: on the pod, and in the *hold record*, where the webhook saves the settings
-    // of a protected StatefulSet.
+    // The user can name the ledger's volume in an annotation on the StatefulSet. A rollback or the removal of the join
+    // label can delete that annotation. The first fallback is the pod's copy. The second is `hold_record`, in which the
+    // webhook saves the settings of a protected StatefulSet.
     let ledger_volume = user_setting(set, labels::LEDGER_VOLUME)
         .or_else(|| pod_annotation(pod, labels::LEDGER_VOLUME))
         .cloned()

@@ -27,7 +27,9 @@ impl<'a> Participant<'a> {
 
     /// Returns the user's latest request for a comparison, or `None` once it is closed and its annotation is gone.
     ///
-    /// The status remembers an open request, so removing the annotation does not close the request.
+    /// The request normally comes from the annotation. If the user removes the annotation, an open request continues
+    /// from the stored status. A closed request is returned for as long as its annotation remains, so that the status
+    /// keeps it marked as closed. Otherwise the annotation would look like a new request.
     pub(in crate::controller::recovery) fn last_request(&self) -> Option<RequestState<'a>> {
         let stored = self.stored_status().and_then(|status| status.request.as_ref());
         let digest = match self.annotated_request() {
@@ -42,7 +44,8 @@ impl<'a> Participant<'a> {
         let permit = self.start.and_then(|start| start.permit.as_ref());
         let closed_earlier = stored.is_some_and(|stored| stored.digest == *digest && !stored.open);
         let closed_by_permit = permit.is_some_and(|permit| permit.request.as_ref() == Some(digest));
-        // A validator that votes again has recovered by itself.
+        // A validator that votes again has recovered by itself. A forced request stays open, because its purpose is to
+        // stop a voting pod.
         let closed_by_vote = self.is_active() && self.validator.is_voting() && !self.request_forces_stop();
         let is_open = !(closed_earlier || closed_by_permit || closed_by_vote);
         if !is_open && self.annotated_request().is_none() {
@@ -80,7 +83,9 @@ impl<'a> Participant<'a> {
 
     /// Returns `true` if the user is waiting for the validator's volume to be compared.
     ///
-    /// A running pod must be named in the request, so that an old annotation restored from a backup cannot stop it.
+    /// Unlike `is_stop_requested`, this also covers a validator that is not running, such as the waiting pod that has
+    /// replaced the named pod. A running pod must be named in the request, so that an old annotation restored from a
+    /// backup cannot stop a working validator.
     pub(in crate::controller::recovery) fn is_comparison_requested(&self) -> bool {
         self.has_open_request() && (!self.is_running() || self.request_names_current_pod())
     }

@@ -120,8 +120,10 @@ fn upstream_hash(upstream: &Upstream) -> String {
 /// Returns the Deployment's existing quorum set if the pod should keep it instead of restarting with `latest`.
 ///
 /// A `Recreate` Deployment stops its pod before it starts the next, so every update is an outage. Its quorum set is
-/// therefore kept, unless a changed spec replaces the pod anyway. The set must be able to stand in for `latest`: every
-/// quorum of `latest` satisfies it, and no minority of `latest` does.
+/// therefore kept, unless a changed spec replaces the pod anyway.
+///
+/// `can_stand_in_for` checks that keeping the old set is safe. Every quorum of `latest` must satisfy the old set, so
+/// that the node keeps up with the network. No minority of `latest` may satisfy it, so that the node follows no fork.
 fn quorum_set_to_keep(node: Node<'_>, deployment: &Deployment, latest: &CaptiveQuorumSet) -> Option<CaptiveQuorumSet> {
     let spec = deployment.spec.as_ref()?;
     let pod_metadata = spec.template.metadata.as_ref()?;

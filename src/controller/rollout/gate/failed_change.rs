@@ -15,8 +15,11 @@ use crate::controller::rollout::record::{self, Outcome};
 use crate::controller::rollout::wait::{REVERT_ADVICE, Wait};
 
 /// Refuses a template change until the group's previously changed validators have shown that they can vote.
+///
+/// Normally, every other changed validator must have passed its trial. The exceptions let the user undo or fix a bad
+/// change, which would otherwise block its own remedy.
 pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // A repair replaces a broken user-managed pod whose template has been reverted or corrected.
+    // A repair gives a reverted or corrected template to a user-managed pod that already counts as broken.
     if !gets_a_changed_template(stop) || stop.is_repair() {
         return None;
     }
@@ -33,11 +36,13 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
 
     // If this validator has itself been changed already, its new template may be a revert or a fix.
     if let Some(own_change) = group_changes.iter().find(|changed| changed.node == stop.validator.id) {
+        // A revert is safe, because the validator was voting with that template before the rollout.
         if is_revert(stop, own_change) {
             return None;
         }
         if record::outcome(stop.gate, own_change) != Outcome::Voting {
-            // The validator's restart has not ended, so its template may be corrected within the same slot.
+            // The validator's restart has not ended. Correcting its template within the same slot takes no further
+            // validator down.
             if still_holds_slot(stop, own_change) {
                 return None;
             }
@@ -52,6 +57,8 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
         .find_map(|other| refusal(other, record::outcome(stop.gate, other)))
 }
 
+/// Returns `true` if the validator still holds the slot in which it was changed. The Leases are searched, because
+/// `stop.slots` omits a restarting validator's own slot.
 fn still_holds_slot(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
     stop.gate
         .stored_slots()
@@ -90,8 +97,8 @@ pub(super) fn is_revert(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
     let Some(update) = &stop.gate.details(validator).pending_update else {
         return false;
     };
-    // A StellarNode's template is recorded as a spec hash that omits the peers and the quorum set, as `update.to` does.
-    // Templates from older releases have no such hash, so the full spec hash was recorded for them.
+    // `original_template` is normally a hash of the spec without the peers and the quorum set, like `update.to`. If an
+    // older release built that template, it is the full spec hash instead, like `validator.spec_hash`.
     update.to == original_template || validator.spec_hash.as_deref().map(spec_hash_part) == Some(original_template)
 }
 

@@ -1,4 +1,4 @@
-//! Gate checks that refuse to stop a voter that the network needs, unless waiting cannot help (rule R17).
+//! Gate checks that refuse to stop a voter that the network needs (rule R17).
 //!
 //! No single source shows the whole network, so there are three checks. Each returns `None` if the pod may stop.
 //!
@@ -6,8 +6,8 @@
 //! - [`user_managed_pods`] covers pods without such a spec, by requiring that they are all up.
 //! - [`observers`] uses live reports of the votes that each node receives.
 //!
-//! This file has the first check, which applies only to restarts. A [`Stop`] describes the restart, and its *active*
-//! slots are those of other validators that have not reached their deadline.
+//! This file has the first check, and `is_counted_by_budget`, which the other two share. A [`Stop`] describes the
+//! restart. Its *active* slots are the slots of other validators that have not reached their deadline.
 
 mod observer_check;
 mod user_managed_check;
@@ -24,16 +24,20 @@ pub(super) use observer_check::{halt_warning, max_concurrent_evictions, observer
 pub(super) use user_managed_check::user_managed_pods;
 
 /// Refuses a restart that the quorum sets in the specs cannot spare.
+///
+/// `Guard::check_restart` in `rollout::guard` evaluates the sets. It allows a halt that waiting cannot avoid, as when
+/// three validators all need each other. If its verdict is unknown or unreliable, validators are counted instead.
 pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // A validator that is not voting has no vote to lose. It is exempt if the restart may be a fix, which a mere reload
-    // of changed peers is not.
+    // Restarting a validator that is not voting costs no vote and may fix that validator, so the restart passes. A
+    // restart that only reloads changed peers does not count as a fix, and so gets no such priority.
     if stop.may_restore_voting() {
         return None;
     }
 
     let gate = stop.gate;
-    // The check skips a validator on a different network than its group, and an eviction, which has no cause.
+    // A validator that names the peer list of another network has no group whose quorum it could break.
     let group = stop.validator_group()?;
+    // Only an eviction has no cause, and the gate does not run this check for evictions.
     let restart_cause = stop.cause()?;
     match gate.quorums.check_restart(stop.validator, restart_cause, stop.slots) {
         Verdict::Wait(message) => Some(Refusal::waiting(message, Remedy::Override)),
@@ -42,16 +46,27 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
     }
 }
 
-/// Counts validators when the quorum sets give no reliable answer.
+/// Refuses a restart if another member is not voting, and `--max-unavailable` validators are already down.
 ///
-/// The restart waits if another member is not voting, and at least `--max-unavailable` validators are down in total.
+/// Three kinds of validator count as down:
+///
+/// - `active_slots`: the validators of the network that are restarting now.
+/// - `not_voting`: the other members of this group that are not voting, and hold no active slot.
+/// - `stalled_or_about_to_stop`: validators of the network that are still down in a stalled slot, or that still vote
+///   although Kubernetes is about to replace their pod.
+///
+/// A stalled member of this group would count twice, but `one_at_a_time::stalled_slot` refuses the restart first.
 fn limit_unavailable_members(stop: &Stop<'_, '_>, group: &Group<'_>) -> Option<Refusal> {
     let gate = stop.gate;
     let active_slots = stop.active_slots();
     let not_voting = members_not_voting(gate.snapshot, gate.options, group, stop.validator, &active_slots);
+
+    // If `not_voting` is empty, the restart passes this check. `free_slot` and `other_restarts` in `one_at_a_time`
+    // already apply the limit to the other two kinds.
     let first = not_voting.first()?;
-    let down_without_slot = one_at_a_time::unavailable(stop);
-    let down_count = not_voting.len() + down_without_slot.len() + active_slots.len();
+
+    let stalled_or_about_to_stop = one_at_a_time::unavailable(stop);
+    let down_count = not_voting.len() + stalled_or_about_to_stop.len() + active_slots.len();
     if down_count < stop.max_unavailable() {
         return None;
     }
@@ -62,7 +77,8 @@ fn limit_unavailable_members(stop: &Stop<'_, '_>, group: &Group<'_>) -> Option<R
 
 /// Returns `true` if a user-managed member may be voting although its sidecar does not confirm it.
 ///
-/// Such a member has no spec, so the validators that it depends on are unknown.
+/// Such a member has no spec with a quorum set, so `Verdict::Allow` does not show that the member can spare the
+/// restarting validator.
 fn has_uncertain_voter(stop: &Stop<'_, '_>, group: &Group<'_>) -> bool {
     let members = group.members.iter().map(|member| member.validator);
     members.filter(|validator| !validator.is_voting()).any(|validator| {

@@ -69,8 +69,11 @@ impl<'a> Context<'a> {
         })
     }
 
-    /// Delays a disconnected member's restart until the current addresses have reached the kubelets (`--propagation`)
-    /// and the sidecars have tried them.
+    /// Delays a disconnected member's restart while the restart would be premature. There are three waits, in order:
+    ///
+    /// - A member that is `being_replaced` may connect the group with its new pod.
+    /// - The peer list needs `--propagation` to reach the kubelets. Until then, a new pod could load old addresses.
+    /// - Sidecars that dial peers get `reconnect_grace` to connect the members without a restart.
     fn wait_for_addresses_to_be_tried(&self) -> Option<Wait> {
         if let Some(node) = self.being_replaced {
             let message = format!("waiting for {node}, whose pod is being replaced");
@@ -89,8 +92,10 @@ impl<'a> Context<'a> {
         self.timed_wait(self.last_list_activity, propagation + self.reconnect_grace, message)
     }
 
-    /// Prevents a restart loop: a second restart for the same view waits for `--restart-fuse`, unless a peer has since
-    /// changed its address.
+    /// Prevents a restart loop: a second restart for the same view waits for `--restart-fuse`.
+    ///
+    /// There is no wait if a peer has moved since the first restart. The move is a new reason for being disconnected,
+    /// so the first restart may well have worked.
     fn limit_reconnect_restarts(&self, validator: &Validator) -> Option<Wait> {
         let workload = validator.workload.as_ref()?;
         let wait = self.limit_repeated_restarts(validator, workload)?;
@@ -119,6 +124,7 @@ impl<'a> Context<'a> {
 
         let moved_at = match self.options.address_mode {
             AddressMode::PodIp => Some(member.record.since),
+            // A DNS name never changes, so use the time at which the member's current pod rendered its config.
             AddressMode::Dns => member.validator.pod.as_ref().and_then(|pod| pod.rendered),
         };
         moved_at.is_some_and(|moved_at| moved_at > time && is_credible(moved_at, self.snapshot.now))

@@ -20,7 +20,8 @@ impl World {
         // `Good(0)` is the version that every network starts with.
         let is_revert = next == trial.map_or(Version::Good(0), |trial| trial.earlier);
         let is_correction = !process.votes() && (trial.is_some() || !process.program.version.is_good());
-        // With `needs_majority`, the simulation ignores the quorum sets and lets any majority close ledgers.
+        // With a higher `max_unavailable`, a second update may begin before the first has failed. `needs_majority`
+        // marks the tests with `--quorum-guard off`, in which any majority closes ledgers.
         let rule_applies = self.operator.options.max_unavailable == 1 && !self.consensus.needs_majority;
         if rule_applies && !is_revert && !is_correction {
             self.check_other_trials(pod);
@@ -72,6 +73,13 @@ impl World {
     }
 
     /// Returns why the rollout may continue although `pod` cannot vote with `key` since its update.
+    ///
+    /// Normally there is no excuse. The exceptions are failures that the operator could not have noticed in time:
+    ///
+    /// - `is_forgotten`: the restart ended under an older operator, which kept no rollout record.
+    /// - `outlived_rollout`: the validator still appeared to vote when its rollout finished.
+    /// - `is_unwatched` or `hides_failure`: the pod does not show the failure. `excuse_for_overlooking` then checks
+    ///   whether other evidence, such as a quorum report, would have shown it.
     fn excuse_for_failed_trial(&self, pod: &NodeId, trial: &Trial, key: Key) -> Option<Excuse> {
         if trial.is_forgotten {
             return Some(Excuse::NotOnRecord);
