@@ -42,7 +42,8 @@ pub(super) fn decide_mutate_with_sidecar(
         return Ok(allow_unchecked(request));
     };
 
-    // `mutate` handles user-managed StatefulSets too, but cannot refuse them or use the configured sidecar.
+    // A user-managed StatefulSet goes straight to `join::mutate`, because the general `mutate` can neither return a
+    // refusal nor take the `sidecar` settings.
     let is_user_managed = join::applies_to(&object, old.as_ref());
     let Mutation { patch, mut warnings } = if is_user_managed {
         match join::mutate(&object, old.as_ref(), sidecar) {
@@ -96,7 +97,8 @@ fn lacks_stellar_node(object: &Json<'_>, context: &dyn Context) -> bool {
         return false;
     };
 
-    // Without an owner reference, the instance label names the StellarNode. A missing node yields no config.
+    // A StatefulSet with an owner reference is taken to have its StellarNode. Otherwise, `config` looks up the node
+    // that the instance label names, and returns `None` if there is no such validator.
     set.owner().is_none() && set.config(context).is_none()
 }
 

@@ -34,7 +34,10 @@ pub(crate) struct VolumeReport {
     pub(crate) ledger: Option<Ledger>,
     /// Whether the volume has a marker file, which records an earlier start permit. Older releases wrote none.
     pub(crate) is_marked: bool,
-    /// The UID of the PVC on which the validator last ran with this data, other than as a follower.
+    /// The PVC's UID as recorded in the marker file. If it matches the current PVC, the volume may count as intact.
+    ///
+    /// `Marker::report` omits the UID until a follower or a restored volume has caught up, because such a volume may
+    /// lack ledgers that the validator has voted for.
     pub(crate) claim: Option<String>,
     /// The other public keys that have used the volume.
     pub(crate) earlier_keys: Vec<String>,
@@ -108,8 +111,8 @@ pub(crate) struct Source {
     pub(crate) ledger: Option<u32>,
     /// The port on which the source serves its history archive, or `None` if it serves none.
     pub(crate) history: Option<u16>,
-    /// Whether the source may have restored `ledger` from its backup, because the backup ends there. A restored source
-    /// has no saved votes to replay, so followers can reach that ledger only through its archive.
+    /// Whether the source's backup ends exactly at `ledger`, which suggests that the source was restored from it. A
+    /// restored source has no saved votes to replay, so followers can reach that ledger only through its archive.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) restored: bool,
 }

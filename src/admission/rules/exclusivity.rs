@@ -77,6 +77,8 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
 }
 
 /// Refuses a peer list that has the name of another node's ConfigMap, and would overwrite that node's config.
+///
+/// `rules::stellar_node` checks for a collision with the node's own ConfigMap.
 fn check_peer_list_name(namespace: &str, name: &str, peer_list: &str, context: &dyn Context, verdict: &mut Verdict) {
     if let Some(owner) = peer_list.strip_suffix(labels::CONFIG_SUFFIX)
         && owner != name

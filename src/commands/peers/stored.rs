@@ -56,13 +56,14 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
         .conditions
         .extend(stored_findings(node, &[ConditionType::Reachable]));
 
+    // Corrupt data is a special case below. Its message advises whether to wipe the volume, which is safe only while
+    // the ledger exists elsewhere (see `discovery::wipes`). Stored advice may be outdated, so it is never shown.
     let stored_problems = Problem::all_from_node(node);
     let is_corrupt = |problem: &Problem| problem.reason == ProblemReason::DataCorrupt;
     let is_corruption_confirmed = stored_problems.iter().any(is_corrupt);
 
-    // If both the plan and the stored status say that the validator is not voting, use the stored condition, which has
-    // stellar-core's reason. For corrupt data, keep the planned condition, because the stored advice to wipe the volume
-    // may no longer be safe.
+    // The plan can tell that a validator is not voting, but only the stored condition has stellar-core's reason. Use
+    // the stored condition if both conditions are false, except for corrupt data.
     if let Some(stored) = stored_findings(node, &[ConditionType::Voting]).pop()
         && !stored.status
         && !is_corruption_confirmed
@@ -75,11 +76,11 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
         *voting = stored;
     }
 
-    // The operator knows more, so its stored problems replace the planned problems. Two kinds are kept from the plan,
-    // because the stored status goes stale while the operator is down.
+    // The operator polls the pods, so its stored problems normally replace the planned problems. Two kinds of planned
+    // problem are kept.
     let problems = plan.problems.entry(id.clone()).or_default();
     problems.retain(|problem| {
-        // An operator cannot report the loss of its own machine.
+        // The operator may have been running on the lost machine, and then could not store this problem.
         let is_lost_machine = problem.reason == ProblemReason::MachineUnreachable;
         // Corruption is shown only if the operator has also found it, but with the plan's up-to-date advice.
         is_lost_machine || (is_corrupt(problem) && is_corruption_confirmed)
@@ -98,7 +99,7 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
 
 /// Replaces the plan's explanation of a pending restart with the explanation in the stored status.
 fn copy_restart_status(plan: &mut Plan, id: &NodeId, node: &StellarNode) {
-    // Because the restart looks blocked, the plan may cancel it and release its slot. Drop that step.
+    // The plan may give the slot back only because the restart looks blocked to this command. Do not show that step.
     for slots in plan.slots.values_mut() {
         slots
             .steps

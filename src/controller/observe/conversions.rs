@@ -142,6 +142,7 @@ impl Converted {
 
         let mut validator = convert::to_validator(full_node, &spec_hash, stateful_set, pod)?;
         validator.network = intern(&mut interned.networks, validator.network);
+        // The quorum set depends on the validator's own key as well as on the spec.
         validator.quorum_set = if let Some(previous) = reusable
             && previous.record.validator.public_key == validator.public_key
         {

@@ -224,11 +224,13 @@ impl Observed {
         }
     }
 
-    /// Combines the Kubernetes objects in `newer` with the polled data in `self`.
+    /// Combines the Kubernetes objects in `newer` with the polled data in `self`, to recheck a restart against fresh
+    /// pods.
     ///
-    /// This lets the operator check a restart against freshly listed pods. If a validator's pod has been replaced in
-    /// between, the old pod's responses are dropped, except for its last ledger. The responses of nodes that are on no
-    /// peer list are not carried over, and `consumers` is kept unchanged.
+    /// - A validator that still has the same pod keeps all of its responses.
+    /// - A validator whose pod was replaced keeps only its last ledger, because the rest describes the old pod.
+    /// - A node that is on no peer list keeps no responses.
+    /// - `consumers` contains polled ledgers, and is taken from `self` as a whole.
     pub(crate) fn with_objects_from(&self, mut newer: Self) -> Self {
         let previous_pods: BTreeMap<_, _> = self
             .snapshot

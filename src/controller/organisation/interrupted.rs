@@ -30,7 +30,7 @@ pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<
         return false;
     }
 
-    // A private network whose members are all local is updated at full speed.
+    // Spacing applies on a public network, or if some member is remote. Any other organisation updates at full speed.
     let needs_spacing = org_members
         .iter()
         .any(|member| member.is_remote() || !validator.network.is_private());
@@ -44,6 +44,8 @@ pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<
 }
 
 /// Returns the hash of the validator's spec, if that spec has yet to be applied and is not a repair.
+///
+/// The parent module stores the result in the status, from which the next cycle reads it as `already_waiting`.
 pub(super) fn waiting_spec<'a>(validator: &'a Validator, membership: &'a OrgMembership) -> Option<&'a str> {
     // `spec_hash_part` strips the suffix that a restart request adds to the hash, so only specs are compared here.
     let already_waiting = membership.stored_status.waiting_spec.as_deref();
@@ -53,8 +55,10 @@ pub(super) fn waiting_spec<'a>(validator: &'a Validator, membership: &'a OrgMemb
     };
 
     let applied = validator.workload.as_ref()?.spec_hash.as_deref().map(spec_hash_part);
-    // The change is not a repair if the validator has not stopped, if the same spec was already waiting in an earlier
-    // cycle, or if the user made the change before the stop.
+    // Each of these shows that the spec is older than any stop, and so is not a repair:
+    // - The validator is still voting.
+    // - The same spec was already waiting in an earlier cycle.
+    // - The last write to the StellarNode came before the stop.
     let spec_predates_stop =
         validator.is_voting() || already_waiting == Some(desired) || last_write_predates_stop(validator);
     if applied == Some(desired) || !spec_predates_stop {
@@ -66,8 +70,9 @@ pub(super) fn waiting_spec<'a>(validator: &'a Validator, membership: &'a OrgMemb
 /// Blocks the restart of a validator that is not voting, if its pending change was made before it stopped.
 pub(super) fn check(validator: &Validator, membership: &OrgMembership, now: Timestamp) -> Option<Blocker> {
     let is_pending = validator.workload.as_ref()?.spec_hash != validator.spec_hash;
-    // The write time also covers a pending restart request. `waiting_spec` still recognises an old spec change after
-    // an unrelated edit has advanced that time.
+    // Each test covers a gap in the other. `last_write_predates_stop` also works for a restart request, which
+    // `waiting_spec` ignores. `waiting_spec` still works after an unrelated edit has advanced the time of the last
+    // write.
     let predates_stop = last_write_predates_stop(validator) || waiting_spec(validator, membership).is_some();
     if !is_pending || !predates_stop {
         return None;
@@ -108,7 +113,8 @@ fn stopped_at(validator: &Validator) -> Option<Timestamp> {
 
 /// Returns `true` if the StellarNode and its generated quorum set last changed before the validator stopped voting.
 ///
-/// A change at an unknown time does not count as earlier. Any other change does, as long as no stop is recorded.
+/// If no stop is recorded yet, the change counts as earlier. If the time of the change is unknown, the result is always
+/// `false`.
 fn last_write_predates_stop(validator: &Validator) -> bool {
     let Some(change_requested_at) = validator.asked() else {
         return false;

@@ -55,8 +55,9 @@ pub(super) fn detect<'a>(group: &'a RecoveryGroup<'a>) -> BTreeMap<&'a NodeId, F
 
 /// Returns the result of `stored_or_live_sides`, plus a side for each validator that missed the disputed ledger.
 ///
-/// A sidecar misses ledgers that close between two of its polls. If A and C have just reported different hashes for
-/// ledger 54, and B missed that ledger but has the same ledger 55 as A, then B is on A's side.
+/// A sidecar misses ledgers that close between two of its polls. Suppose that A and C have just reported different
+/// hashes for ledger 54. B missed that ledger but has the same ledger 55 as A, so B is on A's side.
+/// `stored_or_live_sides` cannot infer that, because A's side is not stored yet.
 fn all_sides<'a>(group: &'a RecoveryGroup<'a>) -> Vec<Side<'a>> {
     let known = stored_or_live_sides(group);
 
@@ -122,14 +123,18 @@ fn infer_fork_ledger(participant: &Participant<'_>, sides: &[Side<'_>]) -> Optio
         .map(|side| side.ledger)
 }
 
-/// Returns the ledger in `status.recovery.fork`, unless the volume has been wiped, replaced or rolled back past it.
+/// Returns the ledger in `status.recovery.fork`, if that ledger still describes the data on the validator's volume.
+///
+/// The user ends a fork by wiping or restoring the volumes of one side, after which their stored ledgers must not
+/// count.
 fn stored_fork_ledger(participant: &Participant<'_>) -> Option<Ledger> {
     let fork_ledger = Ledger::from_status(participant.stored_status()?.fork.as_ref()?)?;
-    // Only a report on the volume can show that its data has changed.
+    // Without a report from the pod's startup, nothing shows that the data has changed.
     let Some(volume_ledger) = participant.startup_ledger() else {
         return Some(fork_ledger);
     };
 
+    // The volume was wiped or rolled back, and no longer contains the disputed ledger.
     if volume_ledger.number < fork_ledger.number {
         return None;
     }
@@ -138,7 +143,8 @@ fn stored_fork_ledger(participant: &Participant<'_>) -> Option<Ledger> {
     let reports_pvc_uid = participant.volume_report().is_some_and(|report| report.claim.is_some());
     let is_restored = reports_pvc_uid && !participant.has_original_pvc();
 
-    // Until the validator votes with the restored data, the stored fork describes the data that was replaced.
+    // The stored fork describes the data from before the restore, so ignore it. Once the validator has voted with the
+    // restored data, a stored fork may be a new fork, and counts again.
     if is_restored && participant.volume.is_some_and(|volume| !volume.was_used_to_vote()) {
         return None;
     }
@@ -166,7 +172,10 @@ pub(super) struct VolumeFork<'a> {
     pub(super) ledger_number: u32,
 }
 
-/// Finds two active validators whose volumes contain different histories.
+/// Finds two active validators whose volumes contain different histories. Such a pair blocks a recovery plan.
+///
+/// Unlike `detect`, which finds new forks only in live reports, this compares the last ledger on each volume. It
+/// therefore also finds a new fork between stopped validators.
 pub(super) fn among_volumes<'a>(group: &RecoveryGroup<'a>) -> Option<VolumeFork<'a>> {
     let mut ledgers = BTreeSet::new();
     for participant in group.active() {

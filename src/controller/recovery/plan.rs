@@ -84,8 +84,9 @@ impl<'a, 'b> Plan<'a, 'b> {
             return Some(from_volumes);
         }
 
-        // The user has to confirm in any case, so prefer the plan that is most likely to end the halt. That plan uses
-        // the backup, and drops the saved votes in case they are the cause.
+        // Either the first plan needs confirmation, or the backup shows that the volumes have lost ledgers. The user
+        // has to confirm in both cases, so prefer the plan that is most likely to end the halt. That plan uses the
+        // backup, if any, and drops the saved votes in case they are what keeps the network halted.
         let drops_votes = true;
         let mut plan = Self::build(group, volumes, drops_votes, backup)?;
         plan.needs_confirmation = true;
@@ -115,8 +116,12 @@ impl<'a, 'b> Plan<'a, 'b> {
         });
         let intact_keys = current_and_earlier_keys(group, counts_as_intact);
 
-        // The history is complete if every closed ledger is on an intact volume, either applied or as a saved vote.
-        // That cannot be assumed if all volumes are empty, or if the backup is ahead of them.
+        // The history is complete if every closed ledger is on an intact volume, either applied or as a saved vote. The
+        // proof has four conditions:
+        // - The newest ledger is not genesis, because empty volumes prove nothing.
+        // - The newest ledger is not from the backup, which would show that the volumes are behind.
+        // - Every slice has an intact key, so an intact validator has voted for each closed ledger.
+        // - No quorum set was edited, so these slices are the slices that closed the ledgers.
         let history_is_complete = !newest.is_genesis()
             && !from_backup
             && sets
@@ -153,8 +158,11 @@ impl<'a, 'b> Plan<'a, 'b> {
             None => missing_validators(group, &sets, &active_keys),
         };
 
-        // The operator changes whom validators trust without asking only if the quorum set is generated and automatic
-        // restarts are allowed.
+        // A plan normally runs by itself. The user must confirm if any of these holds:
+        // - The plan may lose ledgers.
+        // - The user has requested the comparison.
+        // - A written set cannot be satisfied, because validators are `missing`.
+        // - The plan changes whom validators trust, and the sets are written or automatic restarts are not allowed.
         let changes_trust = !followers.is_empty() || replaces_quorum_set;
         let needs_confirmation = !is_lossless
             || group.is_comparison_requested()
@@ -226,7 +234,9 @@ fn can_continue(participant: &Participant<'_>, newest: Ledger, drops_votes: bool
         return false;
     };
 
-    // Validators that stop together can be one ledger apart. Their saved votes then close the same ledger again.
+    // Normally the volume must be at the newest ledger. But validators that stop together can be one ledger apart. The
+    // validator that is behind closes the same ledger from saved votes, provided that the plan keeps those votes and
+    // that its volume is intact.
     let is_one_behind = ledger.number.saturating_add(1) == newest.number;
     ledger == newest || (is_one_behind && !drops_votes && participant.is_intact())
 }
@@ -260,11 +270,11 @@ fn choose_followers<'a>(
     }
     followers.extend(active.difference(continuing));
 
-    // Followers have no saved vote for the next ledger, so the fewer followers there are, the likelier the plan is to
-    // be lossless. Remove each follower that the quorum does not need.
+    // So far, every validator that cannot continue is a follower. Followers have no saved vote for the next ledger, so
+    // a plan with fewer followers is likelier to be lossless. Remove each follower that the quorum does not need.
     //
-    // The search is costly, so it runs only for a single small set, such as a generated set. Written sets gain nothing
-    // from it: their followers need the user's confirmation, and a confirmed plan drops the saved votes.
+    // The search is costly, so it runs only for a single small set, such as a generated set. Skipping written sets
+    // loses nothing. Their followers need the user's confirmation, and `Plan::new` then drops the saved votes anyway.
     if uses_saved_votes && sets.len() == 1 && active.len() <= MAX_GENERATED_VALIDATORS {
         for key in followers.clone().into_iter().rev() {
             followers.remove(key);

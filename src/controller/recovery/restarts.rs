@@ -35,6 +35,7 @@ pub(crate) fn adjust(
     recovery: &Recovery,
     needs: &mut BTreeMap<NodeId, Vec<Need>>,
 ) {
+    // A shortcut for the usual case, in which none of the adjustments can apply to any validator.
     let has_work = !recovery.without_slot.is_empty()
         || !recovery.conditions.is_empty()
         || input.roster.any(|details| {
@@ -78,6 +79,10 @@ fn is_forked(validator: &Validator, recovery: &Recovery) -> bool {
     condition.is_some_and(|condition| condition.reason == LedgerReason::Forked)
 }
 
+/// Adds a wait to each of the validator's `pending` restarts that could harm the network.
+///
+/// A need has only one wait. A wait for the user (`ForPerson`) replaces an existing wait, whereas the wait for joining
+/// validators does not.
 fn delay_unsafe_restarts(
     group: &Group<'_>,
     participant: &Participant<'_>,
@@ -145,14 +150,16 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
     }
 }
 
-/// Returns `true` if enough other validators are Ready for the follower to restart with `set`.
+/// Returns `true` if enough other validators are Ready for the follower to restart with its own quorum `set`.
 ///
-/// Restarting too early would make the next pod a follower again, and the restarts would never end.
+/// Restarting too early would make the next pod a follower again, and the restarts would never end. How many validators
+/// are enough depends on why the validator became a follower. With a set that needs three of four, a follower that
+/// joined a running network waits for all three others. A follower in a recovery plan waits for two.
 fn can_stop_following(participant: &Participant<'_>, set: &QuorumSet, voters: &Voters<'_>) -> bool {
     let is_other_and_ready = |key: &str| voters.is_ready(key) && participant.key() != Some(key);
 
-    // A follower that joined a running network keeps an unverified volume, so its next pod waits for a start permit.
-    // That pod does not vote while it waits, so the other validators must satisfy the set by themselves.
+    // This follower joined a running network. Its volume stays unverified, so its next pod waits for a start permit and
+    // casts no vote meanwhile. The other validators must therefore satisfy the set by themselves.
     if participant.follows_a_voter() {
         return is_satisfied(set, is_other_and_ready);
     }
@@ -160,8 +167,8 @@ fn can_stop_following(participant: &Participant<'_>, set: &QuorumSet, voters: &V
     // A set of just the follower has no other validator to wait for.
     let is_alone_in_set = set.keys().len() == 1;
 
-    // A follower in a recovery plan has a verified volume once it has caught up, so its next pod needs no permit. That
-    // pod is safe to start if every way to satisfy its set includes another Ready validator.
+    // This follower is part of a recovery plan. Its volume is verified once it has caught up, so its next pod starts
+    // without a permit. If every slice has another Ready validator, that pod cannot close a ledger apart from them.
     is_alone_in_set || every_slice_has(set, is_other_and_ready)
 }
 

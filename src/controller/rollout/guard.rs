@@ -67,6 +67,9 @@ impl<'a> Guard<'a> {
     }
 
     /// Checks whether a voting validator may stop while the holders of `other_slots` are down.
+    ///
+    /// The quorum sets of its own group are checked first. If they allow the restart and the deadline for other groups
+    /// has not passed, the sets of the whole network are checked too.
     pub(crate) fn check_restart(&self, validator: &Validator, cause: Cause, other_slots: &[&Slot]) -> Verdict {
         let is_enforced = self.options.quorum_guard == QuorumGuard::Hold;
         if !is_enforced || !validator.is_voting() {
@@ -80,14 +83,16 @@ impl<'a> Guard<'a> {
         match in_group.and_then(|quorums| quorums.effect(validator)) {
             None => return Verdict::Unknown,
             Some(Effect::Waits(reason)) => return Verdict::Wait(reason),
-            // A halt that waiting cannot avoid causes only a warning.
+            // `Halts` means that waiting would not help, as with a set that needs all of its validators. Refusing would
+            // block the restart forever, so it goes ahead and `halt_warning` warns the user.
             Some(Effect::Spared | Effect::Halts(_)) => {}
         }
 
         let Some(end) = self.other_groups_block_until(group, validator, cause) else {
             return Verdict::Allow;
         };
-        // Unlike for the validator's own group, unknown sets count as consent here, because other groups are untrusted.
+        // If the network's sets are not all known, the result is `Allow` instead of `Unknown`. The validator's own
+        // group has already consented, and another tenant must not be able to void that answer with an unknown set.
         let in_network = self.quorums(Scope::Network(&group.network), group, other_slots);
         match in_network.and_then(|quorums| quorums.effect(validator)) {
             Some(Effect::Waits(reason)) => Verdict::Wait(format!("{reason}; waiting until {end} at the latest")),

@@ -160,8 +160,9 @@ impl<'a> Observers<'a> {
             return;
         }
 
-        // Fall back to the spec only if a key is gone. The `quorums` module already checks the specs against temporary
-        // absences, but never waits for a key that is gone.
+        // The node has no report, so only the set in its spec is known. The `quorums` module already checks that set,
+        // but waits only for validators that may return by themselves. The node is therefore needed as an observer only
+        // to make a stop wait for a key that is gone.
         let is_any_gone = self.down.keys().any(|key| self.is_gone(key));
         if is_any_gone && let Some(set) = &node.quorum_set {
             self.all.push(Observer {
@@ -259,10 +260,11 @@ impl<'a> Observers<'a> {
         observer.objects_to_stop(proposal.key, &absent, &excused).then_some(key)
     }
 
-    /// Returns `true` if the observer's objection counts, which is in doubt only when it objects to its own stop.
+    /// Returns `true` if the observer's objection becomes a veto.
     ///
-    /// A stopped validator needs no quorum. Its objection only stands in for nodes that the operator cannot poll, such
-    /// as those outside the cluster, which may use the same quorum set and would halt.
+    /// An objection to the stop of another validator, or of an unknown key, always counts. An objection to the
+    /// observer's own stop is different, because a stopped validator needs no quorum. That objection counts only on
+    /// behalf of nodes that the operator cannot poll, which may use the same quorum set and would halt.
     fn objection_counts(&self, observer: &Observer<'_>, proposal: &Proposal<'_>) -> bool {
         #[cfg(test)]
         if super::gate::disabled_checks::is_disabled("own veto") {
@@ -274,12 +276,13 @@ impl<'a> Observers<'a> {
             return true;
         }
 
-        // With no other observer to ask, assume that nodes share a set only on a private network.
+        // There is no other set to compare with. Assume that the nodes of a private network share this set, and that
+        // the nodes of a public network do not depend on this validator.
         if self.all.len() == 1 {
             return observer.node.network.is_private();
         }
 
-        // If another observer trusts the validator, the nodes that cannot be polled probably trust it too.
+        // The other observers serve as a sample. If any of them trusts the validator, unpolled nodes may do so too.
         let mut others = self.all.iter().filter(|other| other.node.uid != observer.node.uid);
         others.any(|other| other.set.keys().contains(&key))
     }
@@ -334,7 +337,8 @@ impl<'a> Observers<'a> {
         let mut absent = BTreeSet::new();
         for key in observer.set.keys() {
             let is_reported_missing = observer.report.is_some_and(|report| self.is_still_missing(report, key));
-            // The pod to be stopped may be voting even if it is not Ready, so only a report can mark its key as absent.
+            // `down` is ignored for the key to be stopped, whose pod may still be voting. Counting that key as absent
+            // would make its stop look harmless.
             let is_down = self.down.contains_key(key) && proposal.key != Some(key);
 
             let is_absent = is_reported_missing || is_down || proposal.stopping.contains(key);
@@ -347,7 +351,8 @@ impl<'a> Observers<'a> {
 
     /// Returns `true` if the report lists `key` as missing, unless that key's pod has become Ready since the report.
     fn is_still_missing(&self, report: &TrackedQuorumReport, key: &str) -> bool {
-        // `stale_since` is when the observer stopped responding. A current report is always believed.
+        // A current report is always believed. If an observer stops responding (`stale_since`), its last report is
+        // kept, and cannot show that a key has returned. The readiness of the key's pod shows that instead.
         let has_returned = match (report.stale_since, self.ready_since.get(key)) {
             (Some(stale_since), Some(ready_since)) => *ready_since >= stale_since,
             _ => false,
@@ -359,9 +364,14 @@ impl<'a> Observers<'a> {
 impl Observer<'_> {
     /// Returns `true` if the observer needs `key_to_stop`, and waiting for the absent validators would help.
     ///
-    /// After waiting, only the `excused` keys would still be absent. For example, take a set that needs three of A, B,
-    /// C and D, with D absent. Stopping A has to wait for D. But if D is excused, waiting gains nothing, so A may stop.
-    /// Waiting also helps if the set has no quorum now, but would have one afterwards.
+    /// After waiting, only the `excused` keys would still be absent. For example, A is to stop, and the set needs three
+    /// of A, B, C and D:
+    ///
+    /// - If no key is absent, the set can spare A, so A may stop.
+    /// - If D is absent, A waits, because the set can spare A once D is back.
+    /// - If D is absent and excused, A may stop. The observer halts meanwhile, but waiting would not avoid that.
+    /// - If C and D are absent and only D is excused, the observer has already halted. A waits, because the return of C
+    ///   ends that halt.
     fn objects_to_stop(&self, key_to_stop: Option<&str>, absent: &BTreeSet<&str>, excused: &BTreeSet<&str>) -> bool {
         // A key is *needed* if the set has no quorum without that key and the absent keys.
         let needed_now = self.set.critical_validators(absent);

@@ -1,8 +1,12 @@
 //! Simulates stellar-core: which pods are connected, and which close ledgers. [`sidecar`] derives their reports.
 //!
-//! A [`Process`] is the true state of a pod. It `serves` once its peer port is open, and `follows` while it closes
-//! ledgers. Its `set` is its StatefulSet, and its `program` holds the settings from its pod template. A *host*
-//! is the state that outlives a pod, and a *release* is a manifest that the user applied.
+//! A [`Process`] is the true state of a pod:
+//!
+//! - It `serves` once its peer port is open.
+//! - It `follows` while it closes ledgers. This is unrelated to the followers of a recovery.
+//! - Its `set` is its StatefulSet, and its `program` holds the settings from its pod template.
+//!
+//! A *host* is the state that outlives a pod, and a *release* is a manifest that the user applied.
 
 mod keys;
 mod quorum_model;

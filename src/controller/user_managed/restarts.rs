@@ -65,6 +65,8 @@ pub(super) fn requested_restart(
     node: &UserManagedNode,
 ) -> Option<Need> {
     let request = node.stateful_set.requested_restart.as_ref()?;
+    // The request is ignored if the template was stored without the webhook's sidecar, if the pods count as a
+    // StellarNode's, or if the node should not be running. `replacement_need` handles restarts by pod deletion.
     let has_injected_sidecar = node.stateful_set.template_additions.is_some();
     let belongs_to_stellar_node = node.stateful_set.claiming_stellar_node.is_some();
     if !has_injected_sidecar || belongs_to_stellar_node || node.restarts_by_pod_deletion() || !validator.is_wanted() {

@@ -33,7 +33,7 @@ impl Objects {
             }
         }
 
-        // So far, `ours` reflects only the `managed-by` label.
+        // A node's config has the `managed-by` label too, but must not be overwritten with a peer list.
         for (id, list) in &mut lists {
             if list.ours && self.is_node_config(id) {
                 list.ours = false;

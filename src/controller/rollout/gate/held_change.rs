@@ -15,7 +15,8 @@ use crate::controller::rollout::record;
 
 /// Refuses a voter's spec change until the templates of all voters have the group's new generated quorum set.
 ///
-/// The old set may still count on a removed validator, and so be unable to spare another that the change breaks.
+/// The old set may still count on a removed validator. If the change then broke a second validator, too few might be
+/// left for a quorum.
 pub(super) fn quorum_set_first(stop: &Stop<'_, '_>) -> Option<Refusal> {
     if !changes_spec(stop) || !is_heard(stop) {
         return None;
@@ -28,10 +29,11 @@ pub(super) fn quorum_set_first(stop: &Stop<'_, '_>) -> Option<Refusal> {
     Some(Refusal::waiting(message, Remedy::Override))
 }
 
-/// Returns `true` if the validator's pending change has to stay held should the validator stop voting.
+/// Returns `true` if the validator's pending spec change must keep waiting even if the validator stops voting.
 ///
-/// The validator may lose its quorum during another validator's restart, which must not turn its change into a repair.
-/// Such a change is recorded in the network's Lease, where [`keep_holding`] later finds it.
+/// While the group adapts, another validator's restart can halt the network. This validator then stops voting, and its
+/// change would pass for a repair. To prevent that, `record::held` stores the change in the network's Lease, where
+/// [`keep_holding`] finds it.
 pub(in crate::controller::rollout) fn must_outlast_outage(
     gate: &Gate<'_>,
     group: &Group<'_>,
@@ -41,6 +43,8 @@ pub(in crate::controller::rollout) fn must_outlast_outage(
         return false;
     }
 
+    // The group is still adapting if another validator has yet to get the new generated set (`made_quorum`), or if a
+    // removal has left the quorum unable to spare this validator.
     let is_set_changing = validator.made_quorum.is_some()
         && validators_with_outdated_set(gate, group).any(|other| other.uid != validator.uid);
     is_set_changing || is_needed_because_of_removal(gate, validator)
@@ -57,11 +61,13 @@ pub(super) fn keep_holding(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return None;
     }
 
-    // An earlier change in this rollout may have caused the outage, so its revert goes ahead. So does any other
-    // change, which may be the fix, unless stellar-core has not even started and so cannot have failed.
+    // Normally the change keeps waiting. But if this validator has already had an earlier change in this rollout, that
+    // change may have caused the outage, and waiting would not end it. The pending change goes ahead in two cases:
+    // - stellar-core has started. It may have failed on the earlier change, so any other spec may be the fix.
+    // - The pending change is a revert to the template from before the rollout.
     let has_started = stop.validator.pod.as_ref().is_some_and(|pod| pod.started.is_some());
-    let own_change = record::changed_validators(stop.gate).find(|changed| changed.node == stop.validator.id);
-    if own_change.is_some_and(|changed| has_started || failed_change::is_revert(stop, &changed)) {
+    let earlier_change = record::changed_validators(stop.gate).find(|changed| changed.node == stop.validator.id);
+    if earlier_change.is_some_and(|changed| has_started || failed_change::is_revert(stop, &changed)) {
         return None;
     }
 

@@ -27,6 +27,9 @@ impl<'a> Planner<'a, '_> {
 
     /// Returns the validator's first need that may go ahead now. If there is none, records why the validator is
     /// waiting.
+    ///
+    /// A need can be delayed by its own `wait`, or else by a `Hold` from the gate. The first hold is reported if there
+    /// is any, and otherwise the first wait.
     fn first_allowed_need(&mut self, validator: &Validator, granted_slots: &[&Slot]) -> Option<&'a Need> {
         let mut first_wait = None;
         let mut first_hold: Option<Hold> = None;
@@ -45,8 +48,9 @@ impl<'a> Planner<'a, '_> {
             self.wake_for(&hold.wait);
             match &mut first_hold {
                 None => first_hold = Some(hold),
-                // A veto is a quorum observer's objection, which is stored for programs that do not poll pods. Keep a
-                // later need's veto too, or such a program would conclude that this need may go ahead.
+                // Only the first hold is kept, so it has to carry a later need's veto. `discovery::rollouts` stores
+                // that veto on the pod for commands such as `peers`, which poll no quorum observer. Without the veto,
+                // they would conclude that the later need may go ahead.
                 Some(first) if first.veto.is_none() => first.veto = hold.veto,
                 Some(_) => {}
             }
@@ -73,6 +77,7 @@ impl<'a> Planner<'a, '_> {
             for &validator in group.validators.iter().chain(&group.other_network) {
                 let needs_slot =
                     validator.network.short_hash() == self.network && self.needs.contains_key(&validator.id);
+                // `user_managed_candidates` has already decided on the user-managed pods.
                 if needs_slot && self.user_managed_pod(validator).is_none() {
                     candidates.push(validator);
                 }

@@ -34,10 +34,12 @@ impl Planner<'_, '_> {
         works_as_before && self.is_confirmed_by_sidecars(slot, holder)
     }
 
-    /// Returns `true` if the sidecars confirm what the holder's readiness claims, or there are no votes to confirm.
+    /// Returns `true` if the sidecars confirm that the holder's votes arrive and that its ledger advances.
     ///
-    /// The caller must already have checked that the new pod works. A holder that is not voting, such as a watcher,
-    /// passes.
+    /// The caller must already have checked that the new pod works, so two kinds of holder pass without confirmation:
+    ///
+    /// - A holder that did not vote before its restart only has to work as well as it did then.
+    /// - A holder whose pod works without voting, such as a watcher, has no votes to confirm.
     pub(super) fn is_confirmed_by_sidecars(&mut self, slot: &Slot, holder: &Validator) -> bool {
         let voted_before_restart = slot.voting;
         if !voted_before_restart || !holder.is_voting() {
@@ -65,6 +67,8 @@ impl Planner<'_, '_> {
         user_chose_min_ready || !changes_only_peers_or_set()
     }
 
+    /// Returns `true` if the holder has closed two ledgers since all observers that trust it began to receive its
+    /// votes.
     fn was_heard_in_two_ledgers(&self, holder: &Validator, pod: &Pod) -> bool {
         if holder.is_voting()
             && let Some(key) = &holder.public_key
@@ -83,6 +87,7 @@ impl Planner<'_, '_> {
         let min_ready = self.options.min_ready;
 
         match self.gate.vote_status(&holder.list, holder.public_key.as_deref()) {
+            // No current report covers the holder, so rely on its readiness and on `is_still_closing_ledgers`.
             VoteStatus::Unknown => true,
             VoteStatus::Missing => {
                 self.rollout.missed_holders.insert(holder.id.clone());
@@ -90,12 +95,16 @@ impl Planner<'_, '_> {
             }
             VoteStatus::ReceivedSince(since) => {
                 self.wake_at(later(since, min_ready));
+                // A time far in the future comes from a wrong clock, and must not block the rollout.
                 is_past(since, min_ready, now) || !is_credible(since, now)
             }
         }
     }
 
-    /// Rules out that stellar-core has hung, as [`early_hangs`] describes.
+    /// Rules out that stellar-core has hung while its pod is still Ready, as [`early_hangs`] describes.
+    ///
+    /// Normally the sidecar shows that the ledger is advancing. If the pod has no sidecar, or this process polls no
+    /// sidecars, there is no pod to poll and readiness alone decides.
     fn is_still_closing_ledgers(&mut self, holder: &Validator) -> bool {
         let Some(pod) = early_hangs::pod_to_poll(self.gate, holder) else {
             return true;
@@ -104,7 +113,8 @@ impl Planner<'_, '_> {
             return true;
         }
 
-        // The sidecar may be unreachable. Wait until a hang during the trial would have made the pod unready.
+        // Either stellar-core has hung, or the sidecar is unreachable. To tell which, wait until a hang during the
+        // trial would have made the pod unready.
         let extended_trial = early_hangs::extended_trial(self.gate);
         self.wake_after_voting_for(pod, extended_trial);
         has_voted_for(pod, extended_trial, self.snapshot.now)

@@ -26,8 +26,8 @@ impl Backup {
         let Some(headers) = self.volume.headers(number).await?.valid() else {
             return self.are_leftovers_backed_up(number).await;
         };
-        // The volume may repair the backup only if the hashes match. `None` means that the backup has no hash to
-        // compare.
+        // A volume from the other side of a fork must not repair the backup, so the checkpoint's last ledger must have
+        // the same hash in both. `None` means that the backup has no hash to compare, which is not enough.
         if self.remote.contains_ledger(headers.content.last).await? != Some(true) {
             return Ok(false);
         }
@@ -36,16 +36,17 @@ impl Backup {
         self.are_files_backed_up(&headers.content.tx_and_result_files()).await
     }
 
-    /// Checks a checkpoint that has a state but no headers on the volume, as after an interrupted pruning.
+    /// Returns `true` if the backup has everything that is left of a checkpoint without valid headers on the volume.
     ///
-    /// Nothing proves that the remaining files belong to the backup's history, so they are not used for repairs.
+    /// An interrupted pruning leaves such a checkpoint. Without headers, nothing proves that the leftover files belong
+    /// to the backup's history. They are therefore only compared with the backup, and never used to repair it.
     async fn are_leftovers_backed_up(&self, number: u32) -> Result<bool, BackupError> {
         let in_backup = self.remote.checkpoint(number).await?;
         let volume_state = self.volume.state(number).await?.valid();
         let has_same_buckets =
             volume_state.is_some_and(|state| state.content.buckets == in_backup.state.content.buckets);
-        // The *root state*, a copy of the newest state, cannot replace a lost state file for good: the next checkpoint
-        // overwrites that copy.
+        // If the backup's state file is missing or damaged, `checkpoint` falls back to the *root state*, a copy of the
+        // newest state. The next checkpoint overwrites that copy, so the volume's state file must be kept.
         let backup_lacks_state_file = in_backup.uses_root_state;
         if !has_same_buckets || backup_lacks_state_file {
             return Ok(false);
@@ -63,7 +64,9 @@ impl Backup {
 
     /// Returns `true` if the backup has an undamaged copy of each file.
     ///
-    /// A file that cannot be verified against an expected hash must also equal the volume's copy, if that is readable.
+    /// Normally the file's name or the ledger headers give a hash that verifies the backup's copy. An unverified copy
+    /// must instead equal the volume's copy. If the volume's copy is missing or damaged, pruning it loses nothing, so
+    /// the file passes.
     async fn are_files_backed_up(&self, files: &[GzipFile]) -> Result<bool, BackupError> {
         for file in files {
             let Some(in_backup) = self.remote.check_file(file).await?.valid() else {
