@@ -119,7 +119,8 @@ async fn reconcile_node(
     let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
 
     // The upstream is the set of validators that the operator chooses for a Horizon or RPC node to follow. `None` means
-    // that the node needs no such choice. An error goes into the status below, instead of failing the reconcile.
+    // that the node needs no such choice. An error does not fail the reconcile: without an upstream the spec counts as
+    // invalid, and `report_missing_upstream` puts the real cause into the status.
     let upstream = context.reader.upstream(node);
     let desired = match &upstream {
         Some(Ok(upstream)) => {

@@ -126,6 +126,10 @@ impl RenderedConfig {
 
     /// Returns the target and config for a `stellar-core catchup` before the start, or `None` if none is needed.
     ///
+    /// Normally, the gap is small and the validator's peers fill it after the start. A large gap is closed from an
+    /// archive first. The follower of a halted source catches up with that source, and any other validator with the
+    /// voters.
+    ///
     /// A running stellar-core cannot be relied on to close a large gap, for two reasons:
     ///
     /// - It waits for the next checkpoint, which a halted network never reaches.
@@ -137,7 +141,7 @@ impl RenderedConfig {
         let on_volume = permit.ledger?;
         let replay_all = document::is_enabled(&self.0, "CATCHUP_COMPLETE");
 
-        // A restore runs its own catchup.
+        // A restore gets its catchup from `restore_from_volume` or `restore_from_external` instead.
         if matches!(permit.role, Role::Restore(_)) {
             return None;
         }
@@ -159,6 +163,7 @@ impl RenderedConfig {
 
         // There is no halted source, so compare with the ledger that the voting validators are known to have reached.
         let newest = permit.reached?;
+        // Here even an empty volume leaves a small gap to its peers, whereas `catchup_target` would use an archive.
         if !is_too_far_behind(on_volume, newest) {
             return None;
         }

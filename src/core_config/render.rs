@@ -117,10 +117,11 @@ pub(crate) fn preview_with(
     Ok(document::write(&config))
 }
 
-/// Returns the problems that appear once the pod has removed the validator's own `[[VALIDATORS]]` entry.
+/// Returns the problems of a validator that is listed in its own `[[VALIDATORS]]`, once the pod has removed that entry.
 ///
-/// The entry is assumed to be the one called `name`, or, without a name, any entry in the validator's home domain. The
-/// result is empty if there is no such entry, or if the base config cannot be built.
+/// The pod finds the entry by its public key, which is unknown here. This function therefore tries the entries in the
+/// validator's home domain, or only the entry called `name` if that is given. The result is empty if there is no such
+/// entry, or if the base config cannot be built.
 pub fn problems_as_listed(config: &ValidatorConfig, network: &str, version: &str, name: Option<&str>) -> Vec<String> {
     let Ok(base) = config_of(config, network, version) else {
         return Vec::new();
@@ -146,6 +147,7 @@ pub fn problems_as_listed(config: &ValidatorConfig, network: &str, version: &str
         },
     };
 
+    // Entries that the checks treat alike are represented by the first of them.
     for public_key in representative_members(&document, name) {
         if let Err(ConfigError::Refused(problems)) = preview(&sources, Some(public_key)) {
             return problems;
@@ -279,7 +281,7 @@ fn known_peers(sources: &Sources<'_>) -> Vec<String> {
         !is_own_address
     });
 
-    // IP addresses sort before names, whose lookup takes time.
+    // Digits sort before letters, which normally puts IP addresses ahead of DNS names, whose lookup takes time.
     peers.sort();
     let mut seen = BTreeSet::new();
     peers.retain(|peer| seen.insert(normal_form(peer)));

@@ -133,11 +133,12 @@ pub fn taken_into_use(is_to_run: bool, stored: Option<&StatefulSet>) -> Vec<Excl
 
 /// Returns `true` if the `rival` StatefulSet already holds the resource that a validator wants to acquire.
 ///
-/// `own_set` is that validator's own StatefulSet.
+/// A rival holds a seed only while it runs. In contrast, a stopped rival can still hold a database, which keeps its
+/// data. That depends on `own_set`, the validator's own StatefulSet:
 ///
-/// - A rival holds a seed while it runs.
-/// - A rival holds a database if the validator has no StatefulSet yet, because the rival then came first.
-/// - A rival also holds a database once it has joined its group, which shows that it has initialised the database.
+/// - Without `own_set`, the rival got its StatefulSet first, and so holds the database.
+/// - With `own_set`, both have a StatefulSet. The rival then holds the database only if it has been a member of its
+///   group, which shows that it has initialised the database.
 pub fn has_it(rival: &StatefulSet, what: Exclusive, own_set: Option<&StatefulSet>) -> bool {
     match what {
         Exclusive::Seed => runs(rival),
@@ -273,7 +274,8 @@ impl Contest {
 
     /// Finds a rival that this process has started with the resource.
     ///
-    /// The seed of a rival that has since been suspended is ignored here. Its StatefulSet shows whether it still runs.
+    /// A claim is not removed when its validator stops, so a suspended rival's claim to a seed has to be ignored. This
+    /// is safe because `in_use` has already checked whether that rival's StatefulSet or pod still runs.
     fn rival_started_by_this_process(&self, node: &StellarNode, what: Exclusive) -> Option<Holder> {
         rivals(node, what, &self.nodes)
             .into_iter()
@@ -290,7 +292,8 @@ impl Contest {
 /// In-memory reservations of seeds and databases.
 ///
 /// The API server does not show a start until the StatefulSet is written, so concurrent reconciliations could otherwise
-/// start two rivals.
+/// start two rivals. A lock in `starting` lasts only until that write returns. A claim in `holders` is recorded before
+/// the write and outlives the lock, so it also covers a write whose outcome is unknown.
 #[derive(Debug, Default)]
 pub struct Claims {
     /// The UID of the validator that was last started with each resource.

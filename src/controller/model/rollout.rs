@@ -76,7 +76,8 @@ pub(crate) struct DeletedValidator {
 
 /// A spec change that was pending while its validator still voted, in a group that has lost another validator.
 ///
-/// If the validator then stops voting, this entry keeps the change from being applied at once as a repair.
+/// A change to a validator that is not voting normally counts as a repair, and is applied at once. This entry shows
+/// that the change is older than the validator's outage, and so is no repair.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HeldChange {
     pub(crate) group: ListId,

@@ -284,8 +284,10 @@ pub fn published_list(object: &ConfigMap) -> PublishedList {
     }
 }
 
-/// Converts a group's PodDisruptionBudget. `max_unavailable` is `None` if the spec differs from what the operator
-/// builds, or uses `minAvailable`, which cannot be converted without the number of pods.
+/// Converts a group's PodDisruptionBudget, for callers that do not know the number of pods.
+///
+/// `max_unavailable` is `None` if the spec differs from what the operator builds. It is also `None` if the spec uses
+/// `minAvailable`, which only `published_budget_for_pods` can convert.
 pub fn published_budget(object: &PodDisruptionBudget) -> PublishedBudget {
     let pod_count = 0;
     published_budget_for_pods(object, pod_count)

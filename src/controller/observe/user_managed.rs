@@ -254,7 +254,8 @@ fn node_state(
         is_active: set_state.replicas > 0 || set_state.has_unseen_pods,
         is_sidecar_running,
         lacks_sidecar: pod_lacks_sidecar && set_state.protection.is_some(),
-        // `convert_pod` puts the Ready condition in `voting_since`. Here, Ready only reflects the user's probes.
+        // `convert_pod` stores the Ready condition as `voting_since`. A user-managed pod is Ready when the user's own
+        // probes pass, which does not show that it votes.
         ready_since: pod.and_then(|pod| convert_pod(pod, default_peer_port()).voting_since),
         ledger_retention,
         accepts_data_loss: is_true(accept_data_loss),

@@ -42,7 +42,8 @@ pub(super) fn wait_for_window(
     };
 
     // The spacing counts from the last ledger at which any member was missing. This also catches a member that crashes
-    // intermittently, or was updated outside its window. Retired members were suspended or deleted on purpose.
+    // intermittently, or was updated outside its window. Retired members are ignored, because they were suspended or
+    // deleted on purpose and will stay missing.
     let last_absence = org_members
         .iter()
         .filter(|member| !member.is_retired())

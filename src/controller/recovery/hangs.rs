@@ -261,7 +261,7 @@ impl HungValidator<'_> {
             .count();
 
         let need = Need {
-            // A hang has no cause of its own, and counts as a restart that reconnects the validator.
+            // The released `Cause` has no variant for a hang. `NotLinked` also replaces the pod and keeps its template.
             cause: Cause::NotLinked,
             hash: link_hash(self.validator),
             wait,

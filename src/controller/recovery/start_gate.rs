@@ -110,7 +110,10 @@ pub(super) fn issue_permits<'a>(
 
 /// Returns the role in which the validator may join the voters, or `None` if it has to wait.
 ///
-/// `another_is_joining` is whether some validator is running but not voting.
+/// Normally, the validator starts with its own quorum set. If that could fork the network, the validator follows one
+/// proven voter instead. If its set names no voter that it could follow, the validator waits.
+///
+/// `another_is_joining` is whether another validator has started, or has just received a permit, but is not voting.
 fn role_for_join<'a>(
     group: &RecoveryGroup<'a>,
     participant: &Participant<'a>,
@@ -158,22 +161,27 @@ fn role_for_join<'a>(
     follow(source, halted_at)
 }
 
-/// Checks the rule at the top of this file for a waiting `participant` and its quorum set.
+/// Returns `true` if every slice of `set`, the waiting validator's quorum set, contains a voter.
+///
+/// Normally, only proven voters count. A validator that is merely Ready may have missed a ledger that the waiting
+/// validators closed and then forgot.
+///
+/// Ready validators count too if they satisfy `set` by themselves (`ready_pods_satisfy_set`). Quorums overlap, so the
+/// quorum that closed the latest ledger then included a validator that is still Ready.
 fn every_slice_has_voter(
     set: &QuorumSet,
     participant: &Participant<'_>,
     voters: &Voters<'_>,
     another_is_joining: bool,
 ) -> bool {
-    // A new validator has no votes to forget, so it may count itself as Ready. This matters if the set cannot be
-    // satisfied without it, as when B joins A under a set that needs both. Only one validator at a time may do this,
+    // A new validator has no votes to forget, so it may count itself towards `ready_pods_satisfy_set`. For example, B
+    // could otherwise not rely on a Ready A under a set that needs both. Only one validator at a time may count itself,
     // because two quorums that overlap only in new validators could fork.
     let counts_itself = is_new_validator(participant) && (!another_is_joining || !Clause::OneNewcomer.applies());
     let ready_pods_satisfy_set = is_satisfied(set, |key| {
         voters.is_ready(key) || (counts_itself && participant.key() == Some(key))
     });
 
-    // Ready pods count as voters if they satisfy the set, because they then need none of the other waiting validators.
     every_slice_has(set, |key| {
         voters.is_proven(key) || (ready_pods_satisfy_set && voters.is_ready(key))
     })
@@ -181,7 +189,8 @@ fn every_slice_has_voter(
 
 /// Returns the role in which `plan` starts the validator, or `None` if it has to wait.
 fn role_in_plan(group: &RecoveryGroup<'_>, participant: &Participant<'_>, plan: &Plan<'_, '_>) -> Option<Role> {
-    // Validators that were removed from the generated set still have the old set, and could form a second quorum.
+    // Validators that were removed from the generated set still have the old set, and could form a second quorum. Only
+    // the plan's source may start regardless, because the network resumes from the source's ledger.
     if group.has_left_generated_set(participant) && participant.id() != plan.source.id() {
         return None;
     }
@@ -219,10 +228,13 @@ fn is_new_validator(participant: &Participant<'_>) -> bool {
         && participant.live_ledger_in_status().is_none()
 }
 
-/// Returns `true` if the pod waits only because an older release (format 2) did not mark its volume as verified.
+/// Returns `true` if the pod waits only because an older release (format 2) wrote no marker file to its volume.
 ///
-/// The validator still has its record of having voted, which a suspension would have cleared, and no comparison has
-/// stopped it. Its volume can therefore be trusted.
+/// Such a pod may start without a voter in every slice, provided that nothing suggests a replaced volume:
+///
+/// - The volume has a ledger after genesis, so it was not wiped.
+/// - The validator has voted since it was last resumed, so it is not returning from a suspension.
+/// - The user has requested no comparison, and the operator did not create the pod for an inspection.
 fn has_trusted_legacy_volume(participant: &Participant<'_>) -> bool {
     let Some(report) = participant.volume_report() else {
         return false;

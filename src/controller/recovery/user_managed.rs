@@ -23,9 +23,10 @@ fn nodes<'a, 'b>(group: &'b RecoveryGroup<'a>) -> impl Iterator<Item = (&'b Part
         .filter_map(|participant| Some((participant, participant.details.user_managed.as_deref()?)))
 }
 
-/// Returns the public keys of the user-managed nodes that are voting, except keys that a StellarNode also has.
+/// Returns the public keys of the user-managed nodes that are voting.
 ///
-/// The quorum sets of these nodes are unknown, so an advancing ledger is the only proof that they vote.
+/// The quorum sets of these nodes are unknown, so an advancing ledger is the only proof that they vote. A key that a
+/// StellarNode also has is left out, because `Voters` would otherwise count that StellarNode as voting.
 pub(super) fn voting_keys<'a>(group: &RecoveryGroup<'a>) -> Vec<&'a str> {
     group
         .user_managed

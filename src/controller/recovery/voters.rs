@@ -53,8 +53,11 @@ impl<'a> Voters<'a> {
         voters
     }
 
-    /// Removes validators that are not advancing and lack a quorum. Each removal can cost others their quorum, so this
-    /// repeats until nothing changes.
+    /// Reduces `proven` from all Ready validators to those that are advancing or have a quorum.
+    ///
+    /// A validator is *advancing* if it has closed a ledger since the other pods began to wait, which is direct proof.
+    /// Any other validator stays only while the remaining validators satisfy its quorum set. Each removal can cost
+    /// another validator its quorum, so the check repeats until nothing changes.
     fn remove_unproven(&mut self, group: &RecoveryGroup<'a>) {
         let advancing =
             group.keys_where(|participant| participant.progress() == Some(LedgerProgress::AdvancedSinceWait));
@@ -116,8 +119,11 @@ impl<'a> Voters<'a> {
 
 /// Returns every public key of which the group has a trace: on a node, a volume, a PVC or an orphaned pod.
 ///
-/// Returns `None` if other keys cannot be assumed to be external. A generated set never names external validators, and
-/// an unidentified user-managed node could have any key.
+/// Any other key is external, and is assumed to vote. The traces keep a deleted validator or a replaced key from being
+/// mistaken for such a voter.
+///
+/// Returns `None` if no key may count as external. A generated set never names external validators, and an unidentified
+/// user-managed node could have any key.
 fn known_keys<'a>(group: &RecoveryGroup<'a>) -> Option<BTreeSet<&'a str>> {
     if group.generated_set().is_some() || user_managed::has_unidentified_node(group) {
         return None;

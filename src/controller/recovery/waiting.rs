@@ -105,7 +105,9 @@ fn replace_outdated_and_collect<'a, 'b>(group: &'b RecoveryGroup<'a>, recovery: 
             // The new pod will have the current spec, and will wait for a permit too.
             group.stop_for_inspection(participant, recovery);
         } else if participant.volume.is_some() || participant.is_ephemeral() || timed_out {
-            // A permit names the pod's PVC, if it has one. Wait for the operator to read that PVC, up to the timeout.
+            // A permit should name the pod's PVC, so the pod normally waits until the operator has read that PVC
+            // (`volume`). An ephemeral pod has no PVC. After the timeout, the permit names none, which is safe: a later
+            // comparison then does not count the volume as intact (see `Participant::has_original_pvc`).
             candidates.push(participant);
         }
     }
@@ -116,9 +118,13 @@ fn replace_outdated_and_collect<'a, 'b>(group: &'b RecoveryGroup<'a>, recovery: 
     }
 }
 
-/// Chooses between the last two options when no pod can join and no request requires a comparison.
+/// Decides whether pods that cannot join keep waiting, or the operator compares all volumes without a request.
 ///
-/// A comparison stops every validator, so the pods keep waiting while the network may still be working.
+/// A comparison stops every validator, so the pods keep waiting while the network may still be working:
+///
+/// - While a pod is Ready, the operator never compares. After the timeout, it shows the user the command to do so.
+/// - If no pod is Ready but a quorum may vote soon, the pods wait until the timeout.
+/// - Otherwise the network is down, and `comparison::plan` takes over.
 fn wait_or_compare(group: &RecoveryGroup<'_>, voters: &Voters<'_>, any_timed_out: bool, recovery: &mut Recovery) {
     let has_ready_pod = group.has_ready_pod();
     if has_ready_pod && any_timed_out {
@@ -228,6 +234,8 @@ fn find_pending_validator<'a>(group: &RecoveryGroup<'a>) -> Option<&'a NodeId> {
 }
 
 /// Returns `true` if the validator's pod is expected to report its volume or to start shortly.
+///
+/// A pod that has a volume report or is running is past that point. A stuck pod is not expected to get there.
 pub(super) fn is_starting(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
     let expects_pod = match &participant.validator.workload {
         // `ours` means that the operator manages the StatefulSet.

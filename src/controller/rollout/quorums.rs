@@ -201,7 +201,9 @@ impl<'a> Quorums<'a> {
         )
     }
 
-    /// Analyses the known quorum sets in all groups of a network. Returns `None` while a voter runs an older set.
+    /// Analyses the quorum sets in all groups of a network. Returns `None` while a voter runs an older set.
+    ///
+    /// Unlike `for_group`, this skips a validator whose key or set is unknown, and analyses the remaining sets.
     pub(crate) fn for_network(
         snapshot: &Snapshot,
         options: &Options,
@@ -317,8 +319,9 @@ impl<'a> Quorums<'a> {
     pub(crate) fn halt_warning(&self, validator: &Validator) -> Option<String> {
         let key = validator.public_key.as_deref()?;
         let blocked_set = self.sets.iter().find(|analysis| {
-            // A validator that is already down is never in `now.critical`. `after_return` counts it as voting again,
-            // and so shows whether the set needs it.
+            // `after_return.critical` has the keys that the set needs even when all absent validators are back,
+            // including a validator that is already down for its restart. `now.critical` adds the voters that the set
+            // needs only while other validators are absent.
             let is_critical = analysis.after_return.critical.contains(key)
                 || (validator.is_voting() && analysis.now.critical.contains(key));
             is_critical && analysis.other_owners(validator).next().is_some()
@@ -394,7 +397,10 @@ impl<'a> AnalysedSet<'a> {
         Some(self.set.min_further_failures_to_block(&self.now.down).saturating_sub(1))
     }
 
-    /// Returns `true` if the return of the absent validators lets the set spare `key`, or ends a halt.
+    /// Returns `true` if a restart of `key`, which the set cannot spare now, should wait for the absent validators.
+    ///
+    /// Normally, waiting helps because `key` is no longer critical after their return. Waiting also helps if the set is
+    /// not met now, but will be met after their return: restarting `key` first could prolong that halt.
     fn waiting_helps(&self, key: &str) -> bool {
         !self.after_return.critical.contains(key) || (self.after_return.is_met && !self.now.is_met)
     }
@@ -427,8 +433,9 @@ fn lacks_key_or_set(member: &Member<'_>) -> bool {
 
 /// Returns `true` if a voter has yet to load a quorum set that changed less than `--rollout-deadline` ago.
 ///
-/// While this is `true`, callers wait for every member to vote. Without the time limit, a new set that is meant to drop
-/// a broken validator would wait for that validator for ever.
+/// The set in the spec is then not the set that the pod runs, so `for_group` and `for_network` return no analysis. The
+/// gate counts unavailable members instead (see `gate::quorum`), and so waits for a broken validator even if the new
+/// set drops that validator. The time limit keeps that wait from lasting for ever.
 pub(super) fn has_older_set(snapshot: &Snapshot, options: &Options, validator: &Validator) -> bool {
     let is_older = validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
     let change_requested_at = validator.asked();

@@ -167,8 +167,10 @@ impl<'a> Planner<'a, '_> {
 
     /// Returns `true` if a missing Lease must be created even though there may be no slot to store.
     ///
-    /// If Kubernetes is about to replace a voter's pod, that pod's slot may have been lost with the Lease. The pod then
-    /// blocks all namespaces until a new Lease is `--rollout-deadline` old. Creating the Lease starts that period.
+    /// Normally, the first slot creates the Lease. But if Kubernetes is about to replace a voter's pod, that voter's
+    /// slot may have been deleted with an earlier Lease. `unavailable::unavailable_others` then blocks restarts in all
+    /// namespaces until a new Lease is `--rollout-deadline` old. The waiting validators get no slot meanwhile, so an
+    /// empty Lease has to start that period.
     fn must_create_lease(&self, lease: &SlotLease) -> bool {
         let exists = lease.resource_version.is_some();
         if exists || self.plan.waiting.is_empty() {
@@ -193,8 +195,9 @@ impl<'a> Planner<'a, '_> {
             if let record::Outcome::ProvenAt(time) = record::outcome(self.gate, changed) {
                 self.wake_at(time);
             }
-            // Polling the ledger shows quickly that a new pod has not hung. Any number of pods can claim the entry's
-            // key, so only one is polled. The others must stay Ready for longer instead (the *extended trial*).
+            // A changed validator must show that its new pod has not hung (see `early_hangs`). A polled ledger shows
+            // that quickly. Without polls, the pod must stay Ready for longer, which is the *extended trial*. Any
+            // number of pods can claim the entry's key, so only the first that is on trial is polled.
             let on_trial = record::nodes_of_entry(self.gate, changed)
                 .find(|validator| early_hangs::extended_trial_end(self.gate, validator).is_some());
             if let Some(validator) = on_trial {
@@ -223,7 +226,8 @@ impl<'a> Planner<'a, '_> {
             self.watch_deadline(slot);
             return Some(slot.clone());
         }
-        // A holder that has been suspended or deleted loses its slot.
+        // A suspended or deleted holder will not finish its restart, and so loses its slot. If its change has failed,
+        // the rollout record still keeps that change from the other validators (see `record`).
         let validator = self.gate.holder(slot).filter(|validator| validator.is_wanted())?;
         let Some(workload) = &validator.workload else {
             self.watch_deadline(slot);
@@ -280,12 +284,19 @@ impl<'a> Planner<'a, '_> {
         Some(slot.clone())
     }
 
-    /// Advances a slot whose restart has been triggered through the StatefulSet.
+    /// Advances a slot whose restart has been triggered through the StatefulSet. Returns `None` to release the slot.
+    ///
+    /// Normally, the slot is released once the holder is back. The slot is released earlier in these cases:
+    ///
+    /// - The operator no longer manages the StatefulSet, and so cannot finish the restart.
+    /// - The old pod still works and awaits a manual restart, so the user decides when it stops.
+    /// - The holder *yields*: its new pod may be unable to vote until another validator gets a slot, for a reconnection
+    ///   or a template change. The module `yielding` explains why neither restart costs a vote.
+    ///
+    /// Passing the deadline does not release the slot, but only reports it as stalled.
     fn advance_used(&mut self, slot: &Slot, validator: &Validator, workload: &Workload) -> Option<Slot> {
         let is_back = self.has_restart_succeeded(slot, validator) && !self.waits_for_uploads(validator);
         let is_managed_by_operator = workload.ours;
-        // Besides a success, the slot ends if the operator can no longer replace the pod. The holder also *yields* the
-        // slot if it may be unable to vote until another validator has restarted.
         let should_release = !is_managed_by_operator
             || is_back
             || awaits_manual_restart(slot, validator, self.snapshot.now, self.options)
@@ -348,9 +359,11 @@ impl<'a> Planner<'a, '_> {
             return false;
         }
 
-        // In a renewed slot, a user-managed pod that is not up skips the gate. The gate would wait for the other
-        // validators, which may be unable to vote until this pod is repaired. A pod that only awaits the user's
-        // confirmation of its key is not up either, but still has a vote to lose, and so must pass the gate.
+        // The network may have changed since the slot was granted, so the gate is normally checked again.
+        //
+        // The exception is the repair, in a renewed slot, of a user-managed pod that is not up. That pod has no vote to
+        // lose, and the gate would wait for validators that may be unable to vote without it. A pod that votes with an
+        // unconfirmed key does not count as up either, but has a vote to lose, and so must pass the gate.
         let was_renewed = slot.began.is_some();
         let is_repair_of_down_pod = was_renewed
             && self

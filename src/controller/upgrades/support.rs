@@ -36,7 +36,8 @@ const RESTARTING: &str = "which is still restarting: if the restart does not com
 
 /// The protocols that the nodes of one network can run.
 ///
-/// On a public network, no nodes are listed, so a vote for a protocol number never waits.
+/// The two `node_versions` functions in `observe` list only the nodes of private networks. On a public network, both
+/// maps are therefore empty, and a vote for a protocol number never waits.
 #[derive(Debug)]
 pub(super) struct ProtocolSupport {
     /// The newest protocol that each node supports, or a clause that explains why it is unknown.
@@ -146,7 +147,8 @@ impl ProtocolSupport {
 
     /// Offers the newest protocol that every node's release supports, if the spec pins an older protocol.
     ///
-    /// Unproven nodes count, so that an ordinary restart leaves the status unchanged. The vote still waits for them.
+    /// The offer stands even while a node is unproven, so that an ordinary restart leaves the status unchanged. If the
+    /// user accepts the offer meanwhile, `allowed_protocol` still delays the vote.
     pub(super) fn describe_newer_protocol(&self, desired: Protocol) -> Option<String> {
         let newest = self.supported_by_all(Protocol::Newest)?;
         match desired {
@@ -174,7 +176,7 @@ impl ProtocolSupport {
         }
     }
 
-    /// Returns `true` if a node is unproven and `protocol` may be an upgrade. A new network's first vote never waits.
+    /// Returns `true` if a node is unproven and `protocol` may be an upgrade, as `Baseline::covers` decides.
     fn waits_for_unproven_nodes(&self, protocol: u32) -> bool {
         !self.unproven.is_empty() && !self.baseline.covers(protocol)
     }
@@ -202,11 +204,13 @@ impl ProtocolSupport {
     }
 }
 
-/// Returns the newest protocol that a node supports, from its image tag and from what its running pod has `reported`.
+/// Returns the newest protocol that a node supports, or a clause for the status if that is unknown.
+///
+/// The image tag describes the node's next pod, and `reported` describes its running pod. If both are known, the lower
+/// protocol counts. Either alone is enough unless a pod is outdated, and so may run another release than the tag names.
 fn supported_protocol(node: &NodeVersion, reported: Option<u32>) -> Result<u32, String> {
     match (core_config::supported_protocol(&node.version), reported) {
         (Some(tagged), Some(reported)) => Ok(tagged.min(reported)),
-        // An outdated pod may run another release than the tag names, so neither source is enough by itself.
         _ if node.has_outdated_pod => Err(OUTDATED.to_owned()),
         (Some(protocol), None) | (None, Some(protocol)) => Ok(protocol),
         (None, None) => {

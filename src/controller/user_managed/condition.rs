@@ -90,6 +90,7 @@ pub(super) fn evaluate(
     // stopping or changing the node does not free the stuck pod.
     if let Some(problem) = observed.lost_machines.problems.get(&validator.id) {
         let lost_machine = ConnectedCondition::new(NeedsUser, problem.reason.as_str(), &problem.message);
+        // A shared key is more urgent still, because it harms consensus.
         return (check_shared_key(observed, validator).unwrap_or(lost_machine), None);
     }
     if let Some(condition) = check_stateful_set(validator, node) {

@@ -56,7 +56,8 @@ struct Walk {
     /// The checkpoint that the walk has reached, but not yet dealt with. Each step moves it to the next older one.
     current: u32,
     checkpoint_length: u32,
-    /// The ledger that `current` must end with, if the last step learned it from the newer checkpoint's headers.
+    /// The ledger that `current` must end with, according to the headers that the previous step uploaded. If this is
+    /// `None`, `upload_headers` has to look up that ledger's hash in the backup.
     expected_ledger: Option<Ledger>,
     /// The oldest checkpoint on either side, where the walk ends.
     oldest: u32,
@@ -152,6 +153,7 @@ impl<'a> Backfill<'a> {
     async fn finish_walk(&mut self, walk: &Walk) -> Result<(), BackupError> {
         let reaches_genesis = walk.first_contiguous_ledger() <= 1;
         if !reaches_genesis || walk.failed_downloads > 0 {
+            // `reschedule_for_tip` may have made the next walk due already.
             self.next_walk_at = self.next_walk_at.min(Instant::now() + self.retry_delay);
             self.retry_delay = WALK_INTERVAL.min(self.retry_delay * 2);
         }
@@ -216,6 +218,9 @@ impl Walk {
     }
 
     /// Visits one checkpoint. After an error, the next call visits the same checkpoint again.
+    ///
+    /// Normally, the backup has the checkpoint, and nothing is copied unless a refill needs it on the volume. A
+    /// checkpoint that the backup lacks is uploaded, and becomes a hole if the upload is incomplete.
     async fn step(&mut self, backup: &Backup) -> Result<(), BackupError> {
         let number = self.current;
         let block = block_containing(number);
@@ -247,8 +252,9 @@ impl Walk {
 
     /// Uploads as much of the current checkpoint as possible. Fails only if the whole store is down.
     async fn upload(&self, backup: &Backup, is_on_volume: bool) -> Result<UploadOutcome, BackupError> {
-        // Even if the checkpoint is incomplete on the volume, its headers may be there. They are worth uploading only
-        // if they extend the hash chain from the previous step, so that older checkpoints can still be linked.
+        // `is_on_volume` only says whether the volume has the state file, so the headers may be there regardless.
+        // Headers alone cannot fill the hole, but can link older checkpoints across it. They are tried only if the
+        // previous step has extended the hash chain up to this checkpoint (`expected_ledger`).
         if !is_on_volume && self.expected_ledger.is_none() {
             return Ok(UploadOutcome::NOTHING_UPLOADED);
         }

@@ -51,8 +51,9 @@ impl Archive {
         let Some(newest_with_headers) = self.search(HEADERS_DIR, u32::MAX, End::Newest).await? else {
             return Ok(newest_with_state);
         };
-        // If the archive got past its first upload, assume a loss, which is the safe choice. Headers of two consecutive
-        // checkpoints are evidence of that, even if no state file is left.
+        // If the archive got past its first upload, assume a loss, so that the archive never looks shorter than it was.
+        // A state file or a damaged root state shows that (`had_complete_checkpoint`). So do headers that link to the
+        // previous checkpoint's headers.
         if had_complete_checkpoint || Box::pin(self.links_to_previous_headers(newest_with_headers)).await? {
             return Ok(newest_with_state.max(Some(newest_with_headers)));
         }

@@ -192,7 +192,8 @@ impl Headers {
 
     /// Returns the oldest checkpoint that is needed to restore this checkpoint to an empty volume.
     ///
-    /// That is this checkpoint itself, except below ledger 64 on a network with checkpoints of 8 ledgers.
+    /// Normally, a checkpoint is enough by itself. Below `REPLAY_FROM_GENESIS_BELOW`, the restore needs all earlier
+    /// checkpoints too, which exist only on a network with checkpoints of 8 ledgers.
     pub(super) fn first_needed_checkpoint(&self) -> u32 {
         if self.last.number < REPLAY_FROM_GENESIS_BELOW {
             // The network's first checkpoint.

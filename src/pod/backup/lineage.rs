@@ -60,13 +60,15 @@ impl Archive {
 
     /// Claims the right to start the backup with the checkpoint that ends at `ledger`. Returns `true` on success.
     ///
-    /// If another writer has a claim, this waits until that writer has finished or its claim has expired.
+    /// Normally, the origin file is missing, and the writer that creates it wins. If the file names another ledger,
+    /// this waits for that claim to expire and then takes it over. A damaged file counts as a claim that was just made.
+    ///
+    /// The result is `false` once any writer has completed a checkpoint, because the backup has then been started.
     pub(super) async fn claim_origin(&self, ledger: Ledger) -> Result<bool, BackupError> {
         let (timeout, mode) = match self.origin().await? {
             FileStatus::Missing => (Duration::ZERO, PutMode::Create),
             FileStatus::Damaged => (CLAIM_TIMEOUT, PutMode::Overwrite),
-            // Writers that start with the same checkpoint share the claim, until one of them has completed a
-            // checkpoint.
+            // A writer that named the same ledger and hash has the same history, so the claim can be shared.
             FileStatus::Valid(origin) if origin.content.ledger == ledger => {
                 return Ok(self.newest_checkpoint().await?.is_none());
             }
@@ -86,7 +88,12 @@ impl Archive {
 
     /// Claims the backup's next checkpoint by writing its headers. Returns `false` if another history has won.
     ///
-    /// If this takes over an expired claim, the other writer's files are overwritten with those from `source`.
+    /// Normally, the backup has no such headers yet, or has identical headers, and the claim succeeds at once.
+    /// Different headers are another history's claim, which wins if its checkpoint is completed before the claim
+    /// expires.
+    ///
+    /// The files of an expired claim are overwritten with those from `source`. This loses no complete checkpoint,
+    /// because `add_headers` refuses to replace a checkpoint that has a state file.
     pub(super) async fn claim_headers(&self, source: &Self, headers: &Parsed<Headers>) -> Result<bool, BackupError> {
         let HeadersWrite::Conflict { written_at: claimed_at } = self.try_write_headers(headers).await? else {
             return Ok(true);
@@ -98,8 +105,8 @@ impl Archive {
             return Ok(false);
         }
 
-        // The claim has expired. Repeat the conditional write, whose conflict reveals the current claim's write time.
-        // If that time has changed, a third writer has taken over already. Otherwise overwrite the expired claim.
+        // The claim has expired. `try_write_headers` never replaces valid headers, so calling it again reveals their
+        // current write time. If that time has changed, a third writer has already taken over.
         if let HeadersWrite::Conflict { written_at } = self.try_write_headers(headers).await?
             && written_at != claimed_at
         {
@@ -201,7 +208,8 @@ impl Backup {
         let mut on_volume = self.volume.checkpoint(backup_end).await?;
         let replacement = on_volume.headers.content.clone();
 
-        // If the backup has also lost the state file of `backup_end`, use the copy at the root of the archive.
+        // Unlike older checkpoints, `backup_end` can have a second copy of its state file, at the root of the archive.
+        // The loop does not read that copy, so compare this state first.
         let end_state = match self.remote.state(backup_end).await?.valid() {
             Some(state) => Some(state),
             None => self.remote.root_state_at(backup_end).await?,
