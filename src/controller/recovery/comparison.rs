@@ -211,16 +211,16 @@ fn find_archive_or_backup_blocker(
 /// Carries out steps 3 to 5 of a plan that is confirmed or needs no confirmation.
 fn execute_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut Recovery) {
     let running_consumer = consumers::stop(group, plan, recovery);
-    if let Some(consumer) = running_consumer {
-        let message = format!("waiting for the pods of {} to terminate", consumer.node);
-        show_status(group, LedgerReason::Recovering, &message, recovery);
-    }
 
     // If the plan has failed to restore consensus, report an ordinary halt, even if some pods are still waiting to join.
     if conditions::is_halted(group, recovery) {
         conditions::report_halt(group, recovery);
     } else {
         show_plan(group, plan, recovery);
+        if let Some(consumer) = running_consumer {
+            let message = format!("waiting for the pods of {} to terminate", consumer.node);
+            show_status(group, LedgerReason::Recovering, &message, recovery);
+        }
     }
 
     if running_consumer.is_some() {

@@ -745,6 +745,23 @@ fn an_rpc_needs_a_reset_unless_it_is_known_to_stand_at_the_ledger_of_the_plan() 
 }
 
 #[test]
+fn a_recovery_names_the_rpc_whose_pod_does_not_terminate() {
+    let mut world = WithRpc(Written).world().after(&[Restore(All)]);
+    world.apply_remedy(RECOVER);
+    world.settle();
+    world.apply_remedy(LOSSY);
+
+    // Only the operator acts, so the pod keeps running.
+    world.operate();
+
+    let conditions = world.plan().recovery.conditions;
+    assert!(!conditions.is_empty());
+    for condition in conditions.values() {
+        assert!(condition.message.contains("/rpc to terminate"), "{}", condition.message);
+    }
+}
+
+#[test]
 fn a_validator_that_crawls_after_an_absence_is_restarted_once() {
     for (before, restarts, returns) in [
         (&[][..], 1, true),
