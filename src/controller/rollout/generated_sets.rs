@@ -50,7 +50,7 @@ pub(crate) fn adjust(
             continue;
         }
 
-        if has_restarted_for_departure(group, validator, generated) {
+        if would_only_forget_untrusted_peers(group, validator, generated) {
             pending.retain(|need| need.cause != Cause::PeersChanged);
         }
 
@@ -124,7 +124,7 @@ fn wait_for_next_set(
 ///
 /// For example, D is suspended, and A restarts with a set without D. D is still running then, so A loads D's address.
 /// When D finally stops and leaves the peer list, A's view is out of date, but A has nothing new to load.
-fn has_restarted_for_departure(group: &Group<'_>, validator: &Validator, generated: &GeneratedSet) -> bool {
+fn would_only_forget_untrusted_peers(group: &Group<'_>, validator: &Validator, generated: &GeneratedSet) -> bool {
     let Some(pod) = &validator.pod else {
         return false;
     };
@@ -146,8 +146,8 @@ fn has_restarted_for_departure(group: &Group<'_>, validator: &Validator, generat
     }
 
     // If every key in the set belongs to a current member, the set cannot name a validator that has left.
-    let runs_with_set = !pod.has_older_quorum_set && recorded_set(validator) == Some(&generated.set);
+    let has_loaded_set = !pod.has_older_quorum_set && recorded_set(validator) == Some(&generated.set);
     let members_in_set = members.filter(|member| is_in_set(member.validator, &generated.set));
     let set_has_only_members = members_in_set.count() == generated.set.validators.len();
-    runs_with_set && set_has_only_members
+    has_loaded_set && set_has_only_members
 }

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use jiff::Timestamp;
 
 use super::older_sets;
-use super::quorums::{Effect, Quorums, has_older_set};
+use super::quorums::{Effect, Quorums, is_switching_quorum_set};
 use super::wait::pending_until;
 use crate::controller::model::options::{Options, QuorumGuard};
 use crate::controller::model::snapshot::{Cause, ListId, Slot, Snapshot, Validator};
@@ -114,7 +114,7 @@ impl<'a> Guard<'a> {
         let is_changing_sets = group
             .validators
             .iter()
-            .any(|validator| has_older_set(self.snapshot, self.options, validator));
+            .any(|validator| is_switching_quorum_set(self.snapshot, self.options, validator));
         let warning = if is_changing_sets {
             // `self.quorums` has no result while the pods run a mix of old and new sets. Check both the sets in the
             // specs and the sets that the pods have loaded, because either can cause a halt.

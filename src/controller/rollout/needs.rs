@@ -21,7 +21,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::wait::{
-    pending_hash, pending_until, restartable, wait_if_manual_strategy, wait_if_not_serving, wait_if_paused,
+    pending_hash, pending_until, restartable, wait_if_manual_strategy, wait_if_paused, wait_if_peer_port_closed,
 };
 use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::roster::Roster;
@@ -205,7 +205,7 @@ impl<'a> Context<'a> {
 
         let wait = self
             .wait_for_published_list()
-            .or_else(|| wait_if_not_serving(validator))
+            .or_else(|| wait_if_peer_port_closed(validator))
             .or_else(|| self.newcomer_wait.clone())
             .or_else(|| self.wait_for_settled_peer_list())
             .or_else(|| self.limit_repeated_restarts(validator, workload));

@@ -3,7 +3,7 @@
 //! Validators that have not restarted yet still vote with the previous set, which is recorded only on their PVCs. A
 //! tenant can edit those records, so they can cause a warning but never block a restart.
 
-use super::quorums::{HALT_WARNING, has_older_set};
+use super::quorums::{HALT_WARNING, is_switching_quorum_set};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::model::volumes::Volume;
@@ -18,7 +18,7 @@ pub(crate) fn namespaces<'a>(snapshot: &'a Snapshot, options: &Options) -> impl 
         .iter()
         .filter(move |validator| {
             let has_generated_set = validator.made_quorum.is_some();
-            has_generated_set && has_older_set(snapshot, options, validator)
+            has_generated_set && is_switching_quorum_set(snapshot, options, validator)
         })
         .map(|validator| validator.id.namespace.as_str())
 }

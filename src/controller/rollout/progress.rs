@@ -63,7 +63,7 @@ pub(crate) fn awaits_manual_restart(slot: &Slot, validator: &Validator, now: Tim
 }
 
 /// Returns `true` if the holder has a new pod that works as well as the old pod did.
-pub(crate) fn is_done(slot: &Slot, validator: &Validator, now: Timestamp, options: &Options) -> bool {
+pub(crate) fn has_working_new_pod(slot: &Slot, validator: &Validator, now: Timestamp, options: &Options) -> bool {
     new_pod(slot, validator).is_some_and(|pod| works_as_before(slot, pod, now, options))
 }
 

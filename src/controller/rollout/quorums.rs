@@ -188,7 +188,7 @@ impl<'a> Quorums<'a> {
         let validators = group.validators.iter().chain(&group.remote_members);
         if validators
             .clone()
-            .any(|validator| has_older_set(snapshot, options, validator))
+            .any(|validator| is_switching_quorum_set(snapshot, options, validator))
         {
             return None;
         }
@@ -203,7 +203,7 @@ impl<'a> Quorums<'a> {
 
     /// Analyses the quorum sets in all groups of a network. Returns `None` while a voter runs an older set.
     ///
-    /// Unlike `for_group`, this skips a validator whose key or set is unknown, and analyses the remaining sets.
+    /// A validator whose key or set is unknown contributes no set. The remaining sets are still analysed.
     pub(crate) fn for_network(
         snapshot: &Snapshot,
         options: &Options,
@@ -215,7 +215,7 @@ impl<'a> Quorums<'a> {
             .iter()
             .filter(|group| group.network == *network)
             .flat_map(|group| &group.validators)
-            .any(|validator| has_older_set(snapshot, options, validator));
+            .any(|validator| is_switching_quorum_set(snapshot, options, validator));
         if is_changing_sets {
             return None;
         }
@@ -223,7 +223,7 @@ impl<'a> Quorums<'a> {
         Self::from_specs(snapshot, options, groups, network, slots_in_use)
     }
 
-    /// Like [`Self::for_network`], but assumes that every pod has already loaded the quorum set in its spec.
+    /// Analyses the quorum sets in all groups of a network, as if every pod had already loaded the set in its spec.
     pub(crate) fn from_specs(
         snapshot: &Snapshot,
         options: &Options,
@@ -433,10 +433,10 @@ fn lacks_key_or_set(member: &Member<'_>) -> bool {
 
 /// Returns `true` if a voter has yet to load a quorum set that changed less than `--rollout-deadline` ago.
 ///
-/// The set in the spec is then not the set that the pod runs, so `for_group` and `for_network` return no analysis. The
-/// gate counts unavailable members instead (see `gate::quorum`), and so waits for a broken validator even if the new
-/// set drops that validator. The time limit keeps that wait from lasting for ever.
-pub(super) fn has_older_set(snapshot: &Snapshot, options: &Options, validator: &Validator) -> bool {
+/// The quorum sets cannot be analysed meanwhile, because the spec does not show the set that the pod runs. The gate
+/// counts unavailable members instead, and so waits for a broken validator even if the new set drops that validator.
+/// The time limit keeps that wait from lasting for ever.
+pub(super) fn is_switching_quorum_set(snapshot: &Snapshot, options: &Options, validator: &Validator) -> bool {
     let is_older = validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
     let change_requested_at = validator.asked();
     let end = change_requested_at.map(|time| later(time, options.rollout_deadline));

@@ -33,7 +33,7 @@ use deleted::next_deleted;
 use held::next_held;
 pub(super) use held::was_held_while_voting;
 pub(super) use outcomes::{Outcome, outcome};
-pub(super) use software::keeps_software;
+pub(super) use software::changed_only_peers_or_set;
 use software::software_before_restart;
 
 /// The maximum number of entries per namespace in each of the record's lists. A network's tenants share its Lease.
@@ -106,14 +106,13 @@ fn entry_for_slot(gate: &Gate<'_>, slot: &Slot) -> Option<ChangedValidator> {
         node: slot.node.clone(),
         uid: holder.map(|holder| holder.uid.clone()),
         since: slot.began(),
-        key: bounded(holder.and_then(|holder| expected_key(gate, holder))),
-        earlier: bounded(holder.and_then(|holder| running_template(gate, holder))),
+        key: copy_unless_too_long(holder.and_then(|holder| expected_key(gate, holder))),
+        earlier: copy_unless_too_long(holder.and_then(|holder| running_template(gate, holder))),
         has_left: false,
     })
 }
 
-/// Copies a value into the record, unless it is too long.
-fn bounded(value: Option<&str>) -> Option<String> {
+fn copy_unless_too_long(value: Option<&str>) -> Option<String> {
     value.filter(|value| value.len() <= MAX_VALUE_LENGTH).map(str::to_owned)
 }
 
@@ -225,8 +224,8 @@ fn next_changed(
 /// Returns `true` if the operator no longer manages the validator's restarts, and the validator left in working order.
 ///
 /// Normally, a changed validator that disappears blocks the rollout, because the change may have broken it. But a
-/// validator can also move elsewhere, or lose its protection, and go on voting. Once that has been seen,
-/// `outcomes::outcome_from_observers` assumes that the validator votes unless the quorum observers miss its votes.
+/// validator can also move elsewhere, or lose its protection, and go on voting. Once that has been seen, the validator
+/// is assumed to vote unless the quorum observers miss its votes.
 ///
 /// The result is remembered in `entry.has_left`, because the observers cannot confirm the votes for a while after each
 /// change to the peer list.
@@ -234,8 +233,8 @@ fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
     let is_still_managed = nodes_of_entry(gate, entry).any(|validator| match gate.user_managed.get(validator) {
         // A user-managed node that restarts by pod deletion is managed until the user turns its protection off.
         Some(pod) => !matches!(pod.node.stateful_set.protection, Some(Protection::Ending(_))),
-        // Any other user-managed node is managed while it should run. A node whose protection has ended also arrives
-        // here, still running, so `entry.has_left` keeps that node from counting as managed again.
+        // Any other user-managed node is managed while it should run, unless it has already left. For example, a node
+        // keeps running after its protection has ended, and must not count as managed again.
         None if gate.details(validator).user_managed.is_some() => validator.is_wanted() && !entry.has_left,
         // A StellarNode, which is managed for as long as it should run.
         None => validator.is_wanted(),

@@ -167,10 +167,10 @@ impl<'a> Planner<'a, '_> {
 
     /// Returns `true` if a missing Lease must be created even though there may be no slot to store.
     ///
-    /// Normally, the first slot creates the Lease. But if Kubernetes is about to replace a voter's pod, that voter's
-    /// slot may have been deleted with an earlier Lease. `unavailable::unavailable_others` then blocks restarts in all
-    /// namespaces until a new Lease is `--rollout-deadline` old. The waiting validators get no slot meanwhile, so an
-    /// empty Lease has to start that period.
+    /// Normally, the first slot creates the Lease. But suppose that the Lease is deleted just after voter A got a new
+    /// template. Kubernetes is about to replace A's pod, yet A's slot is lost. While that is so, A counts as down in
+    /// all namespaces until a new Lease is `--rollout-deadline` old. That can keep every other validator from getting a
+    /// slot, so an empty Lease has to start the period.
     fn must_create_lease(&self, lease: &SlotLease) -> bool {
         let exists = lease.resource_version.is_some();
         if exists || self.plan.waiting.is_empty() {
@@ -335,7 +335,8 @@ impl<'a> Planner<'a, '_> {
     ///
     /// A pending spec change ends the wait, because it may fix the uploads and needs a new slot.
     fn waits_for_uploads(&self, holder: &Validator) -> bool {
-        self.gate.organisations.has_pending_uploads(holder) && self.ready_need(holder, Cause::SpecChanged).is_none()
+        self.gate.organisations.has_pending_uploads(holder)
+            && self.need_without_wait(holder, Cause::SpecChanged).is_none()
     }
 
     /// Returns `true` if the holder reports voting but no observer receives its votes, as happens when it is too slow.
@@ -344,14 +345,14 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// Returns the validator's need with this cause, unless that need has to wait.
-    fn ready_need(&self, validator: &Validator, cause: Cause) -> Option<&'a Need> {
+    fn need_without_wait(&self, validator: &Validator, cause: Cause) -> Option<&'a Need> {
         let mut needs = self.needs.get(&validator.id)?.iter();
         needs.find(|need| need.cause == cause && need.wait.is_none())
     }
 
     /// Plans the restart in an unused slot if the gate allows it. Returns `false` if the slot should be given back.
     fn try_use_slot(&mut self, slot: &Slot, validator: &Validator, all_slots: &[Slot]) -> bool {
-        let Some(need) = self.ready_need(validator, slot.cause) else {
+        let Some(need) = self.need_without_wait(validator, slot.cause) else {
             return false;
         };
         // The slot was granted for one particular spec, so a later edit needs a new slot.

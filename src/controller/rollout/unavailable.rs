@@ -1,8 +1,8 @@
 //! Finds validators that are down, or about to stop, without holding an active slot.
 //!
 //! The gate counts them towards `--max-unavailable`, and names them in the status of a restart that has to wait.
-//! `members_not_voting` looks at one group, and finds members that are down for any reason. `unavailable_others` looks
-//! at the whole network, but finds only validators that are affected by a restart.
+//! `members_not_voting` finds the members of one group that are down for any reason. `others_down_for_restart` searches
+//! the whole network.
 //!
 //! Slots are stored in the network's Lease. A slot is *active* until its deadline, and *stalled* afterwards.
 
@@ -67,7 +67,7 @@ pub(crate) fn describe_absence(snapshot: &Snapshot, options: &Options, member: &
 ///
 /// The result lists former voters whose slot has stalled, followed by voters whose pod Kubernetes is about to replace
 /// without a slot. `other_slots` are the slots that `validator` does not hold.
-pub(crate) fn unavailable_others(
+pub(crate) fn others_down_for_restart(
     snapshot: &Snapshot,
     options: &Options,
     lease_created: Option<Timestamp>,

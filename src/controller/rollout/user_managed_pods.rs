@@ -83,7 +83,7 @@ impl UserManagedPod<'_> {
     ///
     /// Normally, the operator compares a new pod's key with the previous pod's. If the previous pod had no sidecar,
     /// that key is unknown, and the user has to approve the new pod's role. Until then, the pod can count as broken.
-    /// Its repair would cost a real vote, so the gate still checks that repair: see `Stop::is_repair_of_a_voter`.
+    /// Its repair would cost a real vote, so the gate still checks that the network can spare the pod.
     pub(super) fn votes_with_unconfirmed_key(&self) -> bool {
         let status = self.node.recorded_status_for(self.validator.pod.as_ref());
         let is_in_sync = status.is_some_and(|status| status.state == State::InSync);
@@ -135,7 +135,7 @@ impl UserManagedPod<'_> {
     }
 
     /// Returns `true` if the peer list's PodDisruptionBudget covers the pod.
-    pub(super) fn is_covered(&self) -> bool {
+    pub(super) fn is_covered_by_budget(&self) -> bool {
         self.node.is_protected() && self.node.is_expected_to_vote()
     }
 
@@ -190,7 +190,7 @@ impl<'a> UserManagedList<'a> {
 
     /// Returns the pods that the list's PodDisruptionBudget covers.
     pub(crate) fn covered(&self) -> impl Iterator<Item = &UserManagedPod<'a>> {
-        self.pods.iter().filter(|pod| pod.is_covered())
+        self.pods.iter().filter(|pod| pod.is_covered_by_budget())
     }
 
     /// Returns `true` if any of these pods, or any other member of the group, is voting.

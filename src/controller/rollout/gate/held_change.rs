@@ -18,7 +18,7 @@ use crate::controller::rollout::record;
 /// The old set may still count on a removed validator. If the change then broke a second validator, too few might be
 /// left for a quorum.
 pub(super) fn quorum_set_first(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    if !changes_spec(stop) || !is_heard(stop) {
+    if !changes_spec(stop) || !appears_to_vote(stop) {
         return None;
     }
 
@@ -55,7 +55,7 @@ pub(in crate::controller::rollout) fn must_outlast_outage(
 /// Such a validator normally gets its new spec at once, because the spec may be a fix. But a change that is older than
 /// the outage was not meant as a fix.
 pub(super) fn keep_holding(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    let looks_like_fix = changes_spec(stop) && !is_heard(stop);
+    let looks_like_fix = changes_spec(stop) && !appears_to_vote(stop);
     let is_older_than_outage = looks_like_fix && record::was_held_while_voting(stop.gate, stop.validator);
     if !is_older_than_outage {
         return None;
@@ -81,8 +81,8 @@ fn changes_spec(stop: &Stop<'_, '_>) -> bool {
     stop.change() == Some(Change::Template) && stop.gate.details(stop.validator).pending_update.is_some()
 }
 
-/// Returns `true` if the validator is voting, and the observers do not contradict that.
-fn is_heard(stop: &Stop<'_, '_>) -> bool {
+/// Returns `true` if the validator is voting, and the observers do not report its votes as missing.
+fn appears_to_vote(stop: &Stop<'_, '_>) -> bool {
     let key = stop.validator.public_key.as_deref();
     stop.validator.is_voting() && stop.gate.vote_status(stop.list.id, key) != VoteStatus::Missing
 }

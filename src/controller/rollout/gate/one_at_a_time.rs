@@ -13,7 +13,7 @@ use super::stop::{Purpose, Stop};
 use super::{Refusal, Remedy};
 use crate::controller::model::snapshot::{Cause, Slot, Validator};
 use crate::controller::rollout::observers::VoteStatus;
-use crate::controller::rollout::unavailable::unavailable_others;
+use crate::controller::rollout::unavailable::others_down_for_restart;
 use crate::peers::NodeId;
 
 /// Refuses a restart while another restart in the group is past its deadline.
@@ -85,8 +85,7 @@ pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return Some(wait_for_slot(stop, slot));
     }
 
-    let may_cost_a_vote_or_spread_bad_update = stop.waits_for_user_managed_pods();
-    if !may_cost_a_vote_or_spread_bad_update {
+    if !stop.risks_vote_or_bad_update() {
         return None;
     }
 
@@ -129,14 +128,14 @@ fn has_user_managed_holder(slot: &Slot) -> bool {
 
 /// Counts other groups' stalled restarts, and pods that Kubernetes is about to replace, towards `--max-unavailable`.
 pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // Neither exemption takes away a known vote. `may_restore_voting` holds only for a validator that is not voting. In
-    // a list without known validators, `one_pod_of_a_list` still keeps the restarts apart.
+    // Neither exemption takes away a known vote: either the validator is not voting, or no node of the peer list is
+    // known to be a validator.
     let has_known_validators = stop.list.group.is_some();
     if stop.may_restore_voting() || !has_known_validators {
         return None;
     }
 
-    let down = unavailable(stop);
+    let down = stalled_or_about_to_stop(stop);
     // If nothing else is down, the check passes: `free_slot` has already counted the active slots.
     let (node, reason) = down.first()?;
     if down.len() + stop.active_slots().len() < stop.max_unavailable() {
@@ -192,14 +191,14 @@ pub(super) fn closed_budget(stop: &Stop<'_, '_>) -> Option<Refusal> {
 /// Returns the network's validators that count as down without holding an active slot, each with an explanation.
 ///
 /// These are former voters that are still down in a stalled slot, and voters whose pod Kubernetes is about to replace.
-pub(super) fn unavailable(stop: &Stop<'_, '_>) -> Vec<(NodeId, &'static str)> {
+pub(super) fn stalled_or_about_to_stop(stop: &Stop<'_, '_>) -> Vec<(NodeId, &'static str)> {
     let Purpose::Restart { lease, .. } = stop.purpose else {
         return Vec::new();
     };
 
     let gate = stop.gate;
     let lease_created = gate.snapshot.slots.get(lease).and_then(|lease| lease.created);
-    let mut down = unavailable_others(gate.snapshot, gate.options, lease_created, stop.validator, stop.slots);
+    let mut down = others_down_for_restart(gate.snapshot, gate.options, lease_created, stop.validator, stop.slots);
 
     // Ignore a stalled restart in another group if the quorum sets show that neither group needs the other. That
     // conclusion applies only while the holder is still in the group for which it got the slot.

@@ -40,9 +40,7 @@ pub(super) fn others_vote(stop: &Stop<'_, '_>) -> Option<Refusal> {
 /// that are not up at all are left to `quorum::user_managed_pods`. StellarNodes are spaced out by `window`.
 pub(super) fn spacing(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let pod = stop.user_managed?;
-    // Spacing applies only to a restart that may cost a vote or spread a bad update. That exempts repairs, and most
-    // pods that are already down.
-    if !stop.waits_for_user_managed_pods() {
+    if !stop.risks_vote_or_bad_update() {
         return None;
     }
 
@@ -111,7 +109,8 @@ impl Stop<'_, '_> {
     /// longer.
     pub(super) fn required_uptime(&self) -> Duration {
         let is_public = self.list.group.is_some_and(|group| !group.network.is_private());
-        let is_protected_public_validator = is_public && self.user_managed.is_some_and(|pod| pod.is_covered());
+        let is_protected_public_validator =
+            is_public && self.user_managed.is_some_and(|pod| pod.is_covered_by_budget());
         if is_protected_public_validator {
             return self.gate.observed.spacing.duration().max(self.gate.options.min_ready);
         }

@@ -65,7 +65,7 @@ fn limit_unavailable_members(stop: &Stop<'_, '_>, group: &Group<'_>) -> Option<R
     // already apply the limit to the other two kinds.
     let first = not_voting.first()?;
 
-    let stalled_or_about_to_stop = one_at_a_time::unavailable(stop);
+    let stalled_or_about_to_stop = one_at_a_time::stalled_or_about_to_stop(stop);
     let down_count = not_voting.len() + stalled_or_about_to_stop.len() + active_slots.len();
     if down_count < stop.max_unavailable() {
         return None;
@@ -96,6 +96,6 @@ fn is_counted_by_budget(list: &ListContext<'_, '_>, validator: &Validator) -> bo
         .gate
         .user_managed
         .get(validator)
-        .is_some_and(|pod| pod.is_covered());
+        .is_some_and(|pod| pod.is_covered_by_budget());
     validator.list == *list.id && (budget::covers(validator) || is_protected_validator)
 }

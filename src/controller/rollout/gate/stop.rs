@@ -195,9 +195,8 @@ impl<'s, 'a> Stop<'s, 'a> {
 
     /// Returns `true` if the validator is not voting, and the stop may fix that.
     ///
-    /// Such a stop costs no vote, so `quorum::quorum_sets` and `one_at_a_time::other_restarts` let it pass. A new
-    /// template, a new quorum set, a reconnection and an eviction all count as possible fixes. A routine reload of
-    /// changed peers does not: a restart that is needed to reach the group has the cause `NotLinked` instead.
+    /// A new template, a new quorum set, a reconnection and an eviction all count as possible fixes. A routine reload
+    /// of changed peers does not: a restart that is needed to reach the group has the cause `NotLinked` instead.
     pub(super) fn may_restore_voting(&self) -> bool {
         let only_reloads_peers = self.cause() == Some(Cause::PeersChanged) && self.change() == Some(Change::Peers);
         !self.validator.is_voting() && !only_reloads_peers

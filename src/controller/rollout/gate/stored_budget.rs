@@ -10,7 +10,7 @@ use crate::controller::model::snapshot::ListId;
 impl Gate<'_> {
     /// Returns `true` if `list` has a stored PodDisruptionBudget that would let a drain evict a validator.
     ///
-    /// This is not the opposite of `is_budget_closed`: a budget that does not exist is neither open nor closed.
+    /// A budget that does not exist is neither open nor closed.
     pub(super) fn has_open_budget(&self, list: &ListId) -> bool {
         self.snapshot.budgets.contains_key(list)
             && self.list(list).covered_validators().next().is_some()

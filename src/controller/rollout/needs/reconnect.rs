@@ -14,7 +14,7 @@ use crate::controller::model::options::AddressMode;
 use crate::controller::model::snapshot::{Cause, Validator};
 use crate::controller::model::times::is_credible;
 use crate::controller::peering::groups::Member;
-use crate::controller::rollout::wait::{link_hash, restartable, wait_if_not_serving};
+use crate::controller::rollout::wait::{link_hash, restartable, wait_if_peer_port_closed};
 
 impl<'a> Context<'a> {
     /// Returns the disconnected members that the operator can reconnect with a restart, in restart order.
@@ -37,7 +37,7 @@ impl<'a> Context<'a> {
         // Members that cannot restart now go last, so that they do not block the others (rule R2).
         disconnected.sort_by_cached_key(|validator| {
             self.wait_for_user(validator, &link_hash(validator)).is_some()
-                || wait_if_not_serving(validator).is_some()
+                || wait_if_peer_port_closed(validator).is_some()
                 || self.limit_reconnect_restarts(validator).is_some()
         });
         disconnected
@@ -53,8 +53,8 @@ impl<'a> Context<'a> {
 
         let mut wait = self
             .wait_for_published_list()
-            .or_else(|| self.wait_for_addresses_to_be_tried())
-            .or_else(|| wait_if_not_serving(validator))
+            .or_else(|| self.wait_if_restart_is_premature())
+            .or_else(|| wait_if_peer_port_closed(validator))
             .or_else(|| self.limit_reconnect_restarts(validator));
         if wait.is_none() && position > 0 {
             wait = Some(Wait::For(
@@ -74,7 +74,7 @@ impl<'a> Context<'a> {
     /// - A member that is `being_replaced` may connect the group with its new pod.
     /// - The peer list needs `--propagation` to reach the kubelets. Until then, a new pod could load old addresses.
     /// - Sidecars that dial peers get `reconnect_grace` to connect the members without a restart.
-    fn wait_for_addresses_to_be_tried(&self) -> Option<Wait> {
+    fn wait_if_restart_is_premature(&self) -> Option<Wait> {
         if let Some(node) = self.being_replaced {
             let message = format!("waiting for {node}, whose pod is being replaced");
             return Some(Wait::For(message.into()));

@@ -7,7 +7,7 @@
 //! `lease` is the key of the network's Lease, which stores the rollout record. A slot is *renewed* if its holder
 //! restarts again without releasing the slot.
 
-use super::{bounded, stored_record};
+use super::{copy_unless_too_long, stored_record};
 use crate::controller::model::snapshot::{Cause, Slot, Validator};
 use crate::controller::rollout::gate::{Change, Gate};
 use crate::controller::rollout::progress::is_triggered;
@@ -23,11 +23,11 @@ pub(super) fn software_before_restart(gate: &Gate<'_>, lease: &str, slot: &Slot)
     if gate.classify_change(holder, slot.cause) != Change::GeneratedQuorumSet {
         return None;
     }
-    bounded(gate.details(holder).software_hash.as_deref())
+    copy_unless_too_long(gate.details(holder).software_hash.as_deref())
 }
 
 /// Returns `true` if the restart in `slot` has changed nothing but the holder's peers or its generated quorum set.
-pub(crate) fn keeps_software(gate: &Gate<'_>, lease: &str, slot: &Slot, holder: &Validator) -> bool {
+pub(crate) fn changed_only_peers_or_set(gate: &Gate<'_>, lease: &str, slot: &Slot, holder: &Validator) -> bool {
     // A renewed slot may have begun with any change, and the operator cannot see the config of a user-managed node.
     let details = gate.details(holder);
     let was_renewed = slot.began.is_some();

@@ -37,7 +37,7 @@ impl<'a> Planner<'a, '_> {
         // The new pod may be broken if it is not up, or if no quorum observer receives its votes. A broken pod keeps
         // the slot occupied, so a template that the user has since reverted or corrected is applied in the same slot.
         if (!holder.availability.is_up() || self.are_votes_missing(validator))
-            && let Some(need) = self.ready_need(validator, Cause::SpecChanged)
+            && let Some(need) = self.need_without_wait(validator, Cause::SpecChanged)
         {
             return Some(self.renewed(slot, validator, need));
         }
@@ -101,7 +101,7 @@ impl<'a> Planner<'a, '_> {
         // that is `Uncertain` may still be voting, so the holder yields to it only if the network `is_halted`.
         list.pods.iter().any(|other| {
             other.needs_repair()
-                && self.ready_need(other.validator, Cause::SpecChanged).is_some()
+                && self.need_without_wait(other.validator, Cause::SpecChanged).is_some()
                 && (other.availability == Availability::Down || is_halted)
         })
     }

@@ -3,8 +3,8 @@
 //! The slot's *holder* normally keeps the slot until its pod works, so a fix that needed a new slot could wait forever.
 //! The slot is *renewed* instead, to apply a changed template or to reconnect the pod.
 //!
-//! A renewal skips the gate's quorum checks, because the holder contributes no vote that a restart could take away. It
-//! still requires a `ready_need`: a pending restart that has no wait of its own, such as for the user's approval.
+//! A renewal skips the gate's quorum checks, because the holder contributes no vote that a restart could take away. The
+//! restart must still have no wait of its own, such as for the user's approval.
 
 use super::Planner;
 use crate::controller::model::snapshot::{Cause, Slot, Validator, Workload};
@@ -26,7 +26,7 @@ impl<'a> Planner<'a, '_> {
 
         // If the new pod does not vote, or its votes reach nobody, a reverted or corrected template reuses the slot.
         if (voting_since.is_none() || self.are_votes_missing(validator))
-            && let Some(need) = self.ready_need(validator, Cause::SpecChanged)
+            && let Some(need) = self.need_without_wait(validator, Cause::SpecChanged)
             && self.may_renew_for_template(slot, validator, need)
         {
             return Some(need);
@@ -37,7 +37,7 @@ impl<'a> Planner<'a, '_> {
         // because a hung stellar-core eventually stops accepting connections.
         if voting_since.is_none()
             && pod.is_some_and(|pod| is_replaced(slot, workload, pod))
-            && let Some(need) = self.ready_need(validator, Cause::NotLinked)
+            && let Some(need) = self.need_without_wait(validator, Cause::NotLinked)
         {
             return Some(need);
         }

@@ -17,7 +17,7 @@ use crate::controller::model::options::DEFAULT_MIN_READY;
 use crate::controller::model::snapshot::{Pod, Slot, Validator};
 use crate::controller::model::times::{is_credible, is_past, later};
 use crate::controller::rollout::observers::{PollTarget, VoteStatus};
-use crate::controller::rollout::progress::{has_voted_for, is_done, new_pod};
+use crate::controller::rollout::progress::{has_voted_for, has_working_new_pod, new_pod};
 use crate::controller::rollout::{early_hangs, record};
 
 impl Planner<'_, '_> {
@@ -30,8 +30,8 @@ impl Planner<'_, '_> {
             return true;
         }
 
-        let works_as_before = is_done(slot, holder, self.snapshot.now, self.options);
-        works_as_before && self.is_confirmed_by_sidecars(slot, holder)
+        has_working_new_pod(slot, holder, self.snapshot.now, self.options)
+            && self.is_confirmed_by_sidecars(slot, holder)
     }
 
     /// Returns `true` if the sidecars confirm that the holder's votes arrive and that its ledger advances.
@@ -63,8 +63,7 @@ impl Planner<'_, '_> {
 
     fn needs_trial(&self, slot: &Slot, holder: &Validator) -> bool {
         let user_chose_min_ready = self.options.min_ready != DEFAULT_MIN_READY;
-        let changes_only_peers_or_set = || record::keeps_software(self.gate, self.network, slot, holder);
-        user_chose_min_ready || !changes_only_peers_or_set()
+        user_chose_min_ready || !record::changed_only_peers_or_set(self.gate, self.network, slot, holder)
     }
 
     /// Returns `true` if the holder has closed two ledgers since all observers that trust it began to receive its

@@ -4,7 +4,7 @@
 //! needs the slot, the two would wait for each other. The holder then *yields*, provided that:
 //!
 //! - its new pod serves the peer port, so the restart itself has worked (`serves_without_voting`);
-//! - the other validator's restart has only the gate left to pass (`ready_need`).
+//! - the other validator's restart has only the gate left to pass (`need_without_wait`).
 //!
 //! Yielding only frees the slot. The gate still checks the next restart.
 
@@ -28,7 +28,7 @@ impl Planner<'_, '_> {
         };
 
         group.validators.iter().chain(&group.remote_members).any(|other| {
-            other.uid != holder.uid && !other.is_voting() && self.ready_need(other, Cause::NotLinked).is_some()
+            other.uid != holder.uid && !other.is_voting() && self.need_without_wait(other, Cause::NotLinked).is_some()
         })
     }
 
@@ -67,11 +67,13 @@ impl Planner<'_, '_> {
     fn may_end_halt(&self, other: &Validator, slot: &Slot) -> bool {
         // If a new generated quorum set and a spec change are both pending, the validator first loads only the set.
         // That restart has the cause `PeersChanged`.
-        if self.gate.details(other).loads_quorum_set_first() && self.ready_need(other, Cause::PeersChanged).is_some() {
+        if self.gate.details(other).loads_quorum_set_first()
+            && self.need_without_wait(other, Cause::PeersChanged).is_some()
+        {
             return true;
         }
 
-        let Some(need) = self.ready_need(other, Cause::SpecChanged) else {
+        let Some(need) = self.need_without_wait(other, Cause::SpecChanged) else {
             return false;
         };
         // Yielding is pointless if `held_change::keep_holding` would refuse the change even with a free slot. That

@@ -42,7 +42,7 @@ fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
         return Some(absent.describe_absence());
     }
 
-    if !stop.waits_for_user_managed_pods() {
+    if !stop.risks_vote_or_bad_update() {
         return None;
     }
     if let Some(other) = stop.other_user_managed_pods().find(|other| !other.availability.is_up()) {
@@ -91,14 +91,14 @@ fn describe_eviction_blocker(list: &ListContext<'_, '_>) -> Option<String> {
 }
 
 impl<'a> Stop<'_, 'a> {
-    /// Returns `true` if the stop has to wait for the other user-managed pods.
+    /// Returns `true` if the stop may cost a vote or spread a bad update. The first matching case decides:
     ///
-    /// A StellarNode waits only while it has a vote to lose. A user-managed pod waits, with two exceptions:
-    ///
-    /// - The pod needs a repair. It already counts as broken, and the new template may fix it.
-    /// - The pod is known to be down, so its restart costs no vote, and its update is not suspected of causing the
-    ///   outage.
-    pub(in crate::controller::rollout::gate) fn waits_for_user_managed_pods(&self) -> bool {
+    /// - A StellarNode: `true` while it votes.
+    /// - A user-managed pod that needs a repair: `false`, because it already counts as broken. If it votes with an
+    ///   unconfirmed key, `describe_restart_blocker` protects that vote separately.
+    /// - A pod that is not known to be down, even a watcher: `true`.
+    /// - A pod that is down: `true` only if its pending update is suspected of causing the outage.
+    pub(in crate::controller::rollout::gate) fn risks_vote_or_bad_update(&self) -> bool {
         let Some(pod) = self.user_managed else {
             return self.validator.is_voting();
         };
