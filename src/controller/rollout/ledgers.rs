@@ -37,6 +37,6 @@ pub(crate) fn wait_if_ledger_left_behind(validator: &Validator, node: &UserManag
     }
 
     let message = "the pod template uses a different PVC or subPath for the ledger than the running pod, so the new \
-                   pod may start empty. Revert that change, or approve the restart";
+                   pod may start without its ledger. Revert that change, or approve the restart";
     Some(wait_for_annotation(message, validator, labels::APPROVE_RESTART, hash))
 }

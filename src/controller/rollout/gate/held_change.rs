@@ -72,7 +72,7 @@ pub(super) fn keep_holding(stop: &Stop<'_, '_>) -> Option<Refusal> {
     }
 
     let message = "the change was already waiting when this validator stopped voting, and could halt the network if it \
-                   fails. The change keeps waiting until the network can spare this validator";
+                   fails. The change keeps waiting until the network has a quorum without this validator";
     Some(Refusal::waiting(message.to_owned(), Remedy::Override))
 }
 

@@ -225,7 +225,10 @@ fn describe_holder(stop: &Stop<'_, '_>, slot: &Slot) -> String {
     };
 
     if stop.gate.organisations.has_pending_uploads(holder) {
-        return format!("{} (which still has checkpoints to publish)", slot.node);
+        return format!(
+            "{} (which still has checkpoints to publish to its history archive)",
+            slot.node
+        );
     }
     if holder.is_voting() && stop.gate.vote_status(&slot.group, holder.public_key.as_deref()) == VoteStatus::Missing {
         return format!("{} (whose votes do not reach the other validators)", slot.node);
