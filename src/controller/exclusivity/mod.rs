@@ -6,9 +6,17 @@
 //! The webhook normally rejects a rival. This module handles rivals that were created simultaneously, or while the
 //! webhook was down. It never stops a running validator, but delays a start while the resource has another *holder*:
 //!
-//! 1. A rival that is older, or whose StatefulSet has already acquired the resource.
+//! 1. A rival with priority, as in the table below.
 //! 2. A pod or pod template that still uses the resource, whatever the specs now say (see [`seeds`]).
 //! 3. A rival that this process has started. Such a start is remembered as a *claim*, which here is not a PVC.
+//!
+//! | resource | a rival has priority if it |
+//! |---|---|
+//! | seed | runs, or is older and neither suspended nor being deleted |
+//! | database, before the validator has a StatefulSet | has a StatefulSet, or is older and not being deleted |
+//! | database, once the validator has a StatefulSet | is recorded as a group member, and so has data in the database |
+//!
+//! If both have a StatefulSet and neither is a member, neither has priority for the database, and cases 2 and 3 decide.
 //!
 //! The reconciler locks the resources with [`Claims::start`], reads the cluster into a [`Contest`], and calls
 //! [`Contest::in_use`]. This module itself performs no I/O.
@@ -113,12 +121,12 @@ pub(super) fn configured_resource(node: &StellarNode, what: Exclusive) -> Option
     })
 }
 
-/// Returns the resources that a validator acquires with the next write of its StatefulSet.
+/// Returns the resources to check for other holders before the next write of a validator's StatefulSet.
 ///
 /// `is_to_run` is whether that write asks for a pod. `stored` is the StatefulSet before the write, if it exists.
 ///
-/// - The seed is acquired on every start.
-/// - The database is acquired when the StatefulSet is created, even for a suspended validator. It is acquired again on
+/// - The seed is checked on every start.
+/// - The database is checked when the StatefulSet is created, even for a suspended validator. It is checked again on
 ///   each start until the validator has joined its group, which shows that it has initialised the database.
 pub fn taken_into_use(is_to_run: bool, stored: Option<&StatefulSet>) -> Vec<Exclusive> {
     match stored {
@@ -133,12 +141,10 @@ pub fn taken_into_use(is_to_run: bool, stored: Option<&StatefulSet>) -> Vec<Excl
 
 /// Returns `true` if the `rival` StatefulSet already holds the resource that a validator wants to acquire.
 ///
-/// A rival holds a seed only while it runs. In contrast, a stopped rival can still hold a database, which keeps its
-/// data. That depends on `own_set`, the validator's own StatefulSet:
+/// `own_set` is that validator's own StatefulSet. The rival holds:
 ///
-/// - Without `own_set`, the rival got its StatefulSet first, and so holds the database.
-/// - With `own_set`, both have a StatefulSet. The rival then holds the database only if it has been a member of its
-///   group, which shows that it has initialised the database.
+/// - A seed, while it runs.
+/// - A database, even while stopped, if it is recorded as a member of its group or is the only one with a StatefulSet.
 pub fn has_it(rival: &StatefulSet, what: Exclusive, own_set: Option<&StatefulSet>) -> bool {
     match what {
         Exclusive::Seed => runs(rival),
@@ -172,7 +178,7 @@ pub fn all_rivals(node: &StellarNode, all: &[Arc<GuardedNode>]) -> BTreeSet<Stri
 
 /// Finds a rival that has priority over `node` because it is older, needs the resource, and is not being deleted.
 ///
-/// For a database, age decides only until `node` has a StatefulSet (`own_set`). After that, see [`has_it`].
+/// Age gives no priority for a database once `node` has a StatefulSet (`own_set`).
 pub fn elder<'a>(
     node: &StellarNode,
     what: Exclusive,
@@ -292,14 +298,14 @@ impl Contest {
 /// In-memory reservations of seeds and databases.
 ///
 /// The API server does not show a start until the StatefulSet is written, so concurrent reconciliations could otherwise
-/// start two rivals. A lock in `starting` lasts only until that write returns. A claim in `holders` is recorded before
-/// the write and outlives the lock, so it also covers a write whose outcome is unknown.
+/// start two rivals. A lock in `locked` lasts only until that write returns. A claim in `last_started` is recorded
+/// before the write and outlives the lock, so it also covers a write whose outcome is unknown.
 #[derive(Debug, Default)]
 pub struct Claims {
     /// The UID of the validator that was last started with each resource.
-    holders: Mutex<HashMap<ExclusiveResource, String>>,
+    last_started: Mutex<HashMap<ExclusiveResource, String>>,
     /// The resources that are locked by a [`Start`].
-    starting: Mutex<HashSet<ExclusiveResource>>,
+    locked: Mutex<HashSet<ExclusiveResource>>,
 }
 
 /// A lock on a validator's resources. Hold it from before reading the rivals until the StatefulSet is written.
@@ -311,9 +317,9 @@ pub struct Start<'a> {
 
 impl Drop for Start<'_> {
     fn drop(&mut self) {
-        let mut starting = self.claims.starting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locked = self.claims.locked.lock().unwrap_or_else(PoisonError::into_inner);
         for (_, resource) in &self.resources {
-            starting.remove(resource);
+            locked.remove(resource);
         }
     }
 }
@@ -326,12 +332,12 @@ impl Claims {
             .filter_map(|what| Some((*what, configured_resource(node, *what)?)))
             .collect();
 
-        let mut starting = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
-        if resources.iter().any(|(_, resource)| starting.contains(resource)) {
+        let mut locked = self.locked.lock().unwrap_or_else(PoisonError::into_inner);
+        if resources.iter().any(|(_, resource)| locked.contains(resource)) {
             return None;
         }
 
-        starting.extend(resources.iter().map(|(_, resource)| resource.clone()));
+        locked.extend(resources.iter().map(|(_, resource)| resource.clone()));
         Some(Start {
             claims: self,
             resources,
@@ -342,7 +348,7 @@ impl Claims {
 impl Start<'_> {
     /// Returns the UID of the validator that was last started with each locked resource.
     pub fn claimed(&self) -> Vec<(Exclusive, String)> {
-        let last_started = self.claims.holders.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_started = self.claims.last_started.lock().unwrap_or_else(PoisonError::into_inner);
         self.resources
             .iter()
             .filter_map(|(what, resource)| Some((*what, last_started.get(resource)?.clone())))
@@ -352,7 +358,7 @@ impl Start<'_> {
     /// Records that `node` is being started with the locked resources.
     pub fn claim(&self, node: &StellarNode) {
         let uid = node.uid().unwrap_or_default();
-        let mut last_started = self.claims.holders.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_started = self.claims.last_started.lock().unwrap_or_else(PoisonError::into_inner);
         for (_, resource) in &self.resources {
             last_started.insert(resource.clone(), uid.clone());
         }

@@ -24,7 +24,10 @@ use crate::controller::model::times::{BLOCKED_POD_TIMEOUT, is_past};
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
 /// Returns `true` if `--rollout-spacing`, the pause between updates of an organisation's members, applies to the
-/// validator. Callers use the rest of this module only in that case.
+/// validator.
+///
+/// The pause lets a bad version fail on one member before it reaches the next. The rest of this module keeps an update
+/// from skipping that pause, so callers use it only where there is a pause.
 pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<'_>], spacing: Spacing) -> bool {
     if spacing == Spacing::NONE {
         return false;
@@ -70,9 +73,9 @@ pub(super) fn waiting_spec<'a>(validator: &'a Validator, membership: &'a OrgMemb
 /// Blocks the restart of a validator that is not voting, if its pending change was made before it stopped.
 pub(super) fn check(validator: &Validator, membership: &OrgMembership, now: Timestamp) -> Option<Blocker> {
     let is_pending = validator.workload.as_ref()?.spec_hash != validator.spec_hash;
-    // Each test covers a gap in the other. `last_write_predates_stop` also works for a restart request, which
-    // `waiting_spec` ignores. `waiting_spec` still works after an unrelated edit has advanced the time of the last
-    // write.
+    // The pending change is older than the stop in either of these cases:
+    // - Nothing was written since the stop. This covers a restart request as well as a spec change.
+    // - The same spec was already waiting, even if a label, for example, has been edited since.
     let predates_stop = last_write_predates_stop(validator) || waiting_spec(validator, membership).is_some();
     if !is_pending || !predates_stop {
         return None;

@@ -7,15 +7,14 @@
 //! A *candidate* is a suspended validator that has not been stopped yet, and counts as departing while it is needed. A
 //! *staying* validator is neither suspended nor being deleted.
 //!
-//! A new set reaches each validator's status first (`recorded_set`), then its pod template, then its pod. The validator
-//! then `is_configured_with` the set, and normally also `runs_with` it. The exception is a follower, which ignores its
-//! configured set until it has caught up. The *newest* set is the latest in any status of the group.
+//! A new set reaches each validator's status first (`recorded_set`), then its pod template, then its pod. The *newest*
+//! set is the latest in any status of the group.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::tally::{
-    is_configured_with, is_in_set, is_quorum, is_staying, newest_set, recorded_set, runs_with, threshold,
+    is_configured_with, is_in_set, is_quorum, is_settled_on, is_staying, newest_set, recorded_set, threshold,
 };
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Snapshot, Validator};
@@ -194,7 +193,7 @@ fn quorum_needs_candidates(
     // the staying validators are too few for a quorum, it can end only with the candidates' votes.
     let is_restarting = set_members
         .iter()
-        .any(|member| !runs_with(member, set) || has_slot(snapshot, member));
+        .any(|member| !is_settled_on(member, set) || has_slot(snapshot, member));
     is_restarting && !is_quorum(group, set, is_staying)
 }
 

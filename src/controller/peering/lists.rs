@@ -4,9 +4,9 @@
 //! cannot be parsed keeps its published entry (rule R5). Tenants can edit the ConfigMap, so this module also detects
 //! when it needs repair.
 //!
-//! The *published* list is the list in the ConfigMap now. In the code, `published` is that ConfigMap and `previous` is
-//! the list parsed from it. A list's *version* is the time of its last change. A ConfigMap is *intact* if it is exactly
-//! what the operator would write for the list in it, even an outdated list.
+//! In the code, `published` is the ConfigMap as it is now, and `previous` is the list parsed from it. A list's
+//! *version* is the time of its last change. A ConfigMap is *intact* if it is exactly what the operator would write for
+//! the list in it, even an outdated list.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -178,7 +178,9 @@ fn has_edited_version(published: &PublishedList) -> bool {
         .is_none_or(|list| list.version.to_string() != metadata.discovered_at)
 }
 
-/// Returns each member's view of `list`. Views do not depend on addresses, so the cached ones can usually be reused.
+/// Returns each member's view of `list`.
+///
+/// A view covers only the other members' names and ports, so the cached views stay valid when a pod gets a new IP.
 pub(crate) fn views(list: &PeerList, published: Option<&SharedList>) -> Arc<Views> {
     if let Some(published) = published
         && let Some(previous) = &published.list
@@ -247,13 +249,15 @@ pub(crate) fn required_action(list: &PeerList, network: &Network, published: Opt
 }
 
 /// Tells why a ConfigMap needs a write: `true` if someone edited it, and `false` if only the group has changed.
+///
+/// Call this only if the ConfigMap's data or network label differs from what the operator would write for `desired`.
 fn was_edited(published: &SharedList, desired: &PeerList, network: &Network) -> bool {
     let Some(previous) = &published.list else {
         // The list was removed or cannot be parsed.
         return true;
     };
     if previous == desired {
-        // The list is right, so another key or the network label was edited.
+        // The list is right, so the difference must be an edit elsewhere in the ConfigMap.
         return true;
     }
     if published.network.as_deref() != Some(network.short_hash()) {

@@ -27,7 +27,7 @@ use super::departing::DepartingValidators;
 use super::first_quorum;
 use super::groups::Group;
 use super::tally::{
-    awaits_only_spec_change, has_voted_since_joining, is_in_set, is_quorum, is_staying, newest_set, runs_with,
+    awaits_only_spec_change, has_voted_since_joining, is_in_set, is_quorum, is_settled_on, is_staying, newest_set,
     threshold,
 };
 use crate::controller::model::ledger_condition;
@@ -227,9 +227,9 @@ impl<'a> Generator<'a> {
 
     /// Checks that both the validator's pod and the template for its next pod have the `current` set.
     ///
-    /// Any pending spec change, such as a new version, fails `runs_with`, so the set normally waits for that rollout.
-    /// But the rollout may itself be waiting for a smaller set that can spare a validator. A step that `shrinks` the
-    /// set may therefore go first. This is safe, because `awaits_only_spec_change` shows that the pod has `current`.
+    /// The next set normally also waits for any other pending spec change, such as a new version. But that rollout may
+    /// itself be waiting for a smaller set that can spare a validator. A step that `shrinks` the set may therefore go
+    /// first, provided that the pod already has `current`.
     fn check_uses_current_set(
         &self,
         validator: &Validator,
@@ -237,7 +237,7 @@ impl<'a> Generator<'a> {
         shrinks: bool,
         desired_size: usize,
     ) -> Result<(), Blocker> {
-        if runs_with(validator, current) {
+        if is_settled_on(validator, current) {
             return Ok(());
         }
 

@@ -1,4 +1,4 @@
-//! Queries about generated quorum sets: which validators are in a set, run with it, or form a quorum of it.
+//! Queries about generated quorum sets: which validators are in a set, have adopted it, or form a quorum of it.
 //!
 //! A new set is first written to each validator's status, then to its pod template, and takes effect when the pod is
 //! replaced. During a change, the validators of a group can be at different points of this sequence.
@@ -44,40 +44,12 @@ pub(crate) fn is_quorum(validators: &[&Validator], set: &QuorumStatus, predicate
     set.validators.iter().filter(|key| keys.contains(key)).count() >= threshold(set)
 }
 
-/// Returns `true` if the validator uses no generated set but `set`, either now or when it next starts.
+/// Returns `true` if the rollout of `set` has nothing left to do for this validator, which is so in these cases:
 ///
-/// Normally, this is the same as `is_configured_with`. A follower is the exception: its pod is configured with `set`,
-/// but trusts only its source for now. `has_older_quorum_set` is also true for such a pod.
-pub(super) fn runs_with(validator: &Validator, set: &QuorumStatus) -> bool {
-    let has_generated_set = validator.made_quorum.is_some();
-    let runs_with_other_set = has_generated_set
-        && validator.workload.is_some()
-        && validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
-
-    is_configured_with(validator, set) && !runs_with_other_set
-}
-
-/// Returns `true` if the pod already has `set`, and only another change, such as a new version, is pending.
-///
-/// `runs_with` is false in this case, because it requires the whole template to be current. A set may shrink without
-/// waiting for such a change.
-pub(super) fn awaits_only_spec_change(validator: &Validator, set: &QuorumStatus) -> bool {
-    let (Some(workload), Some(pod)) = (&validator.workload, &validator.pod) else {
-        return false;
-    };
-
-    let is_workload_status_current = workload.observed;
-    let pod_matches_template = is_workload_status_current && !pod.deleting && !workload.is_outdated(pod);
-    let pod_has_set = recorded_set(validator) == Some(set) && !pod.has_older_quorum_set;
-    let is_spec_valid = validator.spec_hash.is_some();
-    let needs_new_template = is_spec_valid && validator.spec_hash != workload.spec_hash;
-    pod_matches_template && pod_has_set && needs_new_template
-}
-
-/// Returns `true` if the rollout of `set` has nothing left to do for this validator.
-///
-/// Normally, the status must have `set`, the template must match the spec, and any pod must match the template. A
-/// validator with a written set passes at once, because it never loads a generated set.
+/// - It has a written set, and so never loads a generated set.
+/// - It is not meant to run, and has no pod.
+/// - Its status has `set`, and it has no StatefulSet yet.
+/// - Its status has `set`, its whole template matches the spec, and any pod is up to date and not terminating.
 pub(super) fn is_configured_with(validator: &Validator, set: &QuorumStatus) -> bool {
     let has_written_set = validator.made_quorum.is_none();
     let should_run = validator.is_wanted();
@@ -100,6 +72,33 @@ pub(super) fn is_configured_with(validator: &Validator, set: &QuorumStatus) -> b
         .is_some_and(|pod| pod.deleting || workload.is_outdated(pod));
     let template_is_current = workload.spec_hash == validator.spec_hash;
     template_is_current && !has_old_pod
+}
+
+/// Returns `true` if the validator has nothing left to roll out, and no pod that uses another set in place of `set`.
+///
+/// This is `false` for a follower with a generated set: its pod may be up to date, but trusts only its source for now.
+pub(super) fn is_settled_on(validator: &Validator, set: &QuorumStatus) -> bool {
+    let has_generated_set = validator.made_quorum.is_some();
+    // Despite its name, `has_older_quorum_set` is also set for a follower's pod.
+    let runs_with_other_set = has_generated_set
+        && validator.workload.is_some()
+        && validator.pod.as_ref().is_some_and(|pod| pod.has_older_quorum_set);
+
+    is_configured_with(validator, set) && !runs_with_other_set
+}
+
+/// Returns `true` if the pod already has `set`, and only another change, such as a new version, is pending.
+pub(super) fn awaits_only_spec_change(validator: &Validator, set: &QuorumStatus) -> bool {
+    let (Some(workload), Some(pod)) = (&validator.workload, &validator.pod) else {
+        return false;
+    };
+
+    let is_workload_status_current = workload.observed;
+    let pod_matches_template = is_workload_status_current && !pod.deleting && !workload.is_outdated(pod);
+    let pod_has_set = recorded_set(validator) == Some(set) && !pod.has_older_quorum_set;
+    let is_spec_valid = validator.spec_hash.is_some();
+    let needs_new_template = is_spec_valid && validator.spec_hash != workload.spec_hash;
+    pod_matches_template && pod_has_set && needs_new_template
 }
 
 /// Returns `true` if the validator's StatefulSet records that it has voted since it joined the group.

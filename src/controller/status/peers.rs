@@ -155,8 +155,8 @@ fn slot_state<'a>(
         is_for_peers: slot.is_some_and(|slot| slot.cause != Cause::SpecChanged),
         is_for_older_spec: slot
             .is_some_and(|slot| slot.cause == Cause::SpecChanged && slot.spec_hash != validator.spec_hash),
-        // A slot is returned unused if, for example, the API server refuses the write that starts the restart. The
-        // retry lasts until that write is visible (`is_triggered`).
+        // The validator gave an earlier slot back, for example because the API server refused the write that starts
+        // the restart. It now holds a new slot, whose write is not visible yet.
         is_retrying_write: slot
             .is_some_and(|slot| progress::failed_recently(validator, now) && !progress::is_triggered(slot, validator)),
         wait_reason: wait_reason.map(String::as_str),
@@ -227,7 +227,8 @@ impl Reporter<'_> {
     fn pod_blocked(&self) -> Option<Finding> {
         let validator = self.validator;
 
-        // A validator whose public key is already known gets no StatefulSet until the quorum set has been generated.
+        // A pod normally starts before the first quorum set exists, to report its public key. If the user has declared
+        // the key in an annotation, that is unnecessary, and the StatefulSet is created only once there is a set.
         // `made_quorum` is set if the spec requests a generated set, and `present` once that set exists.
         let awaits_quorum_set = validator
             .made_quorum
@@ -292,10 +293,12 @@ impl Reporter<'_> {
         self.validator.pod.as_ref()?.report.as_ref()
     }
 
-    /// Returns `true` if the validator's peer port is not open and its membership has not been recorded anywhere.
+    /// Returns `true` if the peer port is not open, and neither the operator's StatefulSet nor the status stores the
+    /// validator's membership yet.
     ///
-    /// Such a validator can already be on the peer list under its DNS name, but must not be reported as `Joined`. The
-    /// next cycle would rebuild the missing record from that condition, and conclude that the validator has voted.
+    /// A validator that is listed by DNS name gets a `Member` before its pod runs, but `Joined=True` has to wait. When
+    /// a StatefulSet has no membership record, the operator restores it from that condition. The status does not say
+    /// whether the validator has ever voted, so the restored record assumes that it has, which would be wrong here.
     fn awaits_member_record(&self) -> bool {
         let workload = self.validator.workload.as_ref();
         let is_missing_from_stateful_set = workload.is_some_and(|workload| workload.ours && workload.member.is_none());
@@ -407,11 +410,12 @@ impl Reporter<'_> {
     }
 }
 
-/// Returns the last address of a member that has lost its pod, and the time of the loss.
+/// Returns `status.peers.lost`: the last address of a member that has lost its pod, and the time of the loss.
 ///
-/// At first, the peer list has the address and the operator's StatefulSet has the time, so this returns `None`. The
-/// status needs its own copy once the list drops the address after the grace period. It also needs a copy if the
-/// StatefulSet is missing or is not the operator's.
+/// The operator restores the membership record from the status if the StatefulSet lacks it. The field is set only if:
+///
+/// - `status.peers.address` is empty, because `--grace` has passed or another member now has the IP, or
+/// - the operator manages no StatefulSet for this validator, and so has nowhere else to store the time.
 fn lost_address(member: &Member<'_>) -> Option<LostAddress> {
     let workload = member.validator.workload.as_ref();
     if member.address.is_some() && workload.is_some_and(|workload| workload.ours) {

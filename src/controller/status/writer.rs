@@ -62,7 +62,7 @@ pub(crate) type CompleteReports = Arc<BTreeMap<NodeId, Report>>;
 /// The nodes whose status already matched their report in a round.
 ///
 /// The next round skips such a node unless the node or its report has changed. The cache allocates a new `Arc` whenever
-/// a node changes, so nodes are keyed by address. The weak pointer prevents that address from being reused.
+/// a node changes, so nodes are keyed by memory address. The weak pointer prevents that memory from being reused.
 #[derive(Default)]
 struct Settled {
     reports: CompleteReports,
@@ -308,9 +308,9 @@ fn uses_generated_quorum(node: &StellarNode) -> bool {
 fn with_newest_state<'a>(node: &StellarNode, stored_added: &AddedStatus, report: &'a Report) -> Cow<'a, Report> {
     let mut report = Cow::Borrowed(report);
 
-    // The stored state is newer if it is neither what the decision saw nor what the decision wants to write.
+    let desired_recovery = &report.added.recovery;
     let has_recovery_moved_on =
-        stored_added.recovery != report.observed_recovery && stored_added.recovery != report.added.recovery;
+        stored_added.recovery != report.observed_recovery && stored_added.recovery != *desired_recovery;
     if has_recovery_moved_on {
         let report = report.to_mut();
         report.added.recovery.clone_from(&stored_added.recovery);
