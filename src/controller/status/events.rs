@@ -152,7 +152,7 @@ impl Events {
         };
 
         if self.queue.try_send(QueuedEvent { event, reference }).is_err() {
-            tracing::debug!(reason, "Event dropped: the queue is full");
+            tracing::debug!(reason, "Event dropped: too many Events are waiting to be sent");
         }
     }
 }

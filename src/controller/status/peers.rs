@@ -320,7 +320,7 @@ impl Reporter<'_> {
             Finding::new(
                 Joined::NeverReady,
                 false,
-                "the validator's pod has not been ready yet; the validator joins its group once the pod is Ready",
+                "the validator's pod has not been ready yet; it joins its group once stellar-core opens its peer port",
             )
         }
     }

@@ -41,7 +41,7 @@ fn describe_duplicate_key(first: &Validator, second: &Validator) -> String {
     // Without a StatefulSet, the key may come from an annotation instead of a pod's report.
     format!(
         "{first} and {second} have the same seed, or the same {annotation} annotation: each validator needs its own \
-         key",
+         seed and public key",
         first = first.id,
         second = second.id,
         annotation = labels::PUBLIC_KEY
