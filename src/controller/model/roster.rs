@@ -48,7 +48,7 @@ impl Record {
 pub(crate) struct Details {
     /// `None` for a StellarNode.
     pub(crate) user_managed: Option<Box<UserManagedNode>>,
-    /// Whether the node is a StellarNode whose pod has a `health` sidecar. `runs_sidecar` covers all nodes.
+    /// Whether a StellarNode's pod has a `health` sidecar. Always `false` for a user-managed node.
     pub(crate) has_sidecar: bool,
     /// The pod to poll for problems with its volume or stellar-core version, if any.
     pub(crate) diagnostics_target: Option<Arc<DiagnosticsTarget>>,

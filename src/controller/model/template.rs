@@ -3,6 +3,9 @@
 //! A template's *identity* is the hash of the spec that it was built from. If the user requested a restart, a digest of
 //! that request is appended: `<spec hash>.<restart digest>`. When the stored identity differs from the desired one, or
 //! the template has [drifted](Drift), discovery applies a new template in the validator's restart slot.
+//!
+//! The *fields* `Validator::spec_hash` and `Workload::spec_hash` hold a whole identity. The *parameters* called
+//! `spec_hash` in this module hold only the hash of the spec.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -103,7 +106,7 @@ pub fn reason(validator: &Validator) -> String {
         );
     }
 
-    // Despite their name, both `spec_hash` fields hold a whole identity. Check whether only the restart digest differs.
+    // Check whether the two identities differ only in their restart digest.
     if let Some(stored) = workload.and_then(|workload| workload.spec_hash.as_ref())
         && let Some(desired) = &validator.spec_hash
         && stored != desired

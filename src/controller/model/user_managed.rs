@@ -31,7 +31,7 @@ pub(crate) struct UserManagedStatefulSet {
     /// What the webhook added to the pod template. `None` if the template was stored while the webhook was down.
     pub(crate) template_additions: Option<AdmissionRecord>,
     /// Whether the template and update strategy are what the webhook would produce for the current label and annotations.
-    pub(crate) is_admitted: bool,
+    pub(crate) has_webhook_changes: bool,
     /// The name of a StellarNode that has this StatefulSet's name or is named by its labels. If there is one, the pods
     /// count as that StellarNode's and not as user-managed validators.
     pub(crate) claiming_stellar_node: Option<String>,
@@ -49,7 +49,7 @@ pub(crate) struct UserManagedStatefulSet {
     /// Whether the StatefulSet's status says that all pods have the current template.
     pub(crate) is_up_to_date: bool,
     /// The operator's annotations for replicas that no longer exist.
-    pub(crate) stale_records: Vec<String>,
+    pub(crate) stale_annotations: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -135,14 +135,17 @@ impl UserManagedNode {
 
     /// Returns `true` if other validators may rely on this node's vote.
     ///
-    /// The proven role takes precedence over the reported role. A validator that an update has turned into a watcher
-    /// therefore counts as a missing voter until the user approves the new role.
+    /// The first case that applies decides:
+    ///
+    /// - A protected node with a proven role counts if that role is a validator's. If an update turns it into a
+    ///   watcher, it is a missing voter until the user approves the new role.
+    /// - A protected node counts if it was last up without the sidecar and more than the join label has changed since,
+    ///   because it may have been a validator.
+    /// - Any other node counts unless its sidecar reports a watcher.
     pub(crate) fn is_expected_to_vote(&self) -> bool {
         match self.proven_role() {
             // Only a validator's role has a key.
             Some(role) => role.key.is_some(),
-            // Assume a validator unless the sidecar reports a watcher. Even a watcher may have been a validator before
-            // it got the sidecar (`had_unknown_role`).
             None => !self.is_watcher() || self.had_unknown_role(),
         }
     }

@@ -17,7 +17,7 @@ use kube::ResourceExt as _;
 use serde::de::DeserializeOwned;
 
 use super::namespaces::pauses_restarts;
-use super::starts::{init_container_statuses, start_result};
+use super::starts::{init_container_statuses, start_confirmation};
 use crate::controller::exclusivity::shared_keys::{announced_key, reported_key};
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::node::Node;
@@ -118,7 +118,7 @@ fn has_older_quorum_set(node: &StellarNode, pod: &KubePod) -> bool {
 /// Returns `true` if the pod was started as a follower, which trusts a single validator instead of its quorum set.
 fn is_follower(pod: &KubePod) -> bool {
     init_container_statuses(pod)
-        .filter_map(start_result)
+        .filter_map(start_confirmation)
         .any(|(started, _)| started.follows.is_some())
 }
 

@@ -28,7 +28,9 @@ pub(super) fn init_container_statuses(pod: &Pod) -> impl Iterator<Item = &Contai
         .flatten()
 }
 
-/// Returns `true` if the pod has a `health` sidecar, which is inferred from a finished `render-config` init container.
+/// Returns `true` if a validator's pod has a `health` sidecar and its `render-config` init container has finished.
+///
+/// The operator builds each validator's pod with both containers, so it is enough to look for `render-config`.
 pub(super) fn has_sidecar(pod: &Pod) -> bool {
     init_container_statuses(pod).any(|status| status.name == labels::RENDER_CONTAINER && termination(status).is_some())
 }
@@ -55,7 +57,7 @@ pub(super) fn start_state(pod: &Pod) -> Option<StartState> {
         .and_then(|(report, _)| matching_permit(pod, &pod_uid, report));
 
     // Init containers run again in a new pod sandbox. A confirmation that predates the report is from the previous run.
-    let mut started = await_container.and_then(start_result);
+    let mut started = await_container.and_then(start_confirmation);
     if let Some((_, reported_at)) = &report {
         started = started.filter(|(_, started_at)| started_at >= reported_at);
     }
@@ -107,8 +109,8 @@ fn lost_legacy_report(status: &ContainerStatus) -> Option<(VolumeReport, Timesta
     let running_since = status.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0;
     let placeholder = VolumeReport {
         ledger: None,
-        // Whether the volume has a marker file is unknown. `true` is the cautious value, because only an unmarked
-        // volume can pass `start_gate::has_trusted_legacy_volume`.
+        // A marker file on the volume records an earlier start permit. A volume without one may predate permits, and
+        // can be exempt from some checks. Assume a marker, so that a lost report earns no exemption.
         is_marked: true,
         claim: None,
         earlier_keys: Vec::new(),
@@ -120,7 +122,7 @@ fn lost_legacy_report(status: &ContainerStatus) -> Option<(VolumeReport, Timesta
 }
 
 /// Returns the confirmation from `await-ledger` and its time, or `None` for any other container status.
-pub(super) fn start_result(status: &ContainerStatus) -> Option<(Started, Timestamp)> {
+pub(super) fn start_confirmation(status: &ContainerStatus) -> Option<(Started, Timestamp)> {
     if status.name != labels::AWAIT_CONTAINER {
         return None;
     }

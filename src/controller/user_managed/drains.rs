@@ -46,7 +46,8 @@ impl Budget {
 impl DrainPlan {
     /// Returns a write for each budget whose stored `minAvailable` differs from the plan.
     ///
-    /// Although the step has a `max_unavailable`, `Plan::build_budget` writes these budgets with `minAvailable`.
+    /// A step carries the allowed evictions as `max_unavailable`. One eviction among four pods is later written as
+    /// `minAvailable: 3`.
     pub(crate) fn steps(&self, observed: &Observed) -> impl Iterator<Item = BudgetStep> {
         let outdated = self
             .budgets
@@ -83,7 +84,7 @@ pub(crate) fn plan(
             continue;
         }
 
-        let selected = list.covered().filter(|pod| is_selected(pod, list));
+        let selected = list.covered().filter(|pod| needs_budget_label(pod, list));
         drains.selected.extend(selected.map(|pod| pod.validator.uid.clone()));
 
         let max_evictions = 1;
@@ -113,8 +114,7 @@ fn find_awaited_validator(list: &UserManagedList<'_>) -> Option<NodeId> {
     Some(member.validator.id.clone())
 }
 
-/// Returns `true` if the pod should have the budget's label.
-fn is_selected(pod: &UserManagedPod<'_>, list: &UserManagedList<'_>) -> bool {
+fn needs_budget_label(pod: &UserManagedPod<'_>, list: &UserManagedList<'_>) -> bool {
     let has_label = pod.node.budget_label.is_some();
     match pod.availability {
         Availability::Up(_) => true,

@@ -56,7 +56,12 @@ pub(super) fn update(
     mark_for_requested_restart(node, pod, edits);
 
     // Remove the records of replicas that no longer exist.
-    edits.extend(node.stateful_set.stale_records.iter().map(|name| (name.clone(), None)));
+    edits.extend(
+        node.stateful_set
+            .stale_annotations
+            .iter()
+            .map(|name| (name.clone(), None)),
+    );
 }
 
 /// Marks the node's current pod for deletion if the user has requested a restart of the StatefulSet.

@@ -122,8 +122,8 @@ fn replacement_need(
     pod: &UserManagedPod<'_>,
 ) -> Option<Need> {
     let UserManagedPod { validator, node, .. } = *pod;
-    // The StatefulSet was stored without the webhook's changes, so its label and annotations are not in effect.
-    if !node.stateful_set.is_admitted {
+    // The StatefulSet's label and annotations take effect only through the webhook.
+    if !node.stateful_set.has_webhook_changes {
         return None;
     }
 

@@ -11,7 +11,7 @@ use kube::ResourceExt as _;
 use super::{has_render_container, tcp_ports};
 use crate::controller::model::snapshot::Pod;
 use crate::controller::observe::blocked::{find_blocker, ip_addresses};
-use crate::controller::observe::starts::start_result;
+use crate::controller::observe::starts::start_confirmation;
 use crate::kubernetes::core_container::{self, Described};
 use crate::kubernetes::watched::{Container, ContainerStatus, Pod as KubePod, PodStatus};
 use crate::labels;
@@ -138,7 +138,7 @@ pub(super) fn loaded_peers(statuses: &[ContainerStatus], core_started: Option<Ti
     }
 
     // A start permit can carry newer peers, which `await-ledger` loads in place of those from `render-config`.
-    if let Some((confirmation, reported_at)) = statuses.iter().find_map(start_result)
+    if let Some((confirmation, reported_at)) = statuses.iter().find_map(start_confirmation)
         && reported_at >= rendered_at
         && let Some(message) = confirmation.loaded
     {

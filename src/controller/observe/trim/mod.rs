@@ -87,7 +87,8 @@ pub(crate) trait Cached: Resource<DynamicType = ()> {
     /// too, so that such an update is not missed.
     const CAN_BECOME_IRRELEVANT: bool = false;
 
-    /// Drops the fields that no code reads.
+    /// Prepares the object for the cache by dropping the fields that no code reads. A StellarNode also has its
+    /// generated quorum set copied from the status into the spec.
     fn trim(&mut self);
 
     /// Like [`trim`](Self::trim), but may drop more if the object is irrelevant to all nodes.
@@ -95,9 +96,12 @@ pub(crate) trait Cached: Resource<DynamicType = ()> {
         self.trim();
     }
 
-    /// Decides how the cache keeps the trimmed object: in the reflector store, *packed* (compactly encoded until a node
-    /// or peer list needs it), or as a resource version only. A packed object is filed under the name of that node or
-    /// list.
+    /// Decides where the cache keeps the trimmed object:
+    ///
+    /// - `Store`: every discovery cycle sees the object.
+    /// - `Packed`: the object is compactly encoded until it matters. For example, another application's pod with the
+    ///   instance label `db` is decoded only if its namespace has a StellarNode called `db`.
+    /// - `VersionOnly`: no cycle needs the object, so only its resource version is kept.
     fn placement(&self) -> Placement {
         Placement::Store
     }
@@ -179,7 +183,7 @@ impl Cached for GuardedNode {
     /// node was edited after it stopped voting.
     fn trim(&mut self) {
         match &mut self.0 {
-            // Copy the generated quorum set from the status into the spec, where the builders expect it.
+            // The code that builds configs and pod templates reads the generated quorum set from the spec.
             Ok(node) => node.fill_made_quorum(),
             Err(invalid) => invalid.error = plain(&invalid.error).chars().take(MAX_PARSE_ERROR_CHARS).collect(),
         }
@@ -207,7 +211,7 @@ impl Cached for CachedNode {
         Arc::make_mut(&mut self.base).trim();
     }
 
-    /// Covers the StellarNode controller's findings, and the state that peer discovery saves for its later decisions.
+    /// Covers the StellarNode controller's progress (`Verdict`), and the state that peer discovery saves for later.
     fn status_digest(&self) -> Option<u64> {
         let node = self.parsed()?;
 

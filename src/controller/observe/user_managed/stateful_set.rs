@@ -42,14 +42,13 @@ pub(super) fn stateful_set_state(
         None
     };
 
-    // *Admitted* means that the StatefulSet has all of the webhook's changes. An update that was stored while the
-    // webhook was down can fail each of the three tests:
+    // An update that was stored while the webhook was down can fail each of three tests:
     //
     // - `admission`: the template was not prepared for this peer list.
     // - `template_matches_join_label`: the label was added or removed, but the template did not follow.
     // - `is_protected_if_requested`: the user asked for protection, but the update strategy was not replaced.
     let is_protected_if_requested = hold_record.is_some() || !requests_protection;
-    let is_admitted = admission.is_some() && template_matches_join_label(set) && is_protected_if_requested;
+    let has_webhook_changes = admission.is_some() && template_matches_join_label(set) && is_protected_if_requested;
 
     // Without the admission record, `ordinals` may be incomplete, so no per-pod annotation counts as stale (rule R5).
     let stale_annotations = if admission.is_some() {
@@ -65,7 +64,7 @@ pub(super) fn stateful_set_state(
     UserManagedStatefulSet {
         uid: set.uid().unwrap_or_default(),
         replicas: desired_replicas(set),
-        is_admitted,
+        has_webhook_changes,
         claiming_stellar_node,
         partition: hold_record.as_ref().map_or(0, |record| partition(&record.strategy)),
         only_label_changed: hold_record.as_ref().is_some_and(|record| record.is_only_labelled),
@@ -80,7 +79,7 @@ pub(super) fn stateful_set_state(
         has_unseen_pods: usize::try_from(pods_in_status).is_ok_and(|existing| existing > observed_pods),
         is_up_to_date: status.observed_generation == set.metadata.generation
             && status.updated_replicas.unwrap_or_default() == pods_in_status,
-        stale_records: stale_annotations,
+        stale_annotations,
         template_additions: admission,
     }
 }

@@ -74,8 +74,7 @@ fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<
         return Some(ConnectedCondition::new(NeedsUser, "TooManyPods", &message));
     }
 
-    let has_webhook_changes = stateful_set.is_admitted;
-    if !has_webhook_changes {
+    if !stateful_set.has_webhook_changes {
         let message = format!(
             "the StatefulSet was stored while the webhook was down, so the StatefulSet's stellar.org label and \
              annotations have no effect. To apply them, restart its pods, which can halt the network: \
