@@ -257,7 +257,7 @@ async fn retain_pvc(
     };
 
     let pvc = context.reader.pvc(&id.namespace, &retention).await?;
-    let Some(remove_owner) = retention.release(pvc.as_ref(), uid) else {
+    let Some(remove_owner) = retention.owner_removal(pvc.as_ref(), uid) else {
         return Ok(retention.effective_status(pvc.as_ref(), uid));
     };
 

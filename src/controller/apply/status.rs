@@ -78,7 +78,8 @@ impl StatusPatcher {
             .await
     }
 
-    /// Makes the same write as [`Self::discoverys_part`]. Use this if you need the response's `AddedStatus` as well.
+    /// Writes the part of the status that discovery owns. Returns the whole stored status, including the newer fields
+    /// that the public type lacks. Fails with a conflict if `expected_version` is given and outdated.
     pub(crate) async fn patch_discovery_status(
         &self,
         node: &ObjectMeta,

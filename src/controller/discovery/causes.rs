@@ -125,8 +125,8 @@ fn core_response(observed: &Observed, validator: &Validator, reports_startup_ste
     let Some(pod) = validator.pod.as_ref().filter(|_| details.has_sidecar) else {
         return CoreResponse::NoSidecar;
     };
-    // A startup step counts as a response. The result matters only once the peer port is open, and the only step
-    // after that is a catch-up, which the sidecar learns about from stellar-core.
+    // Once the peer port is open, the only startup step left is a catch-up. The sidecar learns about that step from
+    // stellar-core, so the step proves a response too.
     if details.polled.ledger_report.is_some() || reports_startup_step {
         return CoreResponse::Received;
     }

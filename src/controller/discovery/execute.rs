@@ -147,7 +147,12 @@ impl Execution<'_> {
 
     async fn write_membership(&self, record: &RecordWrite) {
         if let Err(error) = apply::record(&self.executor.client, record).await {
-            write_failures::log(self.failures, &error, Subject::Validator(&record.node), &lines::RECORD);
+            write_failures::log(
+                self.failures,
+                &error,
+                Subject::Validator(&record.node),
+                &lines::MEMBERSHIP,
+            );
         }
     }
 
@@ -204,7 +209,12 @@ impl Execution<'_> {
             // The ConfigMap has already been deleted or replaced.
             Err(error) if error.is_conflict() => {}
             Err(error) => {
-                write_failures::log(self.failures, &error, Subject::ConfigMap(&config_map), &lines::REMOVAL);
+                write_failures::log(
+                    self.failures,
+                    &error,
+                    Subject::ConfigMap(&config_map),
+                    &lines::LIST_REMOVAL,
+                );
             }
         }
     }
@@ -258,7 +268,7 @@ impl Execution<'_> {
                 let log_lines = if stored.is_some() {
                     &lines::SLOTS
                 } else {
-                    &lines::FIRST_SLOTS
+                    &lines::LEASE_CREATION
                 };
                 write_failures::log(self.failures, &error, Subject::Lease(&lease), log_lines);
             }
@@ -276,7 +286,7 @@ impl Execution<'_> {
     async fn run_rollout_step(&self, step: &Step) {
         let client = &self.executor.client;
         let (node, result) = match step {
-            Step::Restart(slot) | Step::ApplyTemplate(slot) => (&slot.node, self.take_down(step, slot).await),
+            Step::Restart(slot) | Step::ApplyTemplate(slot) => (&slot.node, self.confirm_and_restart(step, slot).await),
             Step::GiveBack(slot) if slot.deletes_pod() => (&slot.node, self.give_back_user_managed_slot(slot).await),
             Step::GiveBack(slot) => (
                 &slot.node,

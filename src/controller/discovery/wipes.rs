@@ -63,7 +63,7 @@ fn earliest_safe_wipe(observed: &Observed, plan: &Plan, broken: &Validator) -> O
         .clone()
         .filter_map(|validator| plan.recovery.conditions.get(&validator.id))
         .any(|condition| condition.reason != LedgerReason::NewSeed);
-    if is_ledger_in_doubt || !group.any(|other| other.id != broken.id && keeps_ledger(observed, other)) {
+    if is_ledger_in_doubt || !group.any(|other| other.id != broken.id && is_durable_ledger_source(observed, other)) {
         return None;
     }
 
@@ -72,7 +72,7 @@ fn earliest_safe_wipe(observed: &Observed, plan: &Plan, broken: &Validator) -> O
 }
 
 /// Returns `true` if the validator has the current ledger on a PVC, and an archive from which others can catch up.
-fn keeps_ledger(observed: &Observed, validator: &Validator) -> bool {
+fn is_durable_ledger_source(observed: &Observed, validator: &Validator) -> bool {
     let volume = &observed.roster.get(&validator.id).volume;
     let serves_archive = validator
         .workload

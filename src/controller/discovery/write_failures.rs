@@ -47,7 +47,7 @@ pub(super) mod lines {
     use super::{Level, LogLines};
 
     /// For the annotations that mark a StatefulSet's validator as a member.
-    pub(crate) const RECORD: LogLines = LogLines {
+    pub(crate) const MEMBERSHIP: LogLines = LogLines {
         level: Level::ERROR,
         conflict: Some("conflict while recording the validator's membership; will retry"),
         first_failure: "failed to record the validator's membership on its StatefulSet; will retry",
@@ -67,7 +67,7 @@ pub(super) mod lines {
                         use the wrong settings; will retry",
         repeated_failure: "still failing to publish the operator's settings on the peer list",
     };
-    pub(crate) const REMOVAL: LogLines = LogLines {
+    pub(crate) const LIST_REMOVAL: LogLines = LogLines {
         level: Level::ERROR,
         conflict: None,
         first_failure: "failed to delete the unused peer list; will retry",
@@ -85,9 +85,9 @@ pub(super) mod lines {
         first_failure: "failed to write the restart slots to the Lease; will retry",
         repeated_failure: "still failing to write the restart slots",
     };
-    /// For creating the Lease. The cache only has Leases with the operator's label, so an unlabelled Lease of the same
-    /// name would conflict forever.
-    pub(crate) const FIRST_SLOTS: LogLines = LogLines {
+    /// A conflict counts as a failure here. The cache only has Leases with the operator's label, so an unlabelled Lease
+    /// of the same name would conflict forever.
+    pub(crate) const LEASE_CREATION: LogLines = LogLines {
         level: Level::WARN,
         conflict: None,
         first_failure: "failed to write the restart slots to a new Lease; will retry. If a Lease with this name \
@@ -137,7 +137,7 @@ pub(super) mod lines {
         repeated_failure: "still failing to record on the pod why its restart is blocked",
     };
     /// For an action on the holder of a restart slot, such as applying its new pod template.
-    pub(crate) const STEP: LogLines = LogLines {
+    pub(crate) const ROLLOUT_STEP: LogLines = LogLines {
         level: Level::WARN,
         conflict: Some("rolling update: the cluster's state changed before the write; will plan again"),
         first_failure: "rolling update failed for this validator; will retry, and peer discovery continues",

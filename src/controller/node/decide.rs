@@ -147,7 +147,9 @@ pub fn decide(node: &StellarNode, built: &Built, stored: &Stored, settings: &Set
 
     // Kubernetes deletes a PVC together with its owner, and that cannot be undone. So a PVC that must be retained
     // loses its owner reference before anything else happens, even if the node is being deleted.
-    let remove_owner = retention.as_ref().and_then(|retention| retention.release(pvc, &uid));
+    let remove_owner = retention
+        .as_ref()
+        .and_then(|retention| retention.owner_removal(pvc, &uid));
     if node.metadata.deletion_timestamp.is_some() {
         return Decision {
             writes: remove_owner.into_iter().collect(),

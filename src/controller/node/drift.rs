@@ -48,7 +48,7 @@ impl DriftedField<'_> {
 /// Returns the write that sets or clears the drift annotation, or `None` if the annotation is up to date.
 ///
 /// `built` is the StatefulSet that the operator would write for the current spec.
-pub(super) fn record(existing: &StatefulSet, built: &Value, operator_image: &str) -> Option<Write> {
+pub(super) fn annotation_write(existing: &StatefulSet, built: &Value, operator_image: &str) -> Option<Write> {
     let drift = find_drift(existing, &built["spec"]["template"], operator_image);
     let annotation = drift.map(|drift| drift.record(&existing.metadata));
     if existing.annotations().get(labels::DRIFTED) == annotation.as_ref() {
@@ -272,7 +272,7 @@ mod tests {
     fn the_record_is_void_after_the_next_write() {
         let mut set = stored("1", OPERATOR, &json!({}), "kubectl-set");
         let built = json!({ "spec": { "template": set.spec.as_ref().unwrap().template } });
-        assert_eq!(record(&set, &built, OPERATOR), None, "it is as it was built");
+        assert_eq!(annotation_write(&set, &built, OPERATOR), None, "it is as it was built");
         let drift = Drift {
             applied: "2026-01-01T00:00:00Z".parse().unwrap(),
             fields: "spec.x by kubectl-set, 2 more".to_owned(),
@@ -280,7 +280,7 @@ mod tests {
         let annotations = [(labels::DRIFTED.to_owned(), drift.record(&set.metadata))];
         set.metadata.annotations = Some(annotations.into());
         assert_eq!(Drift::of(&set.metadata), Some(drift));
-        assert!(record(&set, &built, OPERATOR).is_some(), "the drift is over");
+        assert!(annotation_write(&set, &built, OPERATOR).is_some(), "the drift is over");
         set.metadata.generation = Some(4);
         assert_eq!(Drift::of(&set.metadata), None);
     }

@@ -16,8 +16,8 @@ use crate::controller::model::conditions::{ConditionType, Finding, Progressing, 
 use crate::controller::model::diagnosis;
 use crate::controller::model::node::Node;
 use crate::controller::model::upstream::NoUpstream;
-use crate::controller::resources::horizon_rpc::{self, HorizonRpcObjects};
-use crate::controller::resources::{self, BuildError, Obstacle};
+use crate::controller::resources::horizon_rpc::{self, HorizonRpcObjects, kept as deployment_without_template};
+use crate::controller::resources::{self, BuildError, Obstacle, holds as contains_fields};
 use crate::controller::status::horizon_rpc::Serving;
 use crate::controller::status::node::{NodeReport, invalid, name_conflict};
 use crate::crd::StellarNode;
@@ -71,7 +71,7 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
     // The Deployment's labels, owner and replica count can be built even from an invalid spec.
     if node.spec.suspended
         && let Some(deployment) = deployment
-        && let Ok(without_template) = horizon_rpc::kept(node)
+        && let Ok(without_template) = deployment_without_template(node)
     {
         decision.writes.extend(repair_deployment(deployment, &without_template));
         // Reconcile again after a write, so that the status reflects the updated Deployment.
@@ -244,11 +244,14 @@ fn deployment_write(
         return Ok(Some(write.with_log("Deployment created")));
     };
 
+    // Any write requires the operator's `managed-by` label.
     resources::check_ours(existing)?;
     if is_up_to_date(existing, &desired) {
         return Ok(repair_deployment(existing, without_template));
     }
 
+    // Before replacing the pods, also check that no other object controls the Deployment. The repair above has no such
+    // check: it sets this node as the controller, and the API server rejects a second controller.
     resources::check_owner(existing, &desired)?;
     let write = Write::apply(desired, labels::MANAGER, Some(existing));
     Ok(Some(write.with_log("Deployment updated to match the spec")))
@@ -256,8 +259,10 @@ fn deployment_write(
 
 /// Returns the write that corrects the fields outside the pod template, such as `replicas`, if any of them differ.
 fn repair_deployment(existing: &Deployment, without_template: &Value) -> Option<Write> {
-    let has_all_fields = serde_json::to_value(existing)
-        .is_ok_and(|existing| resources::holds(&existing, &resources::without_type(without_template)));
+    // A stored object may omit `apiVersion` and `kind`, so they are not compared.
+    let desired_fields = resources::without_type(without_template);
+    let has_all_fields =
+        serde_json::to_value(existing).is_ok_and(|existing| contains_fields(&existing, &desired_fields));
     if has_all_fields {
         return None;
     }

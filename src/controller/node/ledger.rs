@@ -27,7 +27,7 @@ use crate::labels;
 ///
 /// The record is written only while the validator votes with its current quorum set. Public networks need no record,
 /// because the operator never compares their ledgers.
-pub(super) fn record(
+pub(super) fn annotation_write(
     node: &StellarNode,
     spec_hash: &str,
     stateful_set: &StatefulSet,

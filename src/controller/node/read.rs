@@ -140,7 +140,7 @@ impl Reader {
         namespace: &str,
         retention: &Retention,
     ) -> Result<Option<PersistentVolumeClaim>, ApiError> {
-        self.get(namespace, retention.claim()).await
+        self.get(namespace, retention.pvc_name()).await
     }
 
     /// Reads a StellarNode without parsing its spec. Returns `None` if the node no longer exists.

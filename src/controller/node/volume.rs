@@ -54,8 +54,7 @@ impl Retention {
         Self { policy, ..self }
     }
 
-    /// Returns the name of the PVC.
-    pub(super) fn claim(&self) -> &str {
+    pub(super) fn pvc_name(&self) -> &str {
         &self.claim
     }
 
@@ -79,7 +78,7 @@ impl Retention {
     }
 
     /// Returns the write that removes the node's owner reference from a PVC that must be retained, if one is needed.
-    pub(crate) fn release(&self, pvc: Option<&PersistentVolumeClaim>, node_uid: &str) -> Option<Write> {
+    pub(crate) fn owner_removal(&self, pvc: Option<&PersistentVolumeClaim>, node_uid: &str) -> Option<Write> {
         let pvc = pvc?;
         if self.policy != RetentionPolicy::Retain || !is_ours(pvc.labels()) || !is_owned_by(pvc, node_uid) {
             return None;
@@ -219,7 +218,7 @@ mod tests {
     #[test]
     fn a_retained_claim_is_taken_from_its_node_and_from_no_other_owner() {
         let left = |claim: &PersistentVolumeClaim, policy| {
-            let write = retention(policy).release(Some(claim), "1")?;
+            let write = retention(policy).owner_removal(Some(claim), "1")?;
             let Change::Metadata(patch, _) = write.change else {
                 panic!("{write:?}");
             };

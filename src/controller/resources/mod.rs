@@ -32,7 +32,7 @@ use kube::{Resource as _, ResourceExt as _};
 pub use ownership::{Obstacle, OtherOwner, belonging, check_ours, check_owner, is_convertible, lacks};
 pub use pvc::ClaimStep;
 use serde_json::{Value, json};
-pub(crate) use volume_name::{awaits_ledger, set_volume_name, stored_volume_name};
+pub(crate) use volume_name::{checks_volume_name, set_volume_name, stored_volume_name};
 
 use crate::admission::context::{NoContext, OneNode};
 use crate::admission::{mutate, validate};

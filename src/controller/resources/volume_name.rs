@@ -16,7 +16,7 @@ pub(crate) fn stored_volume_name(stored: &StatefulSet) -> Option<&str> {
 }
 
 /// Returns `true` if the pods of a newly built StatefulSet have the `await-ledger` container, which checks the name.
-pub(crate) fn awaits_ledger(built: &Value) -> bool {
+pub(crate) fn checks_volume_name(built: &Value) -> bool {
     let Some(containers) = built["spec"]["template"]["spec"]["initContainers"].as_array() else {
         return false;
     };
@@ -27,7 +27,7 @@ pub(crate) fn awaits_ledger(built: &Value) -> bool {
 
 /// Sets the volume name in a newly built StatefulSet, unless its pods would not check it.
 pub(crate) fn set_volume_name(built: &mut Value, volume: &str) {
-    if awaits_ledger(built) {
+    if checks_volume_name(built) {
         built["spec"]["template"]["metadata"]["annotations"][labels::VOLUME] = json!(volume);
     }
 }

@@ -66,12 +66,11 @@ impl Baseline {
         }
     }
 
-    /// Returns `true` if a vote for `protocol` need not wait for unproven nodes (`waits_for_unproven_nodes` in
-    /// `support`).
+    /// Returns `true` if a vote for `protocol` cannot prevent a rollback to an older release, because either:
     ///
-    /// An upgrade waits because it can prevent a rollback to an older release. A vote for a protocol that the network
-    /// has already reached adds no such risk, and a new network has nothing to roll back to.
-    pub(super) fn covers(self, protocol: u32) -> bool {
+    /// - The network is new, and has nothing to roll back to.
+    /// - The network is known to have reached `protocol` already.
+    pub(super) fn is_risk_free_vote(self, protocol: u32) -> bool {
         match self {
             Self::NewNetwork => true,
             Self::Protocol(current) => protocol <= current,

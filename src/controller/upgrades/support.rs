@@ -36,8 +36,8 @@ const RESTARTING: &str = "which is still restarting: if the restart does not com
 
 /// The protocols that the nodes of one network can run.
 ///
-/// The two `node_versions` functions in `observe` list only the nodes of private networks. On a public network, both
-/// maps are therefore empty, and a vote for a protocol number never waits.
+/// Node versions are collected only for private networks. On a public network, both maps are therefore empty, and a
+/// vote for a protocol number never waits.
 #[derive(Debug)]
 pub(super) struct ProtocolSupport {
     /// The newest protocol that each node supports, or a clause that explains why it is unknown.
@@ -176,9 +176,9 @@ impl ProtocolSupport {
         }
     }
 
-    /// Returns `true` if a node is unproven and `protocol` may be an upgrade, as `Baseline::covers` decides.
+    /// Returns `true` if a node is unproven, and a vote for `protocol` could prevent rolling that node back.
     fn waits_for_unproven_nodes(&self, protocol: u32) -> bool {
-        !self.unproven.is_empty() && !self.baseline.covers(protocol)
+        !self.unproven.is_empty() && !self.baseline.is_risk_free_vote(protocol)
     }
 
     fn describe_unproven_nodes(&self) -> Vec<String> {

@@ -26,7 +26,7 @@ use crate::controller::user_managed::UserManagedWrite;
 
 impl Execution<'_> {
     /// Restarts the holder of `slot`, provided that a plan made from fresh pods and reports still contains `step`.
-    pub(super) async fn take_down(&self, step: &Step, slot: &Slot) -> Result<(), ApplyError> {
+    pub(super) async fn confirm_and_restart(&self, step: &Step, slot: &Slot) -> Result<(), ApplyError> {
         let mut fresh = self.observe_group_again(slot).await?;
 
         let requested_at = Instant::now();
@@ -47,8 +47,6 @@ impl Execution<'_> {
         // holder's turn, so a late write could overlap with a restart in another cluster.
         //
         // If no report arrived, `fresh_plan` allowed the restart without a report, so there is nothing to expire.
-        // `OrganisationGuard::check_members` blocks a voter while the state of another validator in its organisation is
-        // unknown, unless the user overrides that check.
         let write = Box::pin(self.restart(slot));
         let reports_on_validators_elsewhere = fresh_plan.organisations.reporters.contains(&slot.node);
         let depends_on_report = has_maintenance_report && reports_on_validators_elsewhere;

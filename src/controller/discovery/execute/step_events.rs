@@ -20,7 +20,7 @@ use crate::util::error_chain;
 
 impl Execution<'_> {
     pub(super) fn report_failed_step(&self, node: &NodeId, error: &ApplyError) {
-        let kind = write_failures::log(self.failures, error, Subject::Validator(node), &lines::STEP);
+        let kind = write_failures::log(self.failures, error, Subject::Validator(node), &lines::ROLLOUT_STEP);
         if kind != FailureKind::NewFailure {
             return;
         }

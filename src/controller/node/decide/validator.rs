@@ -100,8 +100,7 @@ fn add_validator_writes(
         .extend(ensure(stored.service.as_ref(), &objects.service)?);
 
     // Two validators must never run with the same seed or database. `stored.contest` describes the rivals for both. It
-    // is filled in only if this reconcile is about to acquire the seed or database (`exclusivity::taken_into_use`), so
-    // the next two checks never affect a validator that is already running.
+    // is empty unless this reconcile creates the StatefulSet or starts a stopped validator.
     let stateful_set = stored.stateful_set.as_ref();
     if stored.contest.is_under_way {
         // Another reconcile is starting a rival right now. Keep the status as it is until the outcome is known.
@@ -179,8 +178,7 @@ fn update_stateful_set(
     // The volume may have been replaced while the validator was stopped. A new *volume name* (a token in the template,
     // not the PVC's name) marks it as unverified, so that the next pod reports its ledger before it starts.
     let is_resuming = objects.replicas > 0 && !runs(stateful_set);
-    let uses_start_permits = resources::awaits_ledger(&objects.stateful_set);
-    if is_resuming && uses_start_permits {
+    if is_resuming && resources::checks_volume_name(&objects.stateful_set) {
         let volume_name = ledger::next_volume_name(node, stored.claim.as_ref(), Some(stateful_set));
         if resources::stored_volume_name(stateful_set) != Some(&volume_name) {
             return Some(reapply_stateful_set(objects, stateful_set, Some(&volume_name)));
@@ -191,7 +189,7 @@ fn update_stateful_set(
         Part::Whole => Some(reapply_stateful_set(objects, stateful_set, None)),
         // Once the replica count is right, record any changes that another program made to the pod template.
         Part::Replicas(replicas) => scale(stateful_set, replicas)
-            .or_else(|| drift::record(stateful_set, &objects.stateful_set, &settings.operator_image)),
+            .or_else(|| drift::annotation_write(stateful_set, &objects.stateful_set, &settings.operator_image)),
         Part::Nothing => None,
     }
 }
@@ -228,7 +226,7 @@ fn update_pvc(
 
     // The ledger record notes on the PVC that the validator has voted. An ordinary update goes before the record. An
     // expansion goes after the record, because the storage class may reject the expansion forever.
-    let ledger_record = pvc.and_then(|pvc| ledger::record(node, &objects.spec_hash, stateful_set, pvc));
+    let ledger_record = pvc.and_then(|pvc| ledger::annotation_write(node, &objects.spec_hash, stateful_set, pvc));
     Ok(ledger_record.or(update))
 }
 
