@@ -279,7 +279,7 @@ pub(crate) fn on_error(node: Arc<CachedNode>, error: &ApplyError, context: Arc<C
             node = name,
             namespace,
             error,
-            "conflict while reconciling the StellarNode; will retry"
+            "the StellarNode or one of its objects changed during the reconcile; will retry"
         );
         Action::requeue(RETRY)
     } else {

@@ -49,20 +49,20 @@ pub(super) mod lines {
     /// For the annotations that mark a StatefulSet's validator as a member.
     pub(crate) const MEMBERSHIP: LogLines = LogLines {
         level: Level::ERROR,
-        conflict: Some("conflict while recording the validator's membership; will retry"),
+        conflict: Some("the StatefulSet changed before its validator's membership was recorded; will retry"),
         first_failure: "failed to record the validator's membership on its StatefulSet; will retry",
         repeated_failure: "still failing to record the validator's membership",
     };
     pub(crate) const LIST: LogLines = LogLines {
         level: Level::ERROR,
-        conflict: Some("conflict while writing the peer list; will retry"),
+        conflict: Some("the peer list's ConfigMap changed before the operator could write it; will retry"),
         first_failure: "failed to write the peer list; will retry. Restarts to load the new peers wait until the list \
                         is written",
         repeated_failure: "still failing to write the peer list",
     };
     pub(crate) const SETTINGS: LogLines = LogLines {
         level: Level::WARN,
-        conflict: Some("conflict while writing the peer list; will retry"),
+        conflict: Some("the peer list's ConfigMap changed before the operator could write it; will retry"),
         first_failure: "failed to publish the operator's settings on the peer list, so `stellar-operator peers` may \
                         use the wrong settings; will retry",
         repeated_failure: "still failing to publish the operator's settings on the peer list",
@@ -76,13 +76,15 @@ pub(super) mod lines {
     pub(crate) const BUDGET: LogLines = LogLines {
         level: Level::WARN,
         conflict: None,
-        first_failure: "failed to write the PodDisruptionBudget; will retry",
+        first_failure: "failed to write the PodDisruptionBudget; will retry. Until then, a node drain may be blocked \
+                        or may evict too many validators",
         repeated_failure: "still failing to write the PodDisruptionBudget",
     };
     pub(crate) const SLOTS: LogLines = LogLines {
         level: Level::WARN,
-        conflict: Some("conflict while writing the restart slots; will retry"),
-        first_failure: "failed to write the restart slots to the Lease; will retry",
+        conflict: Some("the Lease that orders restarts changed before the operator could write it; will retry"),
+        first_failure: "failed to write the Lease that records which validator may restart, so further restarts \
+                        wait; will retry",
         repeated_failure: "still failing to write the restart slots",
     };
     /// A conflict counts as a failure here. The cache only has Leases with the operator's label, so an unlabelled Lease
@@ -96,7 +98,7 @@ pub(super) mod lines {
     };
     pub(crate) const START_PERMIT: LogLines = LogLines {
         level: Level::ERROR,
-        conflict: Some("conflict while annotating the waiting pod; will retry"),
+        conflict: Some("the waiting pod changed before it was given permission to start; will retry"),
         first_failure: "failed to write the start permit to the waiting pod; will retry. Check that the operator is \
                         allowed to patch pods",
         repeated_failure: "still failing to write the start permit to the waiting pod, which delays its validator",
@@ -104,34 +106,34 @@ pub(super) mod lines {
     /// For the pod change that prompts the kubelet to refresh the pod's mounted annotations.
     pub(crate) const REMINDER: LogLines = LogLines {
         level: Level::ERROR,
-        conflict: Some("conflict while annotating the pod; will retry"),
+        conflict: Some("the pod changed before the operator could annotate it; will retry"),
         first_failure: "failed to refresh the pod's mounted annotations, which may delay its start or upgrade vote; \
                         will retry. Check that the operator is allowed to patch pods",
         repeated_failure: "still failing to refresh the pod's mounted annotations",
     };
     pub(crate) const STOP_FOR_INSPECTION: LogLines = LogLines {
         level: Level::WARN,
-        conflict: Some("conflict while replacing the halted validator's pod; will retry"),
+        conflict: Some("the validator changed before its pod was replaced for a network recovery; will retry"),
         first_failure: "failed to replace the pod so that a recovery can compare its ledger; will retry",
         repeated_failure: "still failing to replace the pod so that a recovery can compare its ledger",
     };
     pub(crate) const UPGRADES: LogLines = LogLines {
         level: Level::ERROR,
-        conflict: Some("conflict while annotating the pod; will retry"),
+        conflict: Some("the pod changed before the operator could annotate it; will retry"),
         first_failure: "failed to pass the network upgrades to the pod; will retry. Check that the operator is allowed \
                         to patch pods",
         repeated_failure: "still failing to pass the network upgrades to the pod",
     };
     pub(crate) const USER_MANAGED: LogLines = LogLines {
         level: Level::ERROR,
-        conflict: Some("conflict while patching the user-managed StatefulSet or its pod; will retry"),
+        conflict: Some("the user's StatefulSet or its pod changed before the operator could patch it; will retry"),
         first_failure: "failed to patch the user-managed StatefulSet or its pod; will retry",
         repeated_failure: "still failing to patch the user-managed StatefulSet or its pod",
     };
     /// For the pod annotation that says why quorum reports block a restart.
     pub(crate) const VETO: LogLines = LogLines {
         level: Level::WARN,
-        conflict: Some("conflict while annotating the pod; will retry"),
+        conflict: Some("the pod changed before the operator could annotate it; will retry"),
         first_failure: "failed to record on the pod why its restart is blocked, so `stellar-operator peers` cannot \
                         show the cause; will retry",
         repeated_failure: "still failing to record on the pod why its restart is blocked",

@@ -34,7 +34,8 @@ impl Execution<'_> {
             Change::Release => {
                 tracing::info!(
                     validator = %write.node,
-                    "protection ended; restored the StatefulSet's original update strategy"
+                    "the operator no longer replaces this StatefulSet's pods one at a time; \
+                     restored the StatefulSet's original update strategy"
                 );
             }
             Change::Records | Change::Pod | Change::Watch(_) => {}

@@ -325,7 +325,7 @@ fn adoption(node: &StellarNode, stateful_set: &StatefulSet) -> Result<Option<Wri
 
     Ok(missing_metadata.map(|metadata| {
         Write::metadata(metadata, labels::MANAGER_REPLICAS, stateful_set)
-            .with_log("StatefulSet adopted; its pod template is kept until the validator gets a restart slot")
+            .with_log("StatefulSet adopted; its pod template is kept until the validator can be restarted safely")
     }))
 }
 
