@@ -119,7 +119,8 @@ impl Marker {
 
     /// Builds the report for a volume that needs a permit. The caller adds the state of the archives and the backup.
     pub(crate) fn report(marker: Option<&Self>, ledger: Option<Ledger>, key: &str) -> VolumeReport {
-        // Reporting the PVC's UID says that the validator ran there with its own quorum set, so it must have caught up.
+        // The operator takes a matching PVC UID as evidence that the volume has all of the validator's votes. A
+        // follower or a restored volume may lack some, so the UID is left out until it has caught up.
         let verified_marker = marker.filter(|marker| marker.has_caught_up(ledger));
         VolumeReport {
             ledger,

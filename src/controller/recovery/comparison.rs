@@ -132,9 +132,8 @@ fn find_stop_blocker(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>]) ->
 
 /// Exempts the group's validators from ordinary rollouts, and replaces the pods that are holding up the comparison.
 fn stop_validators(group: &RecoveryGroup<'_>, to_stop: &[&Participant<'_>], recovery: &mut Recovery) {
-    // Ordinary rollouts skip the validators in `without_slot`.
     recovery
-        .without_slot
+        .replaced_directly
         .extend(group.local().map(|participant| participant.id().clone()));
 
     for participant in to_stop {
@@ -162,7 +161,7 @@ fn find_plan_blocker(
     plan: &Plan<'_, '_>,
     recovery: &mut Recovery,
 ) -> Option<(LedgerReason, String)> {
-    if let Some(fork) = forks::among_volumes(group) {
+    if let Some(fork) = forks::find_volume_fork(group) {
         let validators = format!("{} and on {}", fork.first, fork.second);
         let message = conditions::describe_fork(group, &validators, fork.ledger_number);
         return Some((LedgerReason::Forked, message));

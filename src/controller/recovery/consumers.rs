@@ -49,8 +49,11 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, resume
     }
 
     // `Unused` means only that the consumer has never been Ready. To rule out ingested ledgers, neither the validators
-    // (`is_new_cluster`) nor the consumer (`last_ledger`) may have reported a ledger after genesis.
-    if consumer.data == PersistentData::Unused && is_new_cluster(group) && is_none_or_genesis(consumer.last_ledger) {
+    // nor the consumer may have reported a ledger after genesis.
+    if consumer.data == PersistentData::Unused
+        && validators_report_no_history(group)
+        && is_none_or_genesis(consumer.last_ledger)
+    {
         return false;
     }
 
@@ -67,7 +70,7 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, resume
 }
 
 /// Returns `true` if no local validator has reported a ledger that a consumer could have ingested.
-fn is_new_cluster(group: &RecoveryGroup<'_>) -> bool {
+fn validators_report_no_history(group: &RecoveryGroup<'_>) -> bool {
     group.local().all(|participant| {
         is_none_or_genesis(participant.ledger_to_compare()) && is_none_or_genesis(participant.highest_live_ledger())
     })

@@ -53,11 +53,10 @@ pub(super) fn detect<'a>(group: &'a RecoveryGroup<'a>) -> BTreeMap<&'a NodeId, F
     forks
 }
 
-/// Returns the result of `stored_or_live_sides`, plus a side for each validator that missed the disputed ledger.
+/// Returns the side of each validator for which one is stored, reported or can be inferred from a later ledger.
 ///
 /// A sidecar misses ledgers that close between two of its polls. Suppose that A and C have just reported different
 /// hashes for ledger 54. B missed that ledger but has the same ledger 55 as A, so B is on A's side.
-/// `stored_or_live_sides` cannot infer that, because A's side is not stored yet.
 fn all_sides<'a>(group: &'a RecoveryGroup<'a>) -> Vec<Side<'a>> {
     let known = stored_or_live_sides(group);
 
@@ -174,9 +173,8 @@ pub(super) struct VolumeFork<'a> {
 
 /// Finds two active validators whose volumes contain different histories. Such a pair blocks a recovery plan.
 ///
-/// Unlike `detect`, which finds new forks only in live reports, this compares the last ledger on each volume. It
-/// therefore also finds a new fork between stopped validators.
-pub(super) fn among_volumes<'a>(group: &RecoveryGroup<'a>) -> Option<VolumeFork<'a>> {
+/// This compares each volume's last ledger and any stored fork, so it works while the validators are stopped.
+pub(super) fn find_volume_fork<'a>(group: &RecoveryGroup<'a>) -> Option<VolumeFork<'a>> {
     let mut ledgers = BTreeSet::new();
     for participant in group.active() {
         for ledger in participant

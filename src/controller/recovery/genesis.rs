@@ -75,8 +75,7 @@ fn has_no_history(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> b
         .highest_live_ledger()
         .is_some_and(|ledger| !ledger.is_genesis());
     let pvc_records_vote = participant.volume.is_some_and(|volume| volume.record.is_some());
-    // `has_ever_voted` consults the StatefulSet and the StellarNode's status.
-    if participant.has_ever_voted() || has_closed_ledgers || pvc_records_vote {
+    if participant.has_recorded_history() || has_closed_ledgers || pvc_records_vote {
         return false;
     }
 

@@ -165,20 +165,20 @@ impl<'a> RecoveryGroup<'a> {
                 .is_some_and(|set| !tally::is_in_set(validator, set))
     }
 
-    /// Returns `true` if the operator may stop validators and turn them into followers without asking the user.
+    /// Returns `true` if the operator may create followers or replace the quorum set without asking the user.
     ///
-    /// A follower trusts only its source in place of its quorum set. The operator may override a set that it generated,
-    /// but needs consent to override a set that the user wrote.
-    pub(super) fn may_recover_automatically(&self) -> bool {
+    /// Both override a validator's quorum set, which needs consent if the user wrote that set.
+    pub(super) fn may_change_trust_automatically(&self) -> bool {
         self.generated_set().is_some() && self.allows_automatic_restarts()
     }
 
     /// Returns `true` if the operator may stop validators for a comparison without asking the user.
     ///
-    /// This is weaker than `may_recover_automatically`, because a comparison changes no quorum set. A generated set
-    /// always qualifies. Written sets qualify only for a plain resume, whose plan is not expected to lose ledgers, lack
-    /// a quorum or need followers. Each of those outcomes would leave the validators stopped until the user confirms
-    /// the plan.
+    /// Automatic restarts must be allowed, and one of these must hold:
+    ///
+    /// - The quorum set is generated.
+    /// - The group can probably continue where it stopped. With written sets, a plan that loses ledgers, lacks a quorum
+    ///   or needs followers would leave the validators stopped until the user confirms it.
     pub(super) fn may_stop_automatically(&self) -> bool {
         (self.is_plain_resume() || self.generated_set().is_some()) && self.allows_automatic_restarts()
     }
@@ -313,9 +313,8 @@ impl<'a> RecoveryGroup<'a> {
         }
     }
 
-    /// Returns every remote validator, whereas `participants` has only the relevant ones. `find_pending_validator` uses
-    /// the result to wait for peers that are still starting.
-    pub(super) fn remote_participants(&self) -> impl Iterator<Item = Participant<'a>> {
+    /// Returns the validators of joined namespaces, whether or not a local quorum set names them.
+    pub(super) fn all_remote_validators(&self) -> impl Iterator<Item = Participant<'a>> {
         let remote = self.remote.iter();
         remote.map(|validator| Participant::new(validator, self.input.roster))
     }

@@ -148,7 +148,7 @@ impl HungValidator<'_> {
 
     fn wait_for_recovery(&self) -> Option<Wait> {
         let recovering = self.find_in_group(|other| {
-            let is_handled_by_recovery = self.recovery.without_slot.contains(&other.id);
+            let is_handled_by_recovery = self.recovery.replaced_directly.contains(&other.id);
             let participant = Participant::new(other, &self.observed.roster);
             is_handled_by_recovery || participant.is_follower()
         })?;

@@ -174,7 +174,7 @@ fn each_guard_blocks_the_restart_and_explains_itself() {
         ("after five minutes", |cluster| cluster.report(Some(299))),
         ("has forked", |cluster| cluster.set_ledger_condition(LedgerReason::Forked)),
         ("would delete this validator's ledger", |cluster| cluster.details("hung").volume.is_ephemeral = true),
-        ("recovery: see the Ledger condition of stellar/a", |cluster| _ = cluster.recovery.without_slot.insert(id("a"))),
+        ("recovery: see the Ledger condition of stellar/a", |cluster| _ = cluster.recovery.replaced_directly.insert(id("a"))),
         ("recovery: see the Ledger condition of stellar/a", |cluster| cluster.make_follower("a")),
         ("recovery: see the Ledger condition of stellar/hung", |cluster| cluster.make_follower("hung")),
         ("revert or fix", |cluster| cluster.add_need("a", Cause::SpecChanged)),

@@ -97,8 +97,8 @@ pub(crate) struct Recovery {
     pub(crate) lagging: BTreeMap<NodeId, String>,
     /// The result of [`hangs::plan`], which runs once all other reasons to restart are known.
     pub(crate) hangs: BTreeMap<NodeId, hangs::Hang>,
-    /// The validators whose pods recovery replaces directly, without a restart slot.
-    without_slot: BTreeSet<NodeId>,
+    /// The validators whose pods recovery replaces without a restart slot. Ordinary rollouts skip them.
+    replaced_directly: BTreeSet<NodeId>,
     /// The followers that must not restart with their own quorum sets yet, each with a status message.
     keeps_following: BTreeMap<NodeId, String>,
     /// The voters that must not restart yet, because their new quorum sets need validators that are still joining.
@@ -202,7 +202,7 @@ fn has_recovery_state(validator: &Validator, roster: &Roster) -> bool {
     let has_generated_set = validator.made_quorum.is_some();
     let uses_start_permits = volume.start.is_some();
     let is_in_recovery = volume.comparison_request.is_some() || volume.recovery_status.is_some();
-    // The status has to remember that this validator had a ledger: see `status::must_remember_history`.
+    // The status must record that this validator had a ledger, or the network could later restart from genesis.
     let was_suspended_after_voting =
         validator.suspended && Participant::new(validator, roster).has_voted_since_resume();
     let has_reported_ledger = polled.last_ledger.is_some();
@@ -240,8 +240,8 @@ fn needs_pvcs(validator: &Validator, roster: &Roster) -> bool {
         return participant.details.volume.comparison_request.is_some() && participant.is_comparison_requested();
     }
 
-    // Unlike `Participant::is_waiting`, this includes a suspended validator. Its pod stays until the generated quorum
-    // set can spare it, and so may need a permit too.
+    // A suspended validator counts too. Its pod stays until the generated quorum set can spare it, and so may need a
+    // permit.
     let is_waiting = participant.volume_report().is_some() && !participant.is_running();
     // A generated set that still names the old key can halt the network, and only a comparison can then replace the
     // set.

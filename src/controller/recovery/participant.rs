@@ -282,8 +282,9 @@ impl<'a> Participant<'a> {
 
     /// Returns `true` if the data is still on the PVC for which it was verified, and has not been copied to another.
     pub(super) fn has_original_pvc(&self) -> bool {
-        // The pod reads the UID from the marker file, which is copied along with the data. A follower that has not
-        // caught up reports no UID, because it may have forgotten votes (see `Marker::report`).
+        // A pod that gets a start permit saves its PVC's UID in a file on the volume, and later pods report that UID.
+        // Data that was copied to a new PVC therefore reports the old UID. A follower that has not caught up reports no
+        // UID, because it may have forgotten votes.
         let reported_uid = self.volume_report().and_then(|report| report.claim.as_ref());
         reported_uid.is_some() && reported_uid == self.volume.map(|volume| &volume.uid)
     }
@@ -339,10 +340,10 @@ impl<'a> Participant<'a> {
         record.is_some_and(|record| !record.never_voted)
     }
 
-    /// Like [`Self::has_voted_since_resume`], but also consults the status, which survives a suspension.
+    /// Returns `true` if the StatefulSet records a vote, or the status records that the validator has had ledgers.
     ///
-    /// The status also counts ledgers on the volume, in an archive or in a backup as evidence of past votes.
-    pub(super) fn has_ever_voted(&self) -> bool {
+    /// The status survives a suspension. Besides votes, it counts ledgers on the volume, in an archive or in a backup.
+    pub(super) fn has_recorded_history(&self) -> bool {
         let is_stored = self.stored_status().is_some_and(|stored| stored.has_voted);
         self.has_voted_since_resume() || (is_stored && Clause::TraceLasts.applies())
     }
@@ -369,17 +370,17 @@ impl<'a> Participant<'a> {
         let may_lose_report = self.is_waiting() && self.start.is_some_and(|start| start.is_legacy);
 
         let is_updated_manually = workload.waits_for_person;
-        (differs_from_spec || may_lose_report) && self.is_replaceable() && !is_updated_manually
+        (differs_from_spec || may_lose_report) && self.can_update_template() && !is_updated_manually
     }
 
-    /// Like [`Self::is_outdated`], but also `true` until Kubernetes has observed the StatefulSet's latest template.
+    /// Returns `true` if the pod is outdated, or Kubernetes has not yet observed the StatefulSet's latest template.
     pub(super) fn may_be_outdated(&self) -> bool {
         let workload = self.validator.workload.as_ref();
         self.is_outdated() || workload.is_some_and(|workload| !workload.observed)
     }
 
     /// Returns `true` if the operator can update the StatefulSet's pod template to the current spec.
-    pub(super) fn is_replaceable(&self) -> bool {
+    pub(super) fn can_update_template(&self) -> bool {
         let validator = self.validator;
         let workload = validator.workload.as_ref();
         // `convertible` means that no immutable field of the StatefulSet stands in the way.

@@ -167,7 +167,7 @@ impl<'a, 'b> Plan<'a, 'b> {
         let needs_confirmation = !is_lossless
             || group.is_comparison_requested()
             || !missing.is_empty()
-            || (changes_trust && !group.may_recover_automatically());
+            || (changes_trust && !group.may_change_trust_automatically());
 
         let status = RecoveryPlan {
             hash: confirmation_hash(group, backup),

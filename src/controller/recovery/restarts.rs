@@ -36,7 +36,7 @@ pub(crate) fn adjust(
     needs: &mut BTreeMap<NodeId, Vec<Need>>,
 ) {
     // A shortcut for the usual case, in which none of the adjustments can apply to any validator.
-    let has_work = !recovery.without_slot.is_empty()
+    let has_work = !recovery.replaced_directly.is_empty()
         || !recovery.conditions.is_empty()
         || input.roster.any(|details| {
             let uses_start_permits = details.volume.start.is_some();
@@ -71,7 +71,7 @@ pub(crate) fn adjust(
         }
     }
 
-    needs.retain(|node, _| !recovery.without_slot.contains(node));
+    needs.retain(|node, _| !recovery.replaced_directly.contains(node));
 }
 
 fn is_forked(validator: &Validator, recovery: &Recovery) -> bool {
@@ -255,6 +255,6 @@ fn is_stuck(slot: &Slot, groups: &[Group<'_>], recovery: &Recovery) -> bool {
         .iter()
         .filter(|group| group.id == slot.group)
         .flat_map(|group| &group.members);
-    let is_replaced_by_recovery = recovery.without_slot.contains(&slot.node);
+    let is_replaced_by_recovery = recovery.replaced_directly.contains(&slot.node);
     is_replaced_by_recovery && !members.any(|member| member.validator.is_voting())
 }

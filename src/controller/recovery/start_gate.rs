@@ -224,13 +224,14 @@ fn follow(source: &Participant<'_>, halted_at: Option<u32>) -> Option<Role> {
 /// Returns `true` if the validator has an empty volume, and nothing shows that it has ever voted.
 fn is_new_validator(participant: &Participant<'_>) -> bool {
     participant.startup_ledger().is_some_and(Ledger::is_genesis)
-        && !participant.has_ever_voted()
+        && !participant.has_recorded_history()
         && participant.live_ledger_in_status().is_none()
 }
 
 /// Returns `true` if the pod waits only because an older release (format 2) wrote no marker file to its volume.
 ///
-/// Such a pod may start without a voter in every slice, provided that nothing suggests a replaced volume:
+/// The marker records an earlier start permit. A pod that waits despite a marker has a real reason, such as a resume.
+/// Without a marker, the pod may start without a voter in every slice, if nothing suggests a replaced volume:
 ///
 /// - The volume has a ledger after genesis, so it was not wiped.
 /// - The validator has voted since it was last resumed, so it is not returning from a suspension.

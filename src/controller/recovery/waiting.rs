@@ -97,7 +97,7 @@ fn replace_outdated_and_collect<'a, 'b>(group: &'b RecoveryGroup<'a>, recovery: 
     let mut any_timed_out = false;
     for participant in group.waiting() {
         // stellar-core is not running in a waiting pod, so replacing the pod needs no restart slot.
-        recovery.without_slot.insert(participant.id().clone());
+        recovery.replaced_directly.insert(participant.id().clone());
 
         let timed_out = has_waited_or_requeue(group, participant, PEER_TIMEOUT, recovery);
         any_timed_out |= timed_out;
@@ -161,7 +161,7 @@ fn must_compare_on_request(group: &RecoveryGroup<'_>) -> bool {
 /// The set would wait for votes from the old key for ever. A comparison lets the operator generate a new set. It stops
 /// every validator, so this returns `false` unless the operator may do that without asking the user.
 fn must_compare_for_new_seed(group: &RecoveryGroup<'_>) -> bool {
-    if group.has_ready_pod() || !group.may_recover_automatically() {
+    if group.has_ready_pod() || !group.may_change_trust_automatically() {
         return false;
     }
     let Some(set) = group.generated_set() else {
@@ -221,7 +221,7 @@ fn show_status(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, r
 
 /// Finds a validator whose pod is still starting up, or is about to be replaced.
 fn find_pending_validator<'a>(group: &RecoveryGroup<'a>) -> Option<&'a NodeId> {
-    let mut participants = group.local().copied().chain(group.remote_participants());
+    let mut participants = group.local().copied().chain(group.all_remote_validators());
     if let Some(participant) =
         participants.find(|participant| participant.is_active() && is_starting(group, participant))
     {

@@ -20,7 +20,7 @@ use crate::controller::recovery::{Recovery, StopForInspection};
 /// therefore linger for its whole grace period.
 const CONTAINER_START_DELAY: Duration = Duration::from_secs(30);
 
-/// Like [`CONTAINER_START_DELAY`], but for `await-ledger` itself, which starts after the pod has reported its volume.
+/// How long `await-ledger` is given to install its SIGTERM handler, counted from the pod's volume report.
 const AWAIT_LEDGER_START_DELAY: Duration = Duration::from_secs(5);
 
 impl RecoveryGroup<'_> {
@@ -31,7 +31,7 @@ impl RecoveryGroup<'_> {
         recovery: &mut Recovery,
     ) {
         let is_remote = participant.validator.list != *self.list;
-        if is_remote || !participant.is_replaceable() {
+        if is_remote || !participant.can_update_template() {
             return;
         }
         let (Some(pod), Some(start)) = (participant.pod, participant.start) else {
@@ -68,7 +68,7 @@ impl RecoveryGroup<'_> {
         recovery: &mut Recovery,
     ) {
         let Some(pod) = participant.pod else { return };
-        if !participant.is_replaceable() || !self.can_stop_promptly(participant, recovery) {
+        if !participant.can_update_template() || !self.can_stop_promptly(participant, recovery) {
             return;
         }
 

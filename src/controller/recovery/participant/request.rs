@@ -83,9 +83,11 @@ impl<'a> Participant<'a> {
 
     /// Returns `true` if the user is waiting for the validator's volume to be compared.
     ///
-    /// Unlike `is_stop_requested`, this also covers a validator that is not running, such as the waiting pod that has
-    /// replaced the named pod. A running pod must be named in the request, so that an old annotation restored from a
-    /// backup cannot stop a working validator.
+    /// The request must be open, and one of these must hold:
+    ///
+    /// - The validator is not running, for example because a waiting pod has replaced the named pod.
+    /// - The request names the running pod. An old annotation that was restored from a backup names another pod, and so
+    ///   cannot stop a working validator.
     pub(in crate::controller::recovery) fn is_comparison_requested(&self) -> bool {
         self.has_open_request() && (!self.is_running() || self.request_names_current_pod())
     }
