@@ -89,9 +89,12 @@ where
             };
 
             if attempt == 1 {
-                tracing::warn!("{problem}; the new leader waits until its cache has caught up");
+                tracing::warn!(
+                    "{problem}; the new leader waits until its cache has caught up, so that this stellar-operator \
+                     replica does not act on outdated objects"
+                );
             } else {
-                tracing::debug!("{problem}; the new leader is still waiting for its cache to catch up");
+                tracing::debug!("{problem}; this stellar-operator replica is still waiting for its cache to catch up");
             }
         }
     }

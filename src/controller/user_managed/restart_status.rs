@@ -192,7 +192,7 @@ fn describe_difference(validator: &Validator, old: &Role, new: &Role) -> String 
     };
 
     match &old.key {
-        Some(old_key) => format!("has the key {new_key}, but the old pod had {old_key}"),
+        Some(old_key) => format!("has the public key {new_key}, but the old pod had {old_key}"),
         None => "is a validator, but the old pod was a watcher".to_owned(),
     }
 }
@@ -201,7 +201,7 @@ fn describe_difference(validator: &Validator, old: &Role, new: &Role) -> String 
 fn describe_first_role(new: &Role) -> String {
     match &new.key {
         Some(key) => {
-            format!("has the key {key}. The old pod had a different template, and no sidecar to report its key")
+            format!("has the public key {key}. The old pod had a different template, and no sidecar to report its key")
         }
         None => "is a watcher. The old pod had a different template, and no sidecar to report its role".to_owned(),
     }
@@ -250,7 +250,7 @@ fn describe_slot(
     }
     if pod.availability.is_up() {
         return rolling(&format!(
-            "the new pod is up, and must stay up for {} s before the next restart begins",
+            "the new pod is working, and must keep working for {} s before the next restart begins",
             options.min_ready.as_secs()
         ));
     }

@@ -76,8 +76,10 @@ fn check_configuration(validator: &Validator, node: &UserManagedNode) -> Option<
 
     if !stateful_set.has_webhook_changes {
         let message = format!(
-            "the StatefulSet was stored while the webhook was down, so the StatefulSet's stellar.org label and \
-             annotations have no effect. To apply them, restart its pods, which can halt the network: \
+            "the StatefulSet was stored while the webhook was down: stellar-operator's admission webhook missed its \
+             creation or an update, so the StatefulSet's stellar.org label and annotations have no effect. To apply \
+             them, restart its pods once the webhook is back. This can halt the network if the other validators have \
+             no quorum without these pods: \
              kubectl rollout restart statefulset {name} --namespace {namespace}"
         );
         return Some(ConnectedCondition::new(NeedsUser, "NotAdmitted", &message));
