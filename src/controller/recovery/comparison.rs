@@ -217,7 +217,11 @@ fn execute_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut R
     } else {
         show_plan(group, plan, recovery);
         if let Some(consumer) = running_consumer {
-            let message = format!("waiting for the pods of {} to terminate", consumer.node);
+            let message = format!(
+                "waiting for the pods of {} to terminate, because Horizon and RPC nodes must stop before a recovery \
+                 that may lose ledgers",
+                consumer.node
+            );
             show_status(group, LedgerReason::Recovering, &message, recovery);
         }
     }

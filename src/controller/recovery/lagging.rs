@@ -93,7 +93,7 @@ pub(super) fn restart_need(input: Input<'_>, validator: &Validator, recovery: &R
     let mut wait = wait_if_paused(input.snapshot, validator).or_else(|| wait_if_manual_strategy(validator));
     if wait.is_none() && needs_approval {
         let message = format!(
-            "waiting for approval: set the annotation {annotation}={hash}",
+            "waiting for approval: set the annotation {annotation}={hash} on this StellarNode",
             annotation = labels::APPROVE_RESTART
         );
         wait = Some(Wait::ForPerson(message.into()));

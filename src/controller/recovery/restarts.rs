@@ -134,7 +134,9 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
             if let Some(message) = split::explain(group, participant) {
                 recovery.keeps_following.insert(participant.id().clone(), message);
             } else if !can_stop_following(participant, set, &voters) {
-                let message = "too few validators in this validator's quorum set are voting".to_owned();
+                let message = "too few validators in this validator's quorum set are voting, so it keeps trusting \
+                               only the validator that it caught up from"
+                    .to_owned();
                 recovery.keeps_following.insert(participant.id().clone(), message);
             }
             continue;

@@ -123,7 +123,8 @@ pub(super) fn explain<'a>(group: &RecoveryGroup<'a>, participant: &Participant<'
     let other_id = other.id();
     if other.has_older_quorum_set() {
         return Some(format!(
-            "{other_id} still runs with an older quorum set, and might close ledgers independently of {id}"
+            "{other_id} still runs with an older quorum set, and might close ledgers independently of {id}, which \
+             would fork the network"
         ));
     }
 
