@@ -97,7 +97,7 @@ pub(crate) struct AwaitLedger {
     listen: Option<SocketAddr>,
     /// Whether the user has set `MAX_SLOTS_TO_REMEMBER`.
     #[arg(skip = std::env::var_os(remembered_ledgers::USER_SUPPLIED_ENV).is_some())]
-    has_user_supplied_slots: bool,
+    user_set_max_slots: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -235,7 +235,7 @@ impl AwaitLedger {
             pod.config.remembered_ledgers(),
             Some(remembered_ledgers::FOR_OLD_VOLUMES | remembered_ledgers::FOR_NEW_VOLUMES)
         );
-        if self.has_user_supplied_slots || !has_default_value {
+        if self.user_set_max_slots || !has_default_value {
             // Erase the marker's lower value. Otherwise it would apply again if the user later removed the setting, and
             // would hide the votes saved in between.
             if pod.config.remembered_ledgers() > Some(remembered_ledgers::FOR_NEW_VOLUMES) {
@@ -267,8 +267,8 @@ impl AwaitLedger {
             return None;
         }
 
-        // The marker admits the pod only if it has the volume name (a token) from this pod's template, and the work of
-        // the last permit is complete.
+        // The marker must contain the token `self.volume`, which the operator changes in the pod template to have the
+        // volume verified again. The work of the last permit must also be complete.
         pod.marker
             .as_ref()?
             .start_without_permit(&self.volume, pod.handover.ledger)

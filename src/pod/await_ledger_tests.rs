@@ -35,7 +35,7 @@ impl Pod {
             backup: None,
             keep_ledgers: None,
             listen: None,
-            has_user_supplied_slots: false,
+            user_set_max_slots: false,
         };
         let pod = Self { dir, command };
         pod.render(1);
@@ -301,7 +301,7 @@ async fn a_volume_keeps_the_number_of_remembered_ledgers_that_it_began_with() {
         ("the user's value in an older template", 1, 12, false, 12),
     ] {
         let mut pod = Pod::new();
-        pod.command.has_user_supplied_slots = is_user_supplied;
+        pod.command.user_set_max_slots = is_user_supplied;
         assert_eq!(
             pod.remembered_ledgers(configured, first_ledger, Role::Start),
             expected,
@@ -333,7 +333,7 @@ async fn a_volume_does_not_return_to_the_lower_default_after_the_user_has_raised
     assert_eq!(pod.remembered_ledgers(120, 1, Role::Start), 92);
 
     for is_user_supplied in [true, false] {
-        pod.command.has_user_supplied_slots = is_user_supplied;
+        pod.command.user_set_max_slots = is_user_supplied;
         assert_eq!(pod.remembered_ledgers(120, 600, Role::Start), 120);
     }
 }

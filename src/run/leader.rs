@@ -203,7 +203,7 @@ impl Election {
                     // A silent watch means that either the leader or the watch has failed. The direct request has just
                     // shown that another replica holds the Lease, so suspect the watch.
                     if watch_was_silent {
-                        watch.replace_watches();
+                        watch.reconnect_watches();
                     }
                     watch_was_silent = watch
                         .wait_until_available(&mut observed, &self.identity, self.duration, interval)

@@ -103,14 +103,13 @@ pub(super) struct LeaseWatch {
     /// Whether the watch has delivered an event, and has not been forbidden since.
     is_established: bool,
     newest: Option<Lease>,
-    /// Reconnects ("replaces") every watch of the Kubernetes client, including this watch.
+    /// Reconnects every watch of the Kubernetes client, including this watch.
     watches: Watches,
-    /// When the watches were last reconnected.
-    replaced_at: Option<Instant>,
+    reconnected_at: Option<Instant>,
 }
 
 impl LeaseWatch {
-    const MIN_REPLACE_INTERVAL: Duration = Duration::from_secs(60);
+    const MIN_RECONNECT_INTERVAL: Duration = Duration::from_secs(60);
 
     pub(super) fn new(leases: Api<Lease>, watches: Watches) -> Self {
         let by_name = watch_config().fields(&format!("metadata.name={}", labels::LEADER_LEASE));
@@ -119,7 +118,7 @@ impl LeaseWatch {
             is_established: false,
             newest: None,
             watches,
-            replaced_at: None,
+            reconnected_at: None,
         }
     }
 
@@ -174,19 +173,19 @@ impl LeaseWatch {
     pub(super) async fn detect_hangs(&mut self, max_silence: Duration) {
         loop {
             if timeout_at(Instant::now() + max_silence, self.next()).await.is_err() {
-                self.replace_watches();
+                self.reconnect_watches();
             }
         }
     }
 
     /// Reconnects all watches. Call this if the Lease is known to have been renewed without an event arriving.
-    pub(super) fn replace_watches(&mut self) {
-        let was_replaced_recently = self
-            .replaced_at
-            .is_some_and(|time| time.elapsed() < Self::MIN_REPLACE_INTERVAL);
-        if self.is_established && !was_replaced_recently {
+    pub(super) fn reconnect_watches(&mut self) {
+        let was_reconnected_recently = self
+            .reconnected_at
+            .is_some_and(|time| time.elapsed() < Self::MIN_RECONNECT_INTERVAL);
+        if self.is_established && !was_reconnected_recently {
             warn!("the watch on the leader Lease has stopped delivering events; reconnecting all watches");
-            self.replaced_at = Some(Instant::now());
+            self.reconnected_at = Some(Instant::now());
             self.watches.replace();
         }
     }
@@ -237,7 +236,7 @@ mod tests {
             is_established: false,
             newest: None,
             watches: Watches::default(),
-            replaced_at: None,
+            reconnected_at: None,
         }
     }
 

@@ -282,7 +282,8 @@ impl Keeper {
 
     /// Waits until a watched object or a file changes, for at most `max_wait`.
     async fn wait_for_change(&self, triggers: &mut Triggers, max_wait: Duration) {
-        // Without an established watch, return at once. `Backoff` still keeps the rounds at least its interval apart.
+        // If a watch is not running, for example for lack of permission, `changes.wait` only sleeps for this interval.
+        // Zero is safe, because `Backoff` already pauses between rounds.
         let poll_interval = Duration::ZERO;
         tokio::select! {
             () = triggers.changes.wait(poll_interval, max_wait.min(LONGEST_REST)) => {}

@@ -2,8 +2,10 @@
 //!
 //! The server knows nothing about Stellar. It passes each request to a [`Reviewer`].
 //!
-//! Two tasks look after the certificate. The [`Keeper`] issues and rotates it, and writes its CA into the `caBundle` of
-//! the webhook configurations. The [`Follower`] loads the current certificate into this replica's server.
+//! A [`Keeper`] issues and rotates the certificate, and writes its CA into the `caBundle` of the webhook
+//! configurations. A [`Follower`] loads the current certificate into this replica's server. The leader always runs a
+//! keeper. Each follower also runs its own until the API server trusts the certificate, so that a new replica can
+//! become ready without the leader's help.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,7 +29,7 @@ use crate::tls::upkeep::{CA_BUNDLE, CERTIFICATE, Follower, Keeper, Source};
 use crate::util::http::{self, Acceptor, Timeouts, serve_plain};
 
 /// The name of the readiness condition that fails once a shutdown has begun.
-const SERVING: &str = "serving";
+const SHUTDOWN_CHECK: &str = "serving";
 /// How long pending requests may take to finish after the server has stopped accepting connections.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -188,7 +190,7 @@ impl HttpsServer {
                 seconds = self.drain.as_secs_f32(),
                 "shutting down: the webhook keeps serving until --drain-time has passed"
             );
-            readiness.unmet(SERVING, "shutting down");
+            readiness.unmet(SHUTDOWN_CHECK, "shutting down");
             draining.store(true, Ordering::Relaxed);
             tokio::time::sleep(self.drain).await;
             handle.graceful_shutdown(Some(SHUTDOWN_TIMEOUT));

@@ -240,7 +240,7 @@ impl Archive {
     /// Returns whether the archive's ledger with the number of `ledger` also has the same hash.
     ///
     /// Returns `None` if no complete checkpoint records a hash for that number.
-    pub(super) async fn contains_ledger(&self, ledger: Ledger) -> Result<Option<bool>, BackupError> {
+    pub(super) async fn matches_hash_of(&self, ledger: Ledger) -> Result<Option<bool>, BackupError> {
         // A ledger's hash is in its own header and in the next ledger's, which may be in the next checkpoint.
         // Checkpoints have 64 ledgers, or 8 on a network with accelerated time, so both lengths are tried.
         let mut candidates = BTreeSet::new();
@@ -255,7 +255,7 @@ impl Archive {
             };
             // Headers without a state prove nothing. They may be from an interrupted upload by the other side of a
             // fork.
-            if let Some(hash_matches) = headers.content.contains_ledger(ledger)
+            if let Some(hash_matches) = headers.content.matches_hash_of(ledger)
                 && self.has_state(number).await?
             {
                 return Ok(Some(hash_matches));

@@ -296,8 +296,8 @@ impl Walk {
 
         let headers = volume.headers(number).await?.required(headers_path(number))?;
         let last = headers.content.last;
-        // `contains_ledger` compares hashes. `None` means that the backup has no hash for `last`, and so no link.
-        let is_linked = self.expected_ledger == Some(last) || remote.contains_ledger(last).await? == Some(true);
+        // `None` means that the backup has no hash for `last`, and so no link.
+        let is_linked = self.expected_ledger == Some(last) || remote.matches_hash_of(last).await? == Some(true);
         if !is_linked {
             return Ok(HeadersUpload::Unlinked);
         }

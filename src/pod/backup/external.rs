@@ -46,5 +46,5 @@ fn continues_ledger(
         .into_iter()
         .map(|length| checkpoint_containing(ledger.number.saturating_add(1), length))
         .filter(|checkpoint| *checkpoint <= newest_checkpoint)
-        .find_map(|checkpoint| Headers::parse(checkpoint, &fetch_headers(checkpoint)?)?.contains_ledger(ledger))
+        .find_map(|checkpoint| Headers::parse(checkpoint, &fetch_headers(checkpoint)?)?.matches_hash_of(ledger))
 }

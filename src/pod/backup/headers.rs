@@ -121,7 +121,7 @@ impl Headers {
     /// Returns whether `ledger` belongs to the same history as these headers.
     ///
     /// Returns `None` if the headers cannot tell, because the ledger is neither in the checkpoint nor just before it.
-    pub(super) fn contains_ledger(&self, ledger: Ledger) -> Option<bool> {
+    pub(super) fn matches_hash_of(&self, ledger: Ledger) -> Option<bool> {
         let distance_from_last = self.last.number.checked_sub(ledger.number)?;
         let mut hashes = self.previous_hashes.iter().chain([&self.last.hash]);
         let hash = hashes.nth_back(distance_from_last as usize)?;
@@ -175,9 +175,9 @@ impl Headers {
         self.decoded.last()?.map(|header| header.bucket_list_hash)
     }
 
-    /// Returns `true` if the checkpoint's state file lists the same buckets as the last header.
+    /// Returns `true` unless the checkpoint's state file is known to list other buckets than the last header.
     ///
-    /// Also returns `true` if an unknown layout prevents the comparison.
+    /// The two cannot be compared if either has an unknown layout.
     pub(super) fn may_match_state(&self, state: &State) -> bool {
         match (self.bucket_list(), state.bucket_list) {
             (Some(in_header), Some(in_state)) => in_header == in_state,
@@ -185,7 +185,7 @@ impl Headers {
         }
     }
 
-    /// Like [`Self::may_match_state`], but returns `false` if the header or the state has an unknown layout.
+    /// Returns `true` if the state file and the last header both have a known layout and describe the same buckets.
     pub(super) fn provably_match_state(&self, state: &State) -> bool {
         state.bucket_list.is_some() && self.bucket_list() == state.bucket_list
     }

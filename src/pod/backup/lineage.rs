@@ -176,7 +176,7 @@ impl Backup {
             }
         };
 
-        match longer.contains_ledger(headers.last).await? {
+        match longer.matches_hash_of(headers.last).await? {
             Some(true) => Ok(headers),
             Some(false) => Err(BackupError::Foreign),
             // The longer archive has no hash for that ledger, so only the passphrase can reveal another history.
@@ -232,7 +232,7 @@ impl Backup {
                 return Ok(Some(replacement));
             }
             let previous_ledger = on_volume.headers.content.previous_ledger();
-            match self.remote.contains_ledger(previous_ledger).await? {
+            match self.remote.matches_hash_of(previous_ledger).await? {
                 Some(true) => return Ok(Some(replacement)),
                 Some(false) => return Ok(None),
                 // The backup has no hash for that ledger.

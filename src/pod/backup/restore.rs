@@ -82,7 +82,7 @@ impl Backup {
     pub(crate) async fn ensure_ends_at(&self, ledger: Ledger) -> Result<(), BackupError> {
         // `Some(false)` means a different hash, and `None` that the hash cannot be read.
         let is_unchanged = self.remote.newest_checkpoint().await? == Some(ledger.number)
-            && self.remote.contains_ledger(ledger).await? != Some(false);
+            && self.remote.matches_hash_of(ledger).await? != Some(false);
         if !is_unchanged {
             return Err(BackupError::Changed);
         }

@@ -148,8 +148,7 @@ impl Archive {
 
     /// Copies a file from `source`, unless this archive's version provably belongs to the same history.
     ///
-    /// This is stricter than `ensure_file`, which keeps any `Valid` file. A `Valid` file is merely not known to be
-    /// wrong, whereas `is_verified` means that the headers confirm its content.
+    /// An undamaged file is kept only if the ledger headers confirm its content, or if it equals the file in `source`.
     async fn ensure_file_of_same_history(&self, source: &Self, file: &GzipFile) -> Result<(), BackupError> {
         let status = self.check_file(file).await?;
         if let FileStatus::Valid(content) = &status {

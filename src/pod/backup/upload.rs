@@ -89,7 +89,7 @@ impl<'a> Uploader<'a> {
                 backup,
                 progress,
                 safe: None,
-                last_read_back: Instant::now(),
+                checks_reset_at: Instant::now(),
             },
             backfill: Backfill::new(backup, kept_ledgers, progress),
         }

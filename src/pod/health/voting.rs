@@ -143,8 +143,9 @@ impl Ledger {
 
 /// Returns `true` if the quorum set in the `info` object has a single validator, which agrees with this node.
 ///
-/// That validator is normally the node itself, which then needs no peer. A follower also has such a quorum set, and
-/// does need a peer. Exempting it is harmless, because without a peer it closes no ledgers and counts as stalled.
+/// That validator is normally the node itself, which then needs no peer. A node that temporarily trusts one other
+/// validator while it catches up also has such a quorum set, and does need a peer. Exempting it is harmless, because
+/// without a peer it closes no ledgers and counts as stalled.
 pub(super) fn trusts_one_key(info: &Value) -> bool {
     let ballot = &info["quorum"]["qset"];
     let counts = ["agree", "delayed", "disagree", "missing"].map(|state| ballot[state].as_u64().unwrap_or(0));

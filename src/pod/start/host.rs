@@ -117,7 +117,7 @@ impl Host {
     }
 
     /// Returns the size of a file. An empty file counts as absent.
-    pub(super) fn size(&self, path: impl AsRef<Path>) -> Observation<u64> {
+    pub(super) fn nonzero_size(&self, path: impl AsRef<Path>) -> Observation<u64> {
         self.observe(path.as_ref(), fs::metadata)
             .map(|file| file.len())
             .filter(|size| *size > 0)

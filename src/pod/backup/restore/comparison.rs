@@ -86,16 +86,16 @@ impl Backup {
 
         let relation = match volume_ledger {
             None => Relation::Compatible,
-            // stellar-core would replay from the volume's ledger, so the backup must contain that ledger.
-            // `contains_ledger` compares hashes, and returns `None` if the archive has no hash for that ledger number.
-            Some(ledger) if ledger.number <= newest.number() => match self.remote.contains_ledger(ledger).await? {
+            // stellar-core would replay from the volume's ledger, so the backup must contain that ledger. `None` means
+            // that the backup has no hash for that ledger number.
+            Some(ledger) if ledger.number <= newest.number() => match self.remote.matches_hash_of(ledger).await? {
                 Some(true) => Relation::Compatible,
                 Some(false) => Relation::Foreign,
                 None => Relation::OutOfReach,
             },
             // The volume is ahead and needs nothing from the backup. Only check that the history archive on the volume
             // does not contradict the backup.
-            Some(_) => match self.volume.contains_ledger(newest.last_ledger()).await? {
+            Some(_) => match self.volume.matches_hash_of(newest.last_ledger()).await? {
                 Some(false) => Relation::Foreign,
                 Some(true) | None => Relation::Compatible,
             },

@@ -40,9 +40,9 @@ async fn check_hash_chain(
     let mut chain = between.chain(stream::iter([Ok(target.clone())]));
     let mut last = volume_ledger;
     while let Some(headers) = chain.try_next().await? {
-        // `contains_ledger` compares hashes, and also knows the hash of the ledger just before the checkpoint. `None`
-        // means that `last` is outside that range, as for a volume that is past `target` and replays nothing.
-        if last.is_some_and(|last| headers.contains_ledger(last) == Some(false)) {
+        // The headers have the hashes of their own ledgers and of the ledger just before them. `None` means that `last`
+        // is outside that range, as for a volume that is past `target` and replays nothing.
+        if last.is_some_and(|last| headers.matches_hash_of(last) == Some(false)) {
             return Err(BackupError::Damaged(headers_path(headers.last.number)));
         }
         last = Some(headers.last);

@@ -51,7 +51,7 @@ fn only_the_whole_chain_of_a_checkpoint_is_read() {
         assert_eq!(read.map(|read| read.length), length, "{checkpoint}");
     }
     let headers = Headers::parse(95, &MAIN.file(&headers_path(95))).unwrap();
-    let found = [86, 87, 90, 91, 96].map(|number| headers.contains_ledger(FORK.ledger(number)));
+    let found = [86, 87, 90, 91, 96].map(|number| headers.matches_hash_of(FORK.ledger(number)));
     assert_eq!(found, [None, Some(true), Some(true), Some(false), None]);
     assert_eq!([995, 996].map(|ledger| headers.is_far_behind(ledger)), [false, true]);
 }

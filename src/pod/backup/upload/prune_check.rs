@@ -28,7 +28,7 @@ impl Backup {
         };
         // A volume from the other side of a fork must not repair the backup, so the checkpoint's last ledger must have
         // the same hash in both. `None` means that the backup has no hash to compare, which is not enough.
-        if self.remote.contains_ledger(headers.content.last).await? != Some(true) {
+        if self.remote.matches_hash_of(headers.content.last).await? != Some(true) {
             return Ok(false);
         }
 

@@ -34,16 +34,16 @@ pub(super) struct TipUploader<'a> {
     /// The volume's newest checkpoint, once it is safe.
     pub(super) safe: Option<Headers>,
     /// When the earlier checks were last discarded, so that later damage to the backup's files is noticed.
-    pub(super) last_read_back: Instant,
+    pub(super) checks_reset_at: Instant,
 }
 
 impl TipUploader<'_> {
     /// Makes the volume's newest checkpoint safe, unless it is already known to be.
     pub(super) async fn advance(&mut self) -> Result<(), BackupError> {
-        if self.last_read_back.elapsed() >= READ_BACK_INTERVAL {
+        if self.checks_reset_at.elapsed() >= READ_BACK_INTERVAL {
             self.backup.remote.clear_check_cache().await;
             self.safe = None;
-            self.last_read_back = Instant::now();
+            self.checks_reset_at = Instant::now();
         }
 
         // After an error, `self.safe` stays `None`, so that the next round checks the backup again.

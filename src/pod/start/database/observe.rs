@@ -38,7 +38,7 @@ pub(super) fn facts(host: &Host, args: &Prepare, database: &Database) -> Facts {
     let store = match database {
         Database::Sqlite(files) => Store::Sqlite(SqliteFacts {
             files: files.clone(),
-            main: host.size(&files.main).map(drop),
+            main: host.nonzero_size(&files.main).map(drop),
             misc: non_empty_sqlite_file(host, &files.misc),
             // The newest protocol that a release supports equals its major version. An unrecognised version counts as
             // recent.
@@ -73,15 +73,15 @@ pub(super) fn facts(host: &Host, args: &Prepare, database: &Database) -> Facts {
 
 /// Checks for an SQLite file with content. The blank file that stellar-core leaves after a failure counts as absent.
 pub(super) fn non_empty_sqlite_file(host: &Host, file: &Path) -> Observation {
-    host.size(file).and_then(|size| {
+    host.nonzero_size(file).and_then(|size| {
         if size > SQLITE_PAGE_BYTES {
             return Observation::Present(());
         }
 
         host.read_bytes(file).and_then(|bytes| {
             if bytes.starts_with(SQLITE_MAGIC) {
-                // The file itself has no tables, but its write-ahead log may. `size` treats an empty log as absent.
-                host.size(with_suffix(file, "-wal")).map(drop)
+                // The file itself has no tables, but its write-ahead log may.
+                host.nonzero_size(with_suffix(file, "-wal")).map(drop)
             } else {
                 // A file with unrecognised content must not be treated as blank.
                 Observation::Present(())
