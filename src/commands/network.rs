@@ -174,13 +174,13 @@ pub(super) fn is_condition_true(node: &StellarNode, condition_type: ConditionTyp
         .any(|condition| condition.r#type == condition_type.as_str() && condition.status == "True")
 }
 
-/// Returns `true` if no operator has ever written the node's status.
-pub(super) fn is_unseen(node: &StellarNode) -> bool {
+/// Returns `true` if the status has no conditions, which means that no operator has reported on the node yet.
+pub(super) fn has_no_conditions(node: &StellarNode) -> bool {
     node.status.as_ref().is_none_or(|status| status.conditions.is_empty())
 }
 
-/// Returns the message for a node that [`is_unseen`].
-pub(super) fn unseen_message(namespace: &str) -> String {
+/// Returns the message for a node on which no operator has reported.
+pub(super) fn no_operator_message(namespace: &str) -> String {
     format!("no operator has seen this StellarNode: an operator must watch the namespace {namespace}")
 }
 

@@ -181,15 +181,17 @@ impl<'a> Validator<'a> {
         }
     }
 
-    /// Returns `true` if the webhook's rules, which `check` also runs, compare the two validators.
+    /// Returns `true` if the validators have the same namespace and different names. Equal names imply two clusters.
     ///
-    /// Those rules cover one namespace of one cluster. Nodes with the same name must be meant for different clusters.
+    /// `check` also runs the webhook's rules on such a pair, so this module skips what those rules report:
+    ///
+    /// - A shared archive.
+    /// - The same seed source. The webhook cannot see that two different Secrets hold the same seed.
     fn is_compared_by_webhook(&self, other: &Self) -> bool {
         self.metadata("namespace") == other.metadata("namespace") && self.metadata("name") != other.metadata("name")
     }
 
     fn shares_seed_unseen_by_webhook(&self, other: &Self) -> bool {
-        // The webhook reports two references to the same Secret, but cannot see that two Secrets hold the same seed.
         if self.is_compared_by_webhook(other) && self.config.seed_source() == other.config.seed_source() {
             return false;
         }

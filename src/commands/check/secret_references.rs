@@ -88,7 +88,7 @@ impl<'a> SecretIndex<'a> {
             return;
         }
 
-        if field == SEED_FIELD && self.should_contain_seed(node) {
+        if field == SEED_FIELD && self.has_related_secrets(node) {
             let message = format!(
                 "{} is missing from the input, although this network's other Secrets are present: add that Secret to \
                  secretGenerator, or correct the name. If the Secret is managed elsewhere, also pass its manifest; \
@@ -120,7 +120,7 @@ impl<'a> SecretIndex<'a> {
     }
 
     /// Returns `true` if the input has related Secrets, which suggests that it should have the node's seed too.
-    fn should_contain_seed(&self, node: &SourceObject<'_>) -> bool {
+    fn has_related_secrets(&self, node: &SourceObject<'_>) -> bool {
         let network = Network::parse(node.object["spec"]["network"].as_str().unwrap_or_default());
         if network.is_private() {
             return self.network_secrets(node).next().is_some();

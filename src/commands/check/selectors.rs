@@ -32,7 +32,7 @@ pub(super) fn warning(source: &SourceObject<'_>, objects: &[SourceObject<'_>]) -
         .split('.')
         .fold(&source.object, |parent, key| &parent[key])
         .as_object()?;
-    if !is_meant_for_stellar_node(source, selector) {
+    if !may_target_stellar_node(source, selector) {
         return None;
     }
 
@@ -51,7 +51,7 @@ pub(super) fn warning(source: &SourceObject<'_>, objects: &[SourceObject<'_>]) -
         .into_iter()
         .filter(|node| node.kind() == labels::KIND)
         .filter(|node| {
-            names_node(selector, node) || (node.file == source.file && has_operator_signature(source, selector))
+            names_node(selector, node) || (node.file == source.file && uses_operator_names(source, selector))
         })
         .map(|node| (node, missing_labels(selector, &node_pod_labels(node))))
         .min_by_key(|(_, missing)| missing.len())?;
@@ -67,18 +67,17 @@ pub(super) fn warning(source: &SourceObject<'_>, objects: &[SourceObject<'_>]) -
     ))
 }
 
-/// Returns `false` if the selector names another application, and the object does not target the peer port either.
-///
-/// That application may share an instance name with a StellarNode.
-fn is_meant_for_stellar_node(source: &SourceObject<'_>, selector: &Selector) -> bool {
-    !selector.contains_key(labels::NAME) || has_operator_signature(source, selector)
-}
-
 /// Returns `true` if the object uses the application name or the peer port name of the operator's pods.
-fn has_operator_signature(source: &SourceObject<'_>, selector: &Selector) -> bool {
+fn uses_operator_names(source: &SourceObject<'_>, selector: &Selector) -> bool {
     let mut ports = source.object["spec"]["ports"].as_array().into_iter().flatten();
     requires(selector, labels::NAME, labels::STELLAR_NODE)
         || ports.any(|port| port["targetPort"] == labels::PEER_PORT_NAME)
+}
+
+/// Returns `true` if the selector names no application, names the operator's pods, or belongs to a Service for the peer
+/// port. This rules out other applications, which may share an instance name with a StellarNode.
+fn may_target_stellar_node(source: &SourceObject<'_>, selector: &Selector) -> bool {
+    !selector.contains_key(labels::NAME) || uses_operator_names(source, selector)
 }
 
 fn names_node(selector: &Selector, node: &SourceObject<'_>) -> bool {

@@ -79,7 +79,7 @@ async fn handle<S: Servers>(State(tunnels): State<Arc<Tunnels<S>>>, request: Req
 
 async fn forward<S: Servers>(tunnels: &Arc<Tunnels<S>>, request: Request) -> Result<Response, ProxyError> {
     let (mut head, body) = request.into_parts();
-    let host = local_host(&head.headers).ok_or(ProxyError::Host)?;
+    let host = trusted_host_header(&head.headers).ok_or(ProxyError::Host)?;
     let body = to_bytes(body, MAX_BODY_BYTES).await.map_err(|_| ProxyError::Body)?;
 
     let (server, path) = routes::route(head.uri.path());
@@ -134,7 +134,7 @@ async fn rewrite_friendbot_url(
 }
 
 /// Returns the `Host` header, unless it could be the result of DNS rebinding.
-fn local_host(headers: &HeaderMap) -> Option<Authority> {
+fn trusted_host_header(headers: &HeaderMap) -> Option<Authority> {
     let host = Authority::try_from(headers.get(header::HOST)?.as_bytes());
     host.ok().filter(routes::is_local)
 }

@@ -39,7 +39,7 @@ pub(super) fn convert(config: &mut Table, node: &mut ImportedNode) {
         uses_aws |= dependencies::programs(command.text)
             .iter()
             .any(|program| program.rsplit('/').next() == Some("aws"));
-        passwords::hide_command(&command.location, command.text, node);
+        passwords::move_sensitive_command_to_secret(&command.location, command.text, node);
     }
 
     publish_first_writable_archive(config, node);

@@ -59,7 +59,7 @@ fn looks_like_token(word: &str) -> bool {
 /// If an archive command contains a password, moves the command to a script in a Secret.
 ///
 /// The password alone cannot move to a variable, because stellar-core does not expand variables in commands.
-pub(super) fn hide_command(location: &str, command: &mut String, node: &mut ImportedNode) {
+pub(super) fn move_sensitive_command_to_secret(location: &str, command: &mut String, node: &mut ImportedNode) {
     if !has_password(command) {
         if !is_clearly_harmless(command) {
             node.add_note(format!("a command of {location} {REVIEW_ADVICE}"));
@@ -69,7 +69,8 @@ pub(super) fn hide_command(location: &str, command: &mut String, node: &mut Impo
 
     let files = node.secrets.get(&SecretKind::Files).into_iter().flatten();
     let number = files.filter(|(file, _)| file.ends_with(".sh")).count() + 1;
-    // Without the node's name, two validators would have the same command, and `check` would report a shared archive.
+    // `check` detects a shared archive by comparing the validators' upload commands, so the script's name must differ
+    // between nodes.
     let file = format!("{}-{number}.sh", node.name);
     let reference = node.store_secret(SecretKind::Files, &file, &script(command));
 
@@ -100,7 +101,7 @@ pub(super) fn script(command: &str) -> String {
 }
 
 /// Moves the environment variables that contain a password to a Secret, including those of sidecars.
-pub(super) fn hide_variables(node: &mut ImportedNode) {
+pub(super) fn move_sensitive_variables_to_secret(node: &mut ImportedNode) {
     // The spec is taken out so that it can be edited while Secrets and notes are added to the node.
     let mut spec = node.spec.take();
     let mut hidden_count = 0;

@@ -41,7 +41,7 @@ pub(super) fn remove_unsupported_settings(node: &mut ImportedNode) {
         }
     }
 
-    passwords::hide_variables(node);
+    passwords::move_sensitive_variables_to_secret(node);
 }
 
 /// Returns the reason why a mount cannot be carried over, or `None` if the mount can stay.

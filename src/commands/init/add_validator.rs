@@ -79,7 +79,7 @@ pub(super) fn add(directory: &Path, display_path: &str) -> Result<String, InitEr
     let name = &addition.name;
     let [manifest_file, seed_file] = new_file_names(name);
     // The `.gitignore` comes first, so that git never sees the new seed.
-    write::ignore_here(&directory.join(SECRETS))?;
+    write::write_inner_gitignore(&directory.join(SECRETS))?;
     write::new_file(directory, &seed_file, &write::seed_file(&seed))?;
     write::new_file(directory, &manifest_file, &addition.manifest)?;
     if let Some(text) = &addition.secrets_kustomization {

@@ -62,8 +62,8 @@ pub(crate) fn new_directory(root: &Path, files: &[(String, String)]) -> Result<(
     for directory in directories.iter().filter(|directory| directory.ends_with(SECRETS)) {
         let secrets = root.join(directory);
         let parent_gitignore = secrets.with_file_name(".gitignore");
-        ignore_in_clones(&parent_gitignore)?;
-        ignore_here(&secrets)?;
+        add_to_parent_gitignore(&parent_gitignore)?;
+        write_inner_gitignore(&secrets)?;
     }
 
     files.iter().try_for_each(|(name, text)| new_file(root, name, text))
@@ -91,7 +91,7 @@ pub(super) fn replace(path: &Path, text: &str) -> io::Result<()> {
 }
 
 /// Adds `secrets` to a `.gitignore`. That file is committed, so it also protects each clone.
-fn ignore_in_clones(path: &Path) -> Result<(), InitError> {
+fn add_to_parent_gitignore(path: &Path) -> Result<(), InitError> {
     let line = format!("/{SECRETS}/\n");
     let written = match path.symlink_metadata() {
         Err(_) => create(path, &line, 0o644),
@@ -109,7 +109,7 @@ fn ignore_in_clones(path: &Path) -> Result<(), InitError> {
 /// Writes a `.gitignore` inside `secrets/`, which protects the directory if it is copied into another repository.
 ///
 /// The file ignores itself, so it is not present in a clone.
-pub(super) fn ignore_here(secrets: &Path) -> Result<(), InitError> {
+pub(super) fn write_inner_gitignore(secrets: &Path) -> Result<(), InitError> {
     let path = secrets.join(".gitignore");
     match create(&path, "*\n", 0o600) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(InitError::Write(path, error)),

@@ -143,7 +143,7 @@ pub(crate) fn mark_unseen(rows: &mut [Row], nodes: &[Arc<GuardedNode>]) {
     let unseen: BTreeSet<(&str, &str)> = nodes
         .iter()
         .filter_map(|node| node.0.as_ref().ok())
-        .filter(|node| network::is_unseen(node))
+        .filter(|node| network::has_no_conditions(node))
         .filter_map(|node| Some((node.metadata.namespace.as_deref()?, node.metadata.name.as_deref()?)))
         .collect();
 
@@ -151,7 +151,7 @@ pub(crate) fn mark_unseen(rows: &mut [Row], nodes: &[Arc<GuardedNode>]) {
         let is_waiting_for_pod = row.pod.is_none() && row.health == Health::Waiting;
         if is_waiting_for_pod && unseen.contains(&(row.namespace.as_str(), row.name.as_str())) {
             row.status = "NotSeen".to_owned();
-            row.why = network::unseen_message(&row.namespace);
+            row.why = network::no_operator_message(&row.namespace);
         }
     }
 }

@@ -99,7 +99,7 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
 
 /// Replaces the plan's explanation of a pending restart with the explanation in the stored status.
 fn copy_restart_status(plan: &mut Plan, id: &NodeId, node: &StellarNode) {
-    // The plan may give the slot back only because the restart looks blocked to this command. Do not show that step.
+    // `GiveBack` cancels a restart. Hide that step, because the restart may look blocked only for lack of a pod report.
     for slots in plan.slots.values_mut() {
         slots
             .steps

@@ -95,7 +95,7 @@ pub(crate) enum LimitsError {
         "{0} already votes for other settings: remove validatorConfig.upgrades.sorobanSettingsKey from that \
          StellarNode, and run the command again"
     )]
-    OtherKey(String),
+    OtherSettingsKey(String),
     #[error("--settings-file cannot be used")]
     SettingsFile(#[from] FileError),
     #[error("--seed-file cannot be read")]
@@ -317,7 +317,7 @@ impl Group {
     fn check_no_other_vote(&self, settings: &Settings) -> Result<(), LimitsError> {
         for validator in &self.validators {
             if settings_key(validator).is_some_and(|key| !settings.is_key_from_this_command(&key)) {
-                return Err(LimitsError::OtherKey(validator.name_any()));
+                return Err(LimitsError::OtherSettingsKey(validator.name_any()));
             }
         }
         Ok(())

@@ -174,8 +174,8 @@ fn check_operator(namespace: &Namespace, network_name: &str, nodes: &[&CompleteN
             "the network has no StellarNode in this namespace",
         ));
     };
-    if nodes.iter().all(|node| network::is_unseen(&node.base)) {
-        let message = network::unseen_message(&namespace.name);
+    if nodes.iter().all(|node| network::has_no_conditions(&node.base)) {
+        let message = network::no_operator_message(&namespace.name);
         return Some(Blocker::fault(&first.name_any(), &message));
     }
 
