@@ -20,7 +20,7 @@ pub struct Mutation {
 }
 
 /// Returns `true` if Kubernetes itself replaces all of the StatefulSet's pods when the template changes.
-pub(super) fn replaces_pods(set: &Json<'_>) -> bool {
+pub(super) fn rolls_all_pods(set: &Json<'_>) -> bool {
     let strategy = &set["spec"]["updateStrategy"];
     let partition = strategy["rollingUpdate"]["partition"].as_i64().unwrap_or_default();
     set["spec"]["replicas"] != 0 && strategy["type"] != "OnDelete" && partition == 0

@@ -136,7 +136,7 @@ fn take_objects<'a>(request: &mut Request<'a>) -> Result<Option<Objects<'a>>, Ba
     }
 
     let old = request.take_old_object()?;
-    if old.as_ref().is_some_and(|old| is_unchanged(&object, old)) {
+    if old.as_ref().is_some_and(|old| has_same_checked_fields(&object, old)) {
         return Ok(None);
     }
 
@@ -170,7 +170,7 @@ fn allow_unchecked(request: &Request<'_>) -> Response {
 }
 
 /// Returns `true` if an update changes nothing that the rules check.
-fn is_unchanged(object: &Json<'_>, old: &Json<'_>) -> bool {
+fn has_same_checked_fields(object: &Json<'_>, old: &Json<'_>) -> bool {
     if object["spec"] != old["spec"] {
         return false;
     }

@@ -16,7 +16,7 @@ use json_patch::{AddOperation, PatchOperation};
 use serde_json::{Value, json};
 
 pub use super::additions::Mutation;
-use super::additions::{known_peers_env, known_peers_override_warning, peer_container_port, replaces_pods};
+use super::additions::{known_peers_env, known_peers_override_warning, peer_container_port, rolls_all_pods};
 use super::annotations::ignored_setting_warnings;
 use super::context::Context;
 use super::join::{self, Sidecar};
@@ -115,10 +115,10 @@ fn mutate_stateful_set(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn 
         }
 
         // The operator restarts a StellarNode's pod in a restart slot. A direct edit of the template bypasses the slot,
-        // unless the update strategy keeps Kubernetes from replacing the pod (`replaces_pods`).
+        // unless the update strategy keeps Kubernetes from replacing the pod.
         if let Some(node) = owning_node
             && !is_operator_restart(object, old)
-            && replaces_pods(object)
+            && rolls_all_pods(object)
         {
             mutation.warnings.push(unsafe_restart_warning(node, set.namespace()));
         }

@@ -51,7 +51,7 @@ impl Verdict {
     }
 
     /// Returns the value of `result`, or records its error and returns `None`.
-    pub(super) fn record<T>(&mut self, result: Result<T, FieldError>) -> Option<T> {
+    pub(super) fn ok_or_report<T>(&mut self, result: Result<T, FieldError>) -> Option<T> {
         match result {
             Ok(value) => Some(value),
             Err(error) => {

@@ -116,7 +116,7 @@ pub fn published(config: &ValidatorConfig, network: &Network) -> Vec<String> {
 
 /// Returns the name and commands of each writable archive that the user defines in the spec.
 ///
-/// `external_archives` answers the same question for a parsed config. Both omit the operator's archive on the volume.
+/// The operator's archive on the volume is not included.
 pub(crate) fn writable_archives(
     history: Option<&HistoryConfig>,
     core_config: Option<&str>,

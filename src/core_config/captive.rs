@@ -197,7 +197,7 @@ fn quorum_errors(config: &Table) -> Vec<String> {
     watcher_problems(&config).into_vec()
 }
 
-/// Returns the problems that `quorum_errors` leaves out: those of a `QUORUM_SET` in a config without `VALIDATORS`.
+/// Returns the problems of a `QUORUM_SET` in a config that has no `VALIDATORS` and no other quorum errors.
 fn explicit_set_problems(config: &Table) -> Vec<String> {
     if config.contains_key("VALIDATORS") {
         return Vec::new();

@@ -7,7 +7,7 @@
 use toml::{Table, Value};
 
 use super::problems::{Problem, Problems};
-use super::quorum::{ParsedQuorum, parse_member_quorum, parse_quorum, representative_domains};
+use super::quorum::{ParsedQuorum, parse_quorum, parse_weakest_member_quorum, representative_domains};
 use super::render::peers_key;
 use super::{Keys as CoreVersion, QuorumSet, address, archives, base, document, keys};
 use crate::crd::{PeersAs, ValidatorConfig};
@@ -126,8 +126,8 @@ pub fn trusts_only_itself(config: &ValidatorConfig) -> bool {
 /// Returns how many validators in `quorumSet` can fail without halting this validator, or `None` without a valid set.
 pub fn failures_tolerated(config: &ValidatorConfig) -> Option<usize> {
     // The validator's public key is unknown, but it probably has a `[[VALIDATORS]]` entry. To avoid counting it twice,
-    // `parse_member_quorum` takes one entry to be its own, choosing the one that gives the lowest result.
-    let set = valid_quorum_set(config, parse_member_quorum)?;
+    // one entry is taken to be its own: the entry that gives the lowest result.
+    let set = valid_quorum_set(config, parse_weakest_member_quorum)?;
     Some(set.min_failures_to_block().saturating_sub(1))
 }
 

@@ -6,7 +6,7 @@
 //! pod template, so the template cannot decide the value.
 //!
 //! Instead, the default belongs to the volume. The base config has [`FOR_OLD_VOLUMES`]. A pod that finds an empty volume
-//! records [`FOR_NEW_VOLUMES`] in its marker file, and every later pod uses the recorded value.
+//! records [`FOR_NEW_VOLUMES`] in a file on that volume, and every later pod uses the recorded value.
 
 use super::document;
 use crate::crd::ValidatorConfig;

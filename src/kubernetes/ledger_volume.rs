@@ -178,12 +178,14 @@ fn words(path: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
+/// Returns `true` if a word in the path suggests the ledger, and no word, such as `logs`, rules the ledger out.
 fn may_be_ledger_path(path: &str) -> bool {
     words(path).any(|word| LEDGER_WORDS.contains(&word)) && !words(path).any(|word| NON_LEDGER_WORDS.contains(&word))
 }
 
-/// A stricter [`may_be_ledger_path`], which also rejects unknown words. For example, `/var/lib/stellar/keys` contains
-/// `stellar`, but probably holds keys rather than the ledger.
+/// Returns `true` if a word in the path suggests the ledger, and every other word does too or is neutral.
+///
+/// For example, `/var/lib/stellar` qualifies, but `/var/lib/stellar/keys` probably holds keys rather than the ledger.
 fn is_ledger_path(path: &str) -> bool {
     may_be_ledger_path(path) && words(path).all(|word| LEDGER_WORDS.contains(&word) || NEUTRAL_WORDS.contains(&word))
 }

@@ -69,8 +69,8 @@ pub(super) fn update(
     }
 
     // Pods from before the join label have no sidecar to report their keys, so the user normally has to confirm that
-    // each replacement has the same key (see `had_unknown_role`). That is unnecessary if the StatefulSet is *only
-    // labelled*: the user added the label, and has changed nothing else in the template since.
+    // each replacement has the same public key. That is unnecessary if the StatefulSet is *only labelled*: the user
+    // added the label, and has changed nothing else in the template since.
     let is_only_labelled = was_only_labelled(stored, stored_hold.as_ref())
         && stored_stripped.is_some_and(|stored_stripped| has_same_user_template(stored_stripped, requested_stripped));
 
@@ -127,7 +127,8 @@ fn can_release(requested: &Json<'_>, stored: Option<&Json<'_>>) -> bool {
     asks_for_release && stored.is_some_and(|stored| all_pods_are_current(requested, stored))
 }
 
-/// Returns `true` if the stored StatefulSet is only labelled, or has yet to get the join label.
+/// Returns `true` if the stored hold says that the user's template is unchanged since before joining. Without a hold,
+/// returns `true` if a stored StatefulSet exists and lacks the join label.
 fn was_only_labelled(stored: Option<&Json<'_>>, stored_hold: Option<&HoldRecord>) -> bool {
     match stored_hold {
         Some(hold) => hold.is_only_labelled,

@@ -30,7 +30,7 @@ mod validation;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::additions::{Mutation, replaces_pods};
+use super::additions::{Mutation, rolls_all_pods};
 use super::raw;
 use super::stateful_set::is_operator_managed;
 pub(crate) use super::stateful_set::join_label as label;
@@ -236,7 +236,7 @@ impl Change<'_> {
 
         let has_pods = old["spec"]["replicas"] != 0 && self.object["spec"]["replicas"] != 0;
         // The operator replaces held pods. Kubernetes replaces the others, except with `OnDelete` or a partition.
-        let will_replace_pods = has_pods && (self.is_held || replaces_pods(self.object));
+        let will_replace_pods = has_pods && (self.is_held || rolls_all_pods(self.object));
         if !will_replace_pods {
             return Ok(());
         }

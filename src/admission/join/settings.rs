@@ -66,9 +66,9 @@ fn read_settings(object: &Json<'_>, verdict: &mut Verdict) -> Option<AdmissionRe
     check_metadata(object, verdict);
     check_reserved_names(&object["spec"]["template"]["spec"], verdict);
 
-    // `record` moves an error into the verdict and returns `None`. The command port is stellar-core's HTTP port.
-    let core = verdict.record(core_container::find_in_stateful_set(object))?;
-    let [peer_port, command_port] = core_container::ports(object, core).map(|port| verdict.record(port));
+    // The command port is stellar-core's HTTP port.
+    let core = verdict.ok_or_report(core_container::find_in_stateful_set(object))?;
+    let [peer_port, command_port] = core_container::ports(object, core).map(|port| verdict.ok_or_report(port));
     let peer = peer_port?;
     let command = command_port?;
     check_ports(set, core, &peer, &command, verdict);
@@ -82,8 +82,8 @@ fn read_settings(object: &Json<'_>, verdict: &mut Verdict) -> Option<AdmissionRe
     }
     rules::port::warn_if_privileged(&peer.field, peer.number.into(), &peer.number.to_string(), verdict);
 
-    let pull_secret = verdict.record(missing_pull_secret(object));
-    let resources = verdict.record(sidecar_resources(object));
+    let pull_secret = verdict.ok_or_report(missing_pull_secret(object));
+    let resources = verdict.ok_or_report(sidecar_resources(object));
     let distinct_seeds = is_true(object, labels::DISTINCT_SEEDS);
     let declares_peer_port = core
         .ports()

@@ -108,7 +108,7 @@ fn check_service_name(namespace: &str, name: &str, context: &dyn Context, verdic
 }
 
 /// Refuses a Horizon or RPC node whose ConfigMap, PodDisruptionBudget or Service would collide with a validator's.
-pub(crate) fn check_name(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
+pub(crate) fn check_consumer_name(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     let namespace = raw::namespace(node);
     let name = raw::name(node);
 

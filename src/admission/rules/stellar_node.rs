@@ -81,7 +81,7 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
         check_validator(node, context, verdict);
     } else {
         // The objects of a Horizon or RPC node must not take the names of a validator's objects.
-        exclusivity::check_name(node, context, verdict);
+        exclusivity::check_consumer_name(node, context, verdict);
     }
 
     // Finally, make sure that the controller can deserialise the spec.

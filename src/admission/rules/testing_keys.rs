@@ -2,8 +2,11 @@
 //!
 //! The config keys for accelerated time and for high limits on Soroban smart contracts (the [`TestingKeys`]) change a
 //! network's checkpoints and ledger hashes. All validators must therefore use the same values from the first ledger on.
-//! The validators that have already started define the correct values. A validator counts as started once its status
-//! has a public key.
+//! A validator counts as *started* once its status has a public key. The required values depend on who has started:
+//!
+//! - If other validators have started, this validator must match one of them, and may change to do so.
+//! - If only this validator has started, it must keep its values.
+//! - If none has started, a new validator must match the others, but an existing validator may change.
 
 use super::group;
 use crate::admission::context::Context;
@@ -61,8 +64,6 @@ fn refuse(expected: TestingKeys, actual: TestingKeys, verdict: &mut Verdict) {
 }
 
 /// Refuses a change to the testing keys of the only started validator of a group.
-///
-/// If other validators have started too, [`check`] applies instead, which lets this validator change to match them.
 pub(in crate::admission) fn check_change(
     node: &Json<'_>,
     old: &Json<'_>,

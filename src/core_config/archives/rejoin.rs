@@ -21,7 +21,8 @@ pub(crate) fn add_rejoin_defaults(config: &mut Table, network: &Network, version
         return;
     }
 
-    // Lowering this value would hide an existing volume's saved votes, so only a pod with a new volume lowers it.
+    // At startup, stellar-core reads only as many saved votes as this setting allows, so it must never decrease for an
+    // existing database. The default is therefore the higher value, which only the pods of a new volume lower.
     config
         .entry(remembered_ledgers::KEY)
         .or_insert(remembered_ledgers::FOR_OLD_VOLUMES.into());

@@ -108,9 +108,9 @@ impl QuorumSet {
 
 /// Parses the quorum set of a validator whose key is unknown, to estimate how many failures the set tolerates.
 ///
-/// Unlike [`parse_quorum`], this first assumes that the validator has an entry in `[[VALIDATORS]]`. If several entries
-/// could be the validator's, it picks the entry whose set tolerates the fewest failures.
-pub(crate) fn parse_member_quorum(document: &Table) -> ParsedQuorum {
+/// The result is the valid set that tolerates the fewest failures, among the `[[VALIDATORS]]` entries that could be the
+/// validator's own. If no entry gives a valid set, the validator is assumed to have no entry.
+pub(crate) fn parse_weakest_member_quorum(document: &Table) -> ParsedQuorum {
     valid_member_quorums(document)
         .min_by_key(|parsed| parsed.set.as_ref().map(QuorumSet::min_failures_to_block))
         .unwrap_or_else(|| parse_quorum(document, None))

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::table::QuorumSet;
-use super::{SELF, parse_member_quorum};
+use super::{SELF, parse_weakest_member_quorum};
 use crate::core_config::{base, document};
 use crate::crd::StellarNodeSpec;
 
@@ -30,7 +30,7 @@ impl Tolerance {
     /// A validator whose key is not known appears as `$self`.
     pub fn of(spec: &StellarNodeSpec) -> Option<Self> {
         let base = document::parse("the base config", &base::base_config(spec).ok()?).ok()?;
-        let set = parse_member_quorum(&base).set?;
+        let set = parse_weakest_member_quorum(&base).set?;
         if set.keys().is_empty() {
             return None;
         }
