@@ -181,7 +181,10 @@ pub(super) fn has_no_conditions(node: &StellarNode) -> bool {
 
 /// Returns the message for a node on which no operator has reported.
 pub(super) fn no_operator_message(namespace: &str) -> String {
-    format!("no operator has seen this StellarNode: an operator must watch the namespace {namespace}")
+    format!(
+        "stellar-operator has not processed this StellarNode. Check that stellar-operator is running, and check its \
+         WATCH_NAMESPACE setting: for the node to start, an operator must watch the namespace {namespace}"
+    )
 }
 
 /// The network that a command acts on.

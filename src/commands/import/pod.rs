@@ -37,7 +37,7 @@ pub(super) fn remove_unsupported_settings(node: &mut ImportedNode) {
 
     if let Some(spec_schema) = crd::schema().and_then(|root| root.properties?.remove("spec")) {
         for field in schema::remove_unknown(&spec_schema, &mut node.spec, "spec") {
-            node.record_dropped(field, "this operator has no such feature");
+            node.record_dropped(field, "stellar-operator has no such feature");
         }
     }
 

@@ -39,7 +39,7 @@ pub(super) fn convert(input: &Input, object: &Value, namespace: &str) -> Result<
     {
         return Err(node.error(
             "spec.validatorConfig",
-            "this StellarNode is written for this operator already: apply it without importing it",
+            "this StellarNode is already written for stellar-operator: apply it without importing it",
         ));
     }
 
@@ -207,8 +207,8 @@ fn convert_validator(node: &mut ImportedNode) -> Result<(), InputError> {
 
     if has_remote_quorum_set {
         node.add_note(format!(
-            "the quorum set came from vlSource, which this operator does not support: copy the current set from the \
-             ConfigMap {}-config",
+            "the quorum set came from vlSource, which stellar-operator does not support: copy the current set from \
+             the ConfigMap {}-config",
             node.name
         ));
         node.set_validator_field("quorumSet", FILL_IN);

@@ -185,7 +185,8 @@ fn substitutions(node: &ImportedNode, old_objects: &OldObjects) -> Vec<Substitut
     let data_loss_warning = match &node.transfer.left_behind[..] {
         [] => String::new(),
         left => format!(
-            ". NO STEP MOVES {}, so first save what you need",
+            ". WARNING: the migration does not move {} to the new pod. Data that is not on a PVC may be lost with the \
+             old pod, so first save what you need",
             plain(&left.join(", "))
         ),
     };

@@ -92,7 +92,7 @@ pub(crate) enum LimitsError {
         reason: String,
     },
     #[error(
-        "{0} already votes for other settings: remove validatorConfig.upgrades.sorobanSettingsKey from that \
+        "{0} already votes for other Soroban settings: remove validatorConfig.upgrades.sorobanSettingsKey from that \
          StellarNode, and run the command again"
     )]
     OtherSettingsKey(String),

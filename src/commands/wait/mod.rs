@@ -62,7 +62,7 @@ pub(crate) enum WaitError {
     NotInstalled,
     #[error(transparent)]
     UserManaged(#[from] PeersCommandError),
-    #[error("a user-managed StatefulSet needs manual action: {0}")]
+    #[error("a StatefulSet with the label stellar.org/join needs manual action: {0}")]
     NeedsUser(String),
     #[error("failed to list the network's objects")]
     Api(#[source] ApiError),

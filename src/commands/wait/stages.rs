@@ -180,7 +180,7 @@ fn check_operator(namespace: &Namespace, network_name: &str, nodes: &[&CompleteN
     }
 
     let stale_node = nodes.iter().find(|node| has_stale_status(node))?;
-    let message = "no operator has seen the last change to this StellarNode: check that the operator is running";
+    let message = "no operator has seen the last change to this StellarNode: check that stellar-operator is running";
     Some(Blocker::pending(&stale_node.name_any(), message))
 }
 
