@@ -198,8 +198,9 @@ fn is_operator_restart(object: &Json<'_>, old: &Json<'_>) -> bool {
 
 fn unsafe_restart_warning(node: &str, namespace: &str) -> String {
     format!(
-        "this change restarts validator {node} at once, without waiting for a restart slot. To restart it safely \
-         instead, run: kubectl annotate stellarnode {node} --namespace {namespace} --overwrite {annotation}=NEW-VALUE",
+        "this change restarts validator {node} at once, without waiting until the other validators can keep a quorum, \
+         so the network may halt. To restart it safely instead, run: kubectl annotate stellarnode {node} --namespace \
+         {namespace} --overwrite {annotation}=NEW-VALUE",
         annotation = labels::RESTART
     )
 }

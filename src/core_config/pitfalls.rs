@@ -17,7 +17,7 @@ use crate::crd::{Network, ValidatorConfig};
 /// Keys that stop a validator from taking part in its network, each with a description of its effect.
 const ISOLATING_KEYS: [(&str, &str); 2] = [
     ("RUN_STANDALONE", "connects to no peer"),
-    ("MANUAL_CLOSE", "proposes a ledger only on a command"),
+    ("MANUAL_CLOSE", "proposes a ledger only on a manualclose command"),
 ];
 
 /// Programs whose last argument is the path that they write.

@@ -37,7 +37,7 @@ pub enum PeersError {
     #[error("peers.json cannot be read")]
     List(#[from] serde_json::Error),
     /// `peers.json` has a format that this program does not know.
-    #[error("peers.json has format {0}, but this program supports only format {LIST_FORMAT}")]
+    #[error("peers.json has format {0}, but this release of stellar-operator supports only format {LIST_FORMAT}")]
     Format(u32),
     /// A node is not in the form `namespace/name`.
     #[error("{0:?} is not of the form namespace/name")]

@@ -306,8 +306,8 @@ fn has_command_port_annotation(object: &Json<'_>) -> bool {
 
 fn sidecar_reverted_warning() -> String {
     format!(
-        "spec.template.spec.containers: the webhook reverts changes to the operator's sidecar. To set the sidecar's \
-         resources, use the annotation {}",
+        "spec.template.spec.containers: stellar-operator reverts changes to the operator's sidecar. To set the \
+         sidecar's resources, use the annotation {}",
         labels::SIDECAR_RESOURCES
     )
 }

@@ -52,8 +52,8 @@ pub(super) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     unreachable.sort();
     unreachable.truncate(MAX_NAMED_NODES);
     verdict.warn(format!(
-        "spec.version: {version} cannot connect to {}, because their overlay protocols are incompatible: upgrade \
-         validators, Horizon and RPC one release at a time, so that no node falls behind",
+        "spec.version: {version} cannot connect to {}, because their peer-to-peer overlay protocols are \
+         incompatible: upgrade validators, Horizon and RPC one release at a time, so that no node falls behind",
         unreachable.join(", ")
     ));
 }
