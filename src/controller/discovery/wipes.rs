@@ -91,7 +91,7 @@ fn describe_wipe(observed: &Observed, validator: &Validator) -> String {
         .as_ref()
         .is_some_and(|workload| workload.history.is_some());
 
-    let mut advice = "Other validators have the ledger, so you can wipe this volume".to_owned();
+    let mut advice = "Another validator has the ledger, so you can wipe this volume".to_owned();
     if volume.has_external_archive {
         advice += ", although losing any unpublished checkpoints would leave a hole in this validator's archive";
     } else if serves_archive {
