@@ -107,7 +107,7 @@ async fn wait_for_crd(client: &Client) {
                 Err(error) => error!(
                     crd = labels::CRD_NAME,
                     error = &error as &dyn std::error::Error,
-                    "the CRD cannot be read; retrying"
+                    "no StellarNode is managed by this replica while the CRD cannot be read; retrying"
                 ),
             }
         }

@@ -117,7 +117,7 @@ impl Configurations {
         };
 
         match deadline(api.patch(&self.name, &patch_params(labels::MANAGER), &Patch::<()>::Json(patch))).await {
-            Ok(_) => info!(kind, name = self.name, "wrote caBundle"),
+            Ok(_) => info!(kind, name = self.name, "wrote caBundle to the webhook configuration"),
             Err(error) if self.is_conflict(&error, &object, api).await? => {
                 info!(kind, name = self.name, %error, "caBundle not written because the webhook configuration changed concurrently; retrying");
             }

@@ -231,7 +231,10 @@ impl Connector {
         let text = match tokio::fs::read_to_string(&self.peers_file).await {
             Ok(text) => text,
             Err(error) => {
-                debug!(file = %self.peers_file.display(), "the peer list cannot be read: {error}");
+                debug!(
+                    file = %self.peers_file.display(),
+                    "no peers are dialled, because the peer list cannot be read: {error}"
+                );
                 return None;
             }
         };

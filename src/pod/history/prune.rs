@@ -70,7 +70,7 @@ fn prune_forever(dir: &Path, kept_ledgers: u32, backup: Option<&LazyBackup>, run
 
         match catch_unwind(AssertUnwindSafe(|| prune(dir, kept_ledgers, may_delete, BATCH_SIZE))) {
             Ok(Ok(0)) => {}
-            Ok(Ok(checkpoints)) => info!(checkpoints, "old checkpoints deleted"),
+            Ok(Ok(checkpoints)) => info!(checkpoints, "old checkpoints deleted from the volume"),
             Ok(Err(error)) => warn!(
                 error = &error as &dyn std::error::Error,
                 "failed to prune the history archive; will retry"
