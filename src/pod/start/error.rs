@@ -87,7 +87,7 @@ pub(super) enum StartError {
          the other validator, and delete this pod"
     )]
     ArchiveAdvanced,
-    #[error("the validator cannot start, because the restore has not reached the ledger named in the recovery plan")]
+    #[error("the restore has not reached the ledger named in the recovery plan")]
     NotRestored(#[source] Option<Box<Self>>),
 }
 
