@@ -76,8 +76,9 @@ pub(crate) struct DeletedValidator {
 
 /// A spec change that was pending while its validator still voted, in a group that has lost another validator.
 ///
-/// A change to a validator that is not voting normally counts as a repair, and is applied at once. This entry shows
-/// that the change is older than the validator's outage, and so is no repair.
+/// Suppose that a bad image breaks validator A, so the same change is held back from B. B then stops voting because its
+/// quorum needs A. A change to a validator that is not voting normally counts as a repair and is applied at once, which
+/// would break B too. This entry shows that B's change is older than its outage, and so is no repair.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HeldChange {
     pub(crate) group: ListId,

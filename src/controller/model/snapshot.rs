@@ -111,7 +111,7 @@ pub struct Validator {
     pub made_quorum: Option<MadeQuorum>,
     /// The copy of the membership record in the node's status, which is used while the StatefulSet is missing.
     pub mirror: Option<MemberRecord>,
-    /// The progress that the StellarNode controller reported in the node's status.
+    /// Whether the StellarNode controller has applied the spec, is still applying it, or needs the user to act.
     pub verdict: Verdict,
     /// The StatefulSet.
     pub workload: Option<Workload>,
@@ -175,8 +175,9 @@ impl Validator {
         let workload = self.workload.as_ref()?;
         let (refused_at, blocked) = workload.refused.as_ref()?;
 
-        // The refusal to create the pod is read from an Event, which outlives its cause. For a member, it counts only
-        // if it came after the member lost its last pod. Event timestamps have a resolution of one second.
+        // The refusal is read from an Event, which outlives its cause. Suppose that a quota blocked validator A's pod
+        // at 10:00, the pod ran from 10:05, and was deleted at 10:30. Only a refusal from 10:30 on explains why A has
+        // no pod now. Event timestamps have a resolution of one second.
         if let Some(member) = &workload.member {
             // Until the loss of the pod has been recorded in `lost`, the Event cannot be told from an old one.
             let pod_lost_at = member.lost?;
@@ -386,13 +387,15 @@ pub struct Slot {
     /// The holder's `Validator::uid`.
     pub uid: String,
     pub group: ListId,
-    /// When the slot was granted, or last *renewed* for a further restart of the same holder.
+    /// When the slot was granted or last *renewed*. A slot is renewed if its holder needs another restart before it has
+    /// recovered, for example because the user corrected a bad image.
     pub since: Timestamp,
     /// When the slot was originally granted. `None` unless it has been renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began: Option<Timestamp>,
     pub cause: Cause,
-    /// The spec hash that the new pod must have, if the slot is for a changed spec.
+    /// Identifies the template that the new pod must have, like `Validator::spec_hash`, if the slot is for a changed
+    /// spec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec_hash: Option<String>,
     /// The UID of the pod to replace.
@@ -415,7 +418,8 @@ impl Slot {
 pub enum Cause {
     /// The pod template changed, or the user requested a restart.
     SpecChanged,
-    /// The group's members changed after the pod loaded its peer list.
+    /// The group's members changed after the pod loaded its peer list. A restart that loads a new generated quorum set
+    /// ahead of a pending spec change has this cause too.
     PeersChanged,
     /// The group is not connected, and this validator lacks links to other members. The restart of a hung stellar-core
     /// has this cause too.

@@ -6,7 +6,7 @@
 use super::conditions::{ConditionType, Degraded, Finding, Stalled};
 use crate::crd::{Condition, StellarNode};
 
-/// The controller's progress, and the generation of the spec that it applies to.
+/// How far the StellarNode controller has come in applying a node's spec, and for which generation of that spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Verdict {
     /// The node's generation when the conditions were read.

@@ -2,7 +2,11 @@
 //!
 //! The operator keeps its state in annotations and statuses, and pods report to it through the termination messages of
 //! their init containers. This module parses both. Tenants can tamper with them, so a malformed value counts as absent.
-//! An absent value never causes a peer to be removed.
+//!
+//! The operator decides whether a validator needs a new pod template by comparing two *template IDs*. An ID is a hash
+//! of the StellarNode's spec, followed by a digest of the user's restart request if there is one. Despite their
+//! released names, `Validator::spec_hash` is the ID of the desired template, and `Workload::spec_hash` is the ID of the
+//! template in the StatefulSet. A parameter called `spec_hash` is the hash alone.
 
 mod pods;
 
@@ -36,6 +40,7 @@ use crate::labels;
 use crate::peers::{NodeId, PeerList, port_of_address};
 pub(super) use pods::{container_status, convert_pod, running_since};
 
+// The public wrapper around `to_validator`, which keeps its released signature.
 pub use crate::released::validator;
 
 /// Converts a StellarNode with its StatefulSet and pod. Returns `None` if the node is not a validator.
@@ -68,7 +73,8 @@ pub(crate) fn to_validator(
     });
 
     let generated_quorum = MadeQuorum::of(node);
-    let controller_progress = Verdict::of(node);
+    // Whether the StellarNode controller has applied the spec, is still applying it, or needs the user to act.
+    let reconcile_progress = Verdict::of(node);
 
     Some(Validator {
         uid: node.uid()?,
@@ -91,7 +97,7 @@ pub(crate) fn to_validator(
         quorum_set: None,
         made_quorum: generated_quorum,
         mirror: membership_from_status(node, &id),
-        verdict: controller_progress,
+        verdict: reconcile_progress,
         workload,
         pod: pod.map(|pod| Pod {
             // A follower counts too, because it also runs without the node's current quorum set.
@@ -123,7 +129,7 @@ fn is_follower(pod: &KubePod) -> bool {
 }
 
 /// Returns the validator's public key from the first source that has it: a running pod, a pod that is waiting to start,
-/// the user's annotation, or the status.
+/// the user's annotation (only while the validator awaits its first generated quorum set), or the status.
 fn public_key<'a>(node: &'a StellarNode, pod: Option<&'a KubePod>) -> Option<&'a str> {
     pod.and_then(|pod| reported_key(pod).or_else(|| announced_key(pod)))
         .or_else(|| declared_key(node))
@@ -139,7 +145,7 @@ pub(crate) fn last_modified(node: &StellarNode) -> Option<Timestamp> {
         .max()
 }
 
-/// Returns the identifier of the pod template that the validator should have.
+/// Returns the ID of the pod template that the validator should have: `spec_hash` plus any restart request.
 ///
 /// Returns `None` for a new spec that is invalid, so that the validator takes no restart slot and its pod keeps
 /// running. A spec from which the StatefulSet was already built is not checked again.
@@ -210,6 +216,15 @@ pub(super) fn convert_workload(object: &StatefulSet, id: &NodeId) -> Workload {
     let status = object.status.as_ref();
     let pod_spec = spec.and_then(|spec| spec.template.spec.as_ref());
 
+    let stored_template_id = template::of_stored(object);
+    let reports_loaded_peers = pod_spec.is_some_and(has_render_container);
+    // For a pod that cannot report which peers it loaded, the operator records an assumption.
+    let assumed_loaded_peers = json_annotation(annotations, labels::LOADED_PEERS);
+    // The last slot that the validator gave back without restarting is identified by the time of its grant.
+    let unused_slot_granted_at = annotations
+        .get(labels::SLOT_GIVEN_BACK)
+        .and_then(|time| time.parse().ok());
+
     Workload {
         name: object.name_any(),
         resource_version: object.resource_version().unwrap_or_default(),
@@ -219,18 +234,14 @@ pub(super) fn convert_workload(object: &StatefulSet, id: &NodeId) -> Workload {
         update_revision: status.and_then(|status| status.update_revision.clone()),
         waits_for_person: leaves_updates_to_a_person(object),
         convertible: false,
-        reports: pod_spec.is_some_and(has_render_container),
+        reports: reports_loaded_peers,
         history: pod_spec.and_then(history_sidecar_port),
-        spec_hash: template::of_stored(object),
+        spec_hash: stored_template_id,
         drift: Drift::of(&object.metadata),
         member: member_record(annotations, labels::MEMBER, id),
         last_restart: json_annotation(annotations, labels::LAST_RESTART),
-        // The start time of the last slot that the validator returned unused.
-        given_back: annotations
-            .get(labels::SLOT_GIVEN_BACK)
-            .and_then(|time| time.parse().ok()),
-        // The peers that a pod is assumed to have loaded, if it cannot report them.
-        assumed: json_annotation(annotations, labels::LOADED_PEERS),
+        given_back: unused_slot_granted_at,
+        assumed: assumed_loaded_peers,
         refused: None,
     }
 }
@@ -289,8 +300,9 @@ pub fn published_list(object: &ConfigMap) -> PublishedList {
 /// `max_unavailable` is `None` if the spec differs from what the operator builds. It is also `None` if the spec uses
 /// `minAvailable`, which only `published_budget_for_pods` can convert.
 pub fn published_budget(object: &PodDisruptionBudget) -> PublishedBudget {
-    let pod_count = 0;
-    published_budget_for_pods(object, pod_count)
+    // `minAvailable: 3` allows `pods - 3` evictions. With zero pods that subtraction fails, which gives `None`.
+    let unknown_pod_count = 0;
+    published_budget_for_pods(object, unknown_pod_count)
 }
 
 /// Like [`published_budget`], for a group that should have `pods` pods.
@@ -324,6 +336,7 @@ fn allowed_evictions(
     };
 
     let expected = build(&object.name_any(), evictions, pods);
+    // `holds` checks that the stored spec contains every expected field. It ignores extra fields, such as defaults.
     let has_expected_fields = resources::holds(&serde_json::json!(spec), &expected["spec"]);
     has_expected_fields.then_some(evictions)
 }
@@ -350,14 +363,14 @@ pub fn slot_lease(object: &Lease) -> SlotLease {
         Some(json) => serde_json::from_str(json).ok(),
     };
     let is_record_damaged = annotations.contains_key(labels::ROLLOUT) && rollout_record(object).is_none();
+    let last_slot_time_by_namespace = trusted_annotation(annotations, labels::SLOTS_SERVED);
 
     SlotLease {
         resource_version: object.resource_version(),
         readable: slots.is_some() && !is_record_damaged && is_ours(object.labels()),
         created: object.creation_timestamp().map(|time| time.0),
         slots: slots.unwrap_or_default(),
-        // When each namespace last started or finished a slot.
-        served: trusted_annotation(annotations, labels::SLOTS_SERVED),
+        served: last_slot_time_by_namespace,
         joined: trusted_annotation(annotations, labels::JOINED_LISTS),
     }
 }

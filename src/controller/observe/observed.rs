@@ -290,6 +290,7 @@ fn poll_results(
     maintenance: &MaintenanceReports,
     identities: &BTreeMap<String, IdentityReport>,
 ) -> PollResults {
+    // Without a pod, the UID is empty and matches no response.
     let pod_uid = pod_uid(validator).unwrap_or_default();
     let maintenance = maintenance.get(pod_uid).cloned();
 

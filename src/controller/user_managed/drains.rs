@@ -120,8 +120,8 @@ fn needs_budget_label(pod: &UserManagedPod<'_>, list: &UserManagedList<'_>) -> b
         Availability::Up(_) => true,
         // The poll was inconclusive, or is still to come. The pod may be voting, so its label stays as it is.
         Availability::Uncertain | Availability::NotPolled => has_label,
-        // A pod that is not voting must not block the drain of its machine. During a halt, however, no pod is voting,
-        // and they all keep their label.
+        // If validator A is down while B votes, A loses its label so that it cannot block the drain of its machine. If
+        // no validator votes, A may only be waiting for a quorum, so it keeps the label that protects it from eviction.
         Availability::Down => has_label && !list.has_voter(),
     }
 }

@@ -30,7 +30,10 @@ use crate::labels;
 use crate::ledger::identity_report::State;
 use crate::peers::NodeId;
 
-/// Adds to `needs` the pending restarts of the group's user-managed nodes that restart through their pod template.
+/// Adds to `needs` the group's pending restarts that the operator carries out by annotating the pod template.
+///
+/// The user's own edits to such a template need no entry: the StatefulSet is unprotected, so its update strategy
+/// applies.
 pub(crate) fn add_template_needs(
     snapshot: &Snapshot,
     roster: &Roster,
@@ -65,8 +68,9 @@ pub(super) fn requested_restart(
     node: &UserManagedNode,
 ) -> Option<Need> {
     let request = node.stateful_set.requested_restart.as_ref()?;
-    // The request is ignored if the template was stored without the webhook's sidecar, if the pods count as a
-    // StellarNode's, or if the node should not be running. `replacement_need` handles restarts by pod deletion.
+    // The request is ignored if the template was stored without the webhook's sidecar, or if the node should not be
+    // running. It is also ignored if a StellarNode claims the StatefulSet, for example by having the same name, because
+    // the join label then has no effect. `replacement_need` handles restarts by pod deletion.
     let has_injected_sidecar = node.stateful_set.template_additions.is_some();
     let belongs_to_stellar_node = node.stateful_set.claiming_stellar_node.is_some();
     if !has_injected_sidecar || belongs_to_stellar_node || node.restarts_by_pod_deletion() || !validator.is_wanted() {
@@ -122,7 +126,9 @@ fn replacement_need(
     pod: &UserManagedPod<'_>,
 ) -> Option<Need> {
     let UserManagedPod { validator, node, .. } = *pod;
-    // The StatefulSet's label and annotations take effect only through the webhook.
+    // Delete no pod if the webhook missed an update that it had to act on. For example, if the user turns protection on
+    // while the webhook is down, the template still has its sidecar (`template_additions`), but the update strategy is
+    // not switched to `OnDelete`.
     if !node.stateful_set.has_webhook_changes {
         return None;
     }
@@ -171,7 +177,9 @@ fn wait_until_recorded(pod: &UserManagedPod<'_>) -> Option<Wait> {
 
 /// With `OrderedReady`, waits until all lower ordinals are Ready. Kubernetes would not recreate the pod before then.
 fn wait_for_lower_ordinals(list: &UserManagedList<'_>, node: &UserManagedNode) -> Option<Wait> {
-    if !node.stateful_set.template_additions.as_ref()?.is_ordered {
+    // Besides what it injected, the webhook records whether a StatefulSet with distinct seeds uses `OrderedReady`.
+    let admission_record = node.stateful_set.template_additions.as_ref()?;
+    if !admission_record.is_ordered {
         return None;
     }
 

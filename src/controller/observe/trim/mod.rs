@@ -211,7 +211,8 @@ impl Cached for CachedNode {
         Arc::make_mut(&mut self.base).trim();
     }
 
-    /// Covers the StellarNode controller's progress (`Verdict`), and the state that peer discovery saves for later.
+    /// Covers how far the StellarNode controller has applied the spec, and the state that peer discovery saves for
+    /// later.
     fn status_digest(&self) -> Option<u64> {
         let node = self.parsed()?;
 

@@ -42,6 +42,7 @@ pub(super) fn to_validator(
     let workload = to_workload(&id, set, pod, node);
 
     Validator {
+        // An empty passphrase means that the sidecar has not reported the network yet.
         network: Network::parse(node.identity().map_or("", |identity| &identity.network)),
         // Append the ordinal, so that each node of a StatefulSet has its own UID.
         uid: record_name(&set_state.uid, node.ordinal),
@@ -152,6 +153,7 @@ pub(super) fn to_snapshot_pod(object: &Pod, node: &UserManagedNode) -> snapshot:
     }
 
     let mut pod = snapshot::Pod {
+        // The port is 0 if neither the pod nor the template has an admission record.
         port: Some(admission.peer_port).filter(|port| *port != 0),
         started,
         // If the sidecar's image cannot be pulled, the pod stays Pending even though stellar-core is running.

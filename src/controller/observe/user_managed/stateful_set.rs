@@ -50,7 +50,8 @@ pub(super) fn stateful_set_state(
     let is_protected_if_requested = hold_record.is_some() || !requests_protection;
     let has_webhook_changes = admission.is_some() && template_matches_join_label(set) && is_protected_if_requested;
 
-    // Without the admission record, `ordinals` may be incomplete, so no per-pod annotation counts as stale (rule R5).
+    // The admission record says whether each pod is a separate node. Without it, `ordinals` may have only pod 0, and
+    // the annotations of the other pods would be mistaken for stale ones (rule R5).
     let stale_annotations = if admission.is_some() {
         stale_annotations(set, ordinals)
     } else {
