@@ -79,7 +79,12 @@ async fn poll_forever(api: Api<PvcMetadata>, latest: LatestVolumes, caches: Arc<
     loop {
         let volumes = read(&api).await.unwrap_or_else(|error| {
             let error = &error as &dyn std::error::Error;
-            tracing::warn!(namespace = api.namespace(), error, "failed to list the PVCs; retrying");
+            tracing::warn!(
+                namespace = api.namespace(),
+                error,
+                "failed to list the PVCs; retrying. Until stellar-operator can list them, validators in this namespace \
+                 may have to wait for their generated quorum set or for permission to start"
+            );
             None
         });
 

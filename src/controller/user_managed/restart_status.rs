@@ -211,7 +211,7 @@ fn describe_unreadable_lease(lease_key: &str) -> ConnectedCondition {
     let name = labels::slots_lease_name(lease_key);
     let message = format!(
         "the Lease {name}, which records the restarts in progress, cannot be read: delete the Lease once no \
-         validator is down"
+         validator is down. Until then, stellar-operator does not restart this pod"
     );
     ConnectedCondition::new(NeedsUser, RolloutStalled::TurnsUnreadable.into(), &message)
 }

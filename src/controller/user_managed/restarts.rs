@@ -289,7 +289,8 @@ fn undelivered_list_need(
     let wait = if is_past(undelivered_since, timeout, snapshot.now) {
         wait_for_user(snapshot, options, validator, node, &hash)
     } else {
-        let message = "waiting to see whether the sidecar delivers the peer list without a restart";
+        let message = "waiting to see whether the sidecar delivers the peer list without a restart; otherwise \
+                       stellar-operator will schedule a restart of the pod";
         Some(Wait::Until(later(undelivered_since, timeout), message.into()))
     };
 
