@@ -189,8 +189,8 @@ fn quorum_needs_candidates(
     }
 
     // Even with the candidates, no quorum votes. Such a halt may last for ever, so it normally does not delay the
-    // suspension. The exception is a halt while a member `is_restarting`, which should end when that member returns. If
-    // the staying validators are too few for a quorum, it can end only with the candidates' votes.
+    // suspension. But suppose that the set needs all of A, B and C, and A is suspended while B restarts. B's return
+    // ends the halt only if A is still running.
     let is_restarting = set_members
         .iter()
         .any(|member| !is_settled_on(member, set) || has_slot(snapshot, member));

@@ -263,8 +263,9 @@ impl<'a> Generator<'a> {
         let update = self.roster.get(&validator.id).pending_update.as_ref();
         let can_separate_changes = update.is_none_or(|update| update.from.is_some());
 
-        // A restart does not wait for a spare validator if the set can never spare any. Shrinking to such a set would
-        // therefore unblock the spec change, which could halt the network.
+        // Suppose that A's new version waits because D of A, B, C and D was deleted. If the smaller set needs all of A,
+        // B and C, there is no absent validator left to wait for. A would restart, and a bad version would halt the
+        // network.
         can_separate_changes && QuorumSet::can_spare_one(size, percent)
     }
 

@@ -291,7 +291,7 @@ fn wait_for_new_validators(snapshot: &Snapshot, options: &Options, group: &Group
         .iter()
         .chain(&group.remote_members)
         .filter(|validator| validator.is_wanted() && group.member(validator).is_none())
-        // A validator whose seed is still in use cannot join until the seed's holder restarts, so waiting is futile.
+        // If the new validator B takes over A's seed, B cannot join until A has restarted, so A must not wait for B.
         .filter(|validator| validator.seed_held_by.is_none())
         .filter_map(|validator| {
             let end = pending_until(validator.created, options.join_wait, snapshot.now)?;

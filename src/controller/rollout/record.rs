@@ -243,7 +243,7 @@ fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
     if is_still_managed {
         return false;
     }
-    entry.has_left || outcome(gate, entry) == Outcome::Voting
+    entry.has_left || outcome(gate, entry) == Outcome::Proven
 }
 
 /// Returns `true` if the holder gave the slot back without ever having restarted in it.
@@ -303,7 +303,7 @@ fn is_resolved(gate: &Gate<'_>, entry: &ChangedValidator, needs: &BTreeMap<NodeI
 
     // The normal case: the validator votes again. Its change can still fail later, so the entry stays until no member
     // has a spec change left to block.
-    if outcome(gate, entry) == Outcome::Voting {
+    if outcome(gate, entry) == Outcome::Proven {
         let mut pending = members.iter().filter_map(|member| needs.get(&member.id)).flatten();
         return !pending.any(|need| need.cause == Cause::SpecChanged);
     }
@@ -326,7 +326,7 @@ fn enforce_entry_limit(gate: &Gate<'_>, changed: &mut Vec<ChangedValidator>) {
             .iter()
             .enumerate()
             .filter(|(_, entry)| entry.group.namespace == namespace)
-            .min_by_key(|(_, entry)| outcome(gate, entry) != Outcome::Voting);
+            .min_by_key(|(_, entry)| outcome(gate, entry) != Outcome::Proven);
         let Some((index, _)) = least_important else { break };
         changed.remove(index);
     }

@@ -192,7 +192,7 @@ impl<'a> Planner<'a, '_> {
     fn update_record(&mut self, slots: &[Slot]) -> bool {
         let next = record::next(self.gate, self.network, slots, self.needs);
         for changed in &next.changed {
-            if let record::Outcome::ProvenAt(time) = record::outcome(self.gate, changed) {
+            if let record::Outcome::OnTrialUntil(time) = record::outcome(self.gate, changed) {
                 self.wake_at(time);
             }
             // A changed validator must show that its new pod has not hung (see `early_hangs`). A polled ledger shows
@@ -362,9 +362,9 @@ impl<'a> Planner<'a, '_> {
 
         // The network may have changed since the slot was granted, so the gate is normally checked again.
         //
-        // The exception is the repair, in a renewed slot, of a user-managed pod that is not up. That pod has no vote to
-        // lose, and the gate would wait for validators that may be unable to vote without it. A pod that votes with an
-        // unconfirmed key does not count as up either, but has a vote to lose, and so must pass the gate.
+        // The exception is a second restart, in the same slot, of a user-managed pod that is not up. For example, a bad
+        // template breaks A, and B loses its quorum. The gate would make A's revert wait for B, which needs A. A pod
+        // that votes with an unconfirmed key is not up either, but has a vote to lose, and so must pass the gate.
         let was_renewed = slot.began.is_some();
         let is_repair_of_down_pod = was_renewed
             && self

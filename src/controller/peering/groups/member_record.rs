@@ -32,7 +32,8 @@ pub(crate) fn membership_with(
         .and_then(|workload| workload.member.as_ref())
         .or(validator.mirror.as_ref());
     let mode = address_mode(validator, roster, options);
-    if previous.is_none() && !may_become_member(validator, mode, options) {
+    let is_already_member = previous.is_some();
+    if !is_already_member && !may_become_member(validator, mode, options) {
         return None;
     }
 

@@ -4,8 +4,8 @@
 //! voting, no other validator in the group gets a changed template. Reverts, and fixes for the broken validator, pass.
 //! A `Stop` is a request to restart or evict one pod, and `check` returns `None` if the pod may stop.
 //!
-//! All template changes are blocked because the failed change cannot be recognised elsewhere: its hash differs for
-//! each validator, and Helm releases are upgraded one by one.
+//! If A's change fails, even an unrelated change of B waits, because the operator cannot tell whether the two are the
+//! same: a change's hash differs for each validator, and Helm releases are upgraded one by one.
 
 use super::stop::{Change, Stop};
 use super::{Refusal, Remedy};
@@ -40,7 +40,7 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
         if is_revert(stop, own_change) {
             return None;
         }
-        if record::outcome(stop.gate, own_change) != Outcome::Voting {
+        if record::outcome(stop.gate, own_change) != Outcome::Proven {
             // The validator's restart has not ended. Correcting its template within the same slot takes no further
             // validator down.
             if still_holds_slot(stop, own_change) {
@@ -75,6 +75,7 @@ fn gets_a_changed_template(stop: &Stop<'_, '_>) -> bool {
         Some(Change::Peers | Change::GeneratedQuorumSet) => false,
         // A validator that is not voting is exempt, because a halted group may need the new set everywhere to resume.
         Some(Change::WrittenQuorumSet) => stop.validator.is_voting(),
+        // `QuorumSetOrMore` is a new quorum set for which a further change, such as a new version, cannot be ruled out.
         Some(Change::QuorumSetOrMore | Change::Template) => true,
     }
 }
@@ -97,17 +98,20 @@ pub(super) fn is_revert(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
     let Some(update) = &stop.gate.details(validator).pending_update else {
         return false;
     };
-    // `original_template` is normally a hash of the spec without the peers and the quorum set, like `update.to`. If an
-    // older release built that template, it is the full spec hash instead, like `validator.spec_hash`.
-    update.to == original_template || validator.spec_hash.as_deref().map(spec_hash_part) == Some(original_template)
+    // For a StellarNode, `original_template` is a hash of the spec. It normally leaves out the peers and the quorum
+    // set, but includes them if an older release built the template, so both forms are compared. `spec_hash_part`
+    // strips the suffix that a restart request adds.
+    let hash_without_quorum = update.to.as_str();
+    let hash_of_whole_spec = validator.spec_hash.as_deref().map(spec_hash_part);
+    hash_without_quorum == original_template || hash_of_whole_spec == Some(original_template)
 }
 
 /// Explains why `changed` blocks the rest of its group. Returns `None` if its change has succeeded.
 fn refusal(changed: &ChangedValidator, outcome: Outcome) -> Option<Refusal> {
     let node = &changed.node;
     let wait = match outcome {
-        Outcome::Voting => return None,
-        Outcome::ProvenAt(end) => {
+        Outcome::Proven => return None,
+        Outcome::OnTrialUntil(end) => {
             let message =
                 format!("waiting until {end:.0}, when {node} will have voted long enough with its new pod template");
             Wait::Until(end, message.into())

@@ -43,10 +43,11 @@ pub(in crate::controller::rollout) fn must_outlast_outage(
         return false;
     }
 
-    // The group is still adapting if another validator has yet to get the new generated set (`made_quorum`), or if a
-    // removal has left the quorum unable to spare this validator.
-    let is_set_changing = validator.made_quorum.is_some()
-        && validators_with_outdated_set(gate, group).any(|other| other.uid != validator.uid);
+    // The group is still adapting if another validator has yet to get the new generated set, or if a removal has left
+    // the quorum unable to spare this validator.
+    let has_generated_set = validator.made_quorum.is_some();
+    let is_set_changing =
+        has_generated_set && validators_with_outdated_set(gate, group).any(|other| other.uid != validator.uid);
     is_set_changing || is_needed_because_of_removal(gate, validator)
 }
 

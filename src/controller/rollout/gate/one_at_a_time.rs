@@ -113,7 +113,7 @@ fn blocking_slot_in_other_lease<'a>(stop: &Stop<'_, 'a>, current_lease: &str) ->
             if slot.uid == stop.validator.uid {
                 return true;
             }
-            // A stalled restart may be waiting for this very repair.
+            // A's restart may have stalled because A has no quorum without the broken B, so B's repair must not wait.
             if stop.is_repair() && stop.is_overdue(slot) {
                 return false;
             }

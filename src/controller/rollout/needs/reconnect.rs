@@ -94,8 +94,8 @@ impl<'a> Context<'a> {
 
     /// Prevents a restart loop: a second restart for the same view waits for `--restart-fuse`.
     ///
-    /// There is no wait if a peer has moved since the first restart. The move is a new reason for being disconnected,
-    /// so the first restart may well have worked.
+    /// There is no wait if a peer has moved since the first restart. For example, A restarts to load B's address, and B
+    /// is then evicted and gets a new IP. A is disconnected for a new reason, so its second restart is not a loop.
     fn limit_reconnect_restarts(&self, validator: &Validator) -> Option<Wait> {
         let workload = validator.workload.as_ref()?;
         let wait = self.limit_repeated_restarts(validator, workload)?;

@@ -23,6 +23,7 @@ impl Context<'_> {
             return None;
         }
 
+        // An invalid spec has no hash, and causes no restart.
         let desired_hash = validator.spec_hash.as_ref()?;
         let template_differs = workload.spec_hash.as_ref() != Some(desired_hash) || workload.drift.is_some();
         // With a manual update strategy, the pod stays outdated after the template has been written.

@@ -26,9 +26,9 @@ const MAX_DETECTION_DELAY: Duration = Duration::from_secs(120);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// The validator has been voting for at least `--min-ready`.
-    Voting,
+    Proven,
     /// The validator is voting, and will have done so for long enough at this time.
-    ProvenAt(Timestamp),
+    OnTrialUntil(Timestamp),
     NotVoting,
     /// The validator was suspended, scaled to 0 or deleted, and its key is not known to vote elsewhere.
     Stopped,
@@ -54,11 +54,11 @@ pub(crate) fn outcome(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcome {
         return Outcome::NotVoting;
     };
 
-    // A pod stays Ready for a while after stellar-core hangs, so being Ready for `--min-ready` is not enough. The
-    // validator normally keeps its slot until a hang has been ruled out. In a halted network, however, the slot ends
-    // before the pod votes, so the outcome has to wait for the same check.
+    // A pod stays Ready for a while after stellar-core hangs, so being Ready for `--min-ready` is not enough. A
+    // validator normally keeps its slot until a hang has been ruled out. But in a halted network, A may give its slot
+    // to B before either votes, so the check is repeated here.
     match outcome_for_voter(gate, since) {
-        Outcome::Voting => early_hangs::possible_until(gate, voter).map_or(Outcome::Voting, Outcome::ProvenAt),
+        Outcome::Proven => early_hangs::possible_until(gate, voter).map_or(Outcome::Proven, Outcome::OnTrialUntil),
         unproven => unproven,
     }
 }
@@ -73,7 +73,7 @@ fn outcome_from_observers(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcom
         // module). No further confirmation is needed, so only a report of missing votes counts against it.
         return match gate.vote_status(&changed.group, key) {
             VoteStatus::Missing => Outcome::NotVoting,
-            VoteStatus::ReceivedSince(_) | VoteStatus::Unknown => Outcome::Voting,
+            VoteStatus::ReceivedSince(_) | VoteStatus::Unknown => Outcome::Proven,
         };
     }
 
@@ -85,8 +85,8 @@ fn outcome_from_observers(gate: &Gate<'_>, changed: &ChangedValidator) -> Outcom
 
 fn outcome_for_voter(gate: &Gate<'_>, voting_since: Timestamp) -> Outcome {
     match pending_until(voting_since, gate.options.min_ready, gate.snapshot.now) {
-        Some(end) => Outcome::ProvenAt(end),
-        None => Outcome::Voting,
+        Some(end) => Outcome::OnTrialUntil(end),
+        None => Outcome::Proven,
     }
 }
 

@@ -65,8 +65,8 @@ impl Planner<'_, '_> {
     /// A new quorum set may do so, by changing whose votes are needed. Any other spec change counts only if `other` may
     /// have caused the halt, in which case the change may be the correction.
     fn may_end_halt(&self, other: &Validator, slot: &Slot) -> bool {
-        // If a new generated quorum set and a spec change are both pending, the validator first loads only the set.
-        // That restart has the cause `PeersChanged`.
+        // If a new generated quorum set and a spec change are both pending, the set gets a restart of its own. `Cause`
+        // has no variant for that restart, so it uses `PeersChanged` even if the peers are the same.
         if self.gate.details(other).loads_quorum_set_first()
             && self.need_without_wait(other, Cause::PeersChanged).is_some()
         {
@@ -76,13 +76,10 @@ impl Planner<'_, '_> {
         let Some(need) = self.need_without_wait(other, Cause::SpecChanged) else {
             return false;
         };
-        // Yielding is pointless if `held_change::keep_holding` would refuse the change even with a free slot. That
-        // check covers changes that were already held back while `other` voted, and so were not meant as a correction.
-        if self
-            .gate
-            .check_only(&[HELD_CHANGE_CHECK], other, need, self.network)
-            .is_some()
-        {
+        // Suppose that A's new version was already waiting when B's restart halted the group. That version was not
+        // meant as a correction, so the gate may refuse it even with a free slot. B then has no reason to yield.
+        let refusal = self.gate.check_only(&[HELD_CHANGE_CHECK], other, need, self.network);
+        if refusal.is_some() {
             return false;
         }
 
@@ -91,19 +88,22 @@ impl Planner<'_, '_> {
     }
 
     /// Returns `true` if the halt may be due to an earlier change of `other`, rather than to the restart in `slot`.
+    ///
+    /// Below, A is `other` and B is the holder. `changed_validators` lists the validators that were voting when they
+    /// got a new template in this rollout.
     fn may_have_caused_halt(&self, other: &Validator, slot: &Slot) -> bool {
-        // If the holder was voting until this slot changed its template, that change is the likelier cause. This no
-        // longer applies once the slot has been renewed for a further restart, which sets `began`.
-        let is_first_attempt = slot.began.is_none();
-        if is_first_attempt
+        // If B voted until this slot changed its template, that change is the likelier cause, so B keeps the slot for a
+        // revert. If B has restarted again in the same slot and still does not vote, A may be at fault after all.
+        let holder_restarted_again = slot.began.is_some();
+        if !holder_restarted_again
             && record::changed_validators(self.gate).any(|changed| record::was_changed_in(&changed, &[slot]))
         {
             return false;
         }
 
-        // Normally, `other` is a suspect only if the rollout record shows that it has received a changed template.
+        // Normally, A is a suspect only if it is listed as changed.
         let was_changed = record::changed_validators(self.gate).any(|changed| changed.node == other.id);
-        // The record omits templates applied during a suspension, so after the deadline any validator is a suspect.
+        // A is not listed if it got a bad template while suspended, so after B's deadline any validator is a suspect.
         let is_overdue = deadline(slot, self.snapshot, self.options) <= self.snapshot.now;
         was_changed || is_overdue
     }
