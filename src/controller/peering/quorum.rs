@@ -210,7 +210,7 @@ impl<'a> Generator<'a> {
         if shrinks && change_window_end(self.snapshot, self.options, nodes).is_some() {
             return Err(Blocker::Temporary(
                 "waiting for the operator's --change-window to end, in case more validators are suspended or \
-                 deleted"
+                 deleted; the quorum set does not shrink until then"
                     .to_owned(),
             ));
         }

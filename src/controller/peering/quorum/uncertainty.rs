@@ -103,7 +103,8 @@ impl<'a> KeyIndex<'a> {
             }
             if self.without_node.contains(&entry) {
                 return Some(format!(
-                    "the StellarNode of validator {key} has been deleted, but its pod has not terminated"
+                    "the StellarNode of validator {key} has been deleted, but its pod has not terminated, so the \
+                     quorum set cannot change: check that pod and its Kubernetes node"
                 ));
             }
         }
