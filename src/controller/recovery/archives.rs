@@ -58,7 +58,8 @@ pub(super) fn allow_genesis(participant: &Participant<'_>) -> bool {
 /// out.
 pub(super) fn allow_join(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
     let checkpoint = participant.archives().checkpoint;
-    if checkpoint == 0 || !Clause::JoinBeyondArchives.applies() {
+    let has_no_known_checkpoint = checkpoint == 0;
+    if has_no_known_checkpoint || !Clause::JoinBeyondArchives.applies() {
         return true;
     }
 
@@ -145,7 +146,8 @@ pub(super) fn reason_for(participant: &Participant<'_>, group_reason: LedgerReas
 /// ledgers cannot have come from this network.
 fn is_foreign(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
     let checkpoint = participant.archives().checkpoint;
-    if checkpoint == 0 {
+    let has_no_known_checkpoint = checkpoint == 0;
+    if has_no_known_checkpoint {
         return false;
     }
 

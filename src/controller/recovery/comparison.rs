@@ -277,8 +277,8 @@ fn show_plan(group: &RecoveryGroup<'_>, plan: &Plan<'_, '_>, recovery: &mut Reco
 /// Sets the group's `Ledger` conditions. Each message begins with the state of that validator's volume.
 fn show_status(group: &RecoveryGroup<'_>, reason: LedgerReason, message: &str, recovery: &mut Recovery) {
     group.set_conditions(recovery, |participant| {
-        // `ForeignArchive` can refer to a backup or to an external archive, and the next cycle reads the reason back.
-        // `reason_for` substitutes another reason where a healthy archive would be blamed for a foreign backup.
+        // A stored `ForeignArchive` marks the validator's external archive as foreign in later cycles. If the problem
+        // is A's backup, then B, which has a healthy external archive, must get a different reason.
         let reason = archives::reason_for(participant, reason);
         LedgerCondition::new(
             reason,

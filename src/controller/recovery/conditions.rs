@@ -197,9 +197,9 @@ pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> b
 
 /// Returns `true` if the pod was told to restore a backup, and has neither finished nor failed.
 fn is_restoring(participant: &Participant<'_>) -> bool {
-    // A pod has a `startup_ledger` from its volume report until its first vote.
+    let has_reported_and_not_voted = participant.startup_ledger().is_some();
     participant.restore_target().is_some()
-        && participant.startup_ledger().is_some()
+        && has_reported_and_not_voted
         && !participant.is_serving()
         && participant.validator.blocked().is_none()
 }

@@ -19,7 +19,7 @@ pub(super) fn is_new_network(group: &RecoveryGroup<'_>) -> bool {
         return false;
     };
     // Only a test takes this branch, to prove that checking for empty volumes is not enough.
-    if !Clause::NeverBegan.applies() {
+    if !Clause::GenesisNeedsNoHistory.applies() {
         return group.waiting().all(has_empty_volume);
     }
 

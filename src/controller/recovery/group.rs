@@ -86,8 +86,8 @@ impl<'a> RecoveryGroup<'a> {
             participants.push(participant);
         }
 
-        // Unlisted nodes are user-managed watchers, and user-managed nodes that have not reported their network and key.
-        // Either kind may have ledgers of this network.
+        // `user_managed` also includes the nodes that are on no peer list: watchers, and nodes that have not reported
+        // their network and key yet. Either kind may have ledgers of this network.
         for node in &input.roster.unlisted {
             let validator = &node.validator;
             if validator.list == *list && (validator.network == *network || validator.public_key.is_none()) {
@@ -174,11 +174,9 @@ impl<'a> RecoveryGroup<'a> {
 
     /// Returns `true` if the operator may stop validators for a comparison without asking the user.
     ///
-    /// Automatic restarts must be allowed, and one of these must hold:
-    ///
-    /// - The quorum set is generated.
-    /// - The group can probably continue where it stopped. With written sets, a plan that loses ledgers, lacks a quorum
-    ///   or needs followers would leave the validators stopped until the user confirms it.
+    /// Automatic restarts must be allowed. With written quorum sets, the group must also be likely to continue where it
+    /// stopped. Suppose instead that A and B need each other, and B has lost its volume. B would have to follow A,
+    /// which overrides B's written set. Stopping A would then leave it down until the user confirms that plan.
     pub(super) fn may_stop_automatically(&self) -> bool {
         (self.is_plain_resume() || self.generated_set().is_some()) && self.allows_automatic_restarts()
     }
@@ -225,7 +223,7 @@ impl<'a> RecoveryGroup<'a> {
         active.filter_map(|validator| validator.quorum_set.as_deref()).collect()
     }
 
-    /// Returns the public keys of the participants that match `predicate`.
+    /// Returns the public keys of the local and remote participants that match `predicate`.
     pub(super) fn keys_where(&self, predicate: impl Fn(&Participant<'a>) -> bool) -> BTreeSet<&'a str> {
         self.participants
             .iter()
@@ -293,6 +291,7 @@ impl<'a> RecoveryGroup<'a> {
                 continue;
             }
 
+            let condition_in_status = &participant.details.volume.ledger_condition;
             let keep_existing = match recovery
                 .conditions
                 .get(participant.id())
@@ -300,9 +299,9 @@ impl<'a> RecoveryGroup<'a> {
             {
                 // No recovery can proceed until the user has resolved the fork.
                 Some(LedgerReason::Forked) => true,
-                // `NewSeed` warns that the validator's public key has changed. The user gets its Event only if the
-                // condition is written to the status, so it is kept while the status has no `ledger_condition`.
-                Some(LedgerReason::NewSeed) => participant.details.volume.ledger_condition.is_none(),
+                // `NewSeed` warns of a changed public key, and causes an Event only if it reaches the status. It
+                // therefore takes priority until the status has a `Ledger` condition, whatever that condition's reason.
+                Some(LedgerReason::NewSeed) => condition_in_status.is_none(),
                 _ => false,
             };
             if !keep_existing {
@@ -325,7 +324,7 @@ impl<'a> RecoveryGroup<'a> {
 /// Without this filter, any tenant of a joined namespace could report a made-up ledger as the newest (rule R10).
 fn relevant_remote_validators<'a>(local: &[&'a Validator], remote: &[&'a Validator]) -> Vec<&'a Validator> {
     // `applies()` is always true in production. A test switches the filter off to prove that the filter is needed.
-    if remote.is_empty() || !Clause::OwnKeysOnly.applies() {
+    if remote.is_empty() || !Clause::TrustedRemotesOnly.applies() {
         return remote.to_vec();
     }
 

@@ -249,7 +249,8 @@ impl HungValidator<'_> {
 
     /// Adds the restart for the hang to the validator's `pending` restarts.
     fn add_need(&self, wait: Option<Wait>, pending: &mut Vec<Need>) {
-        // During a rollout, drop the restarts that keep the template. They too would make a bad version look healthy.
+        // Suppose that A hangs on a new version, and also has to reload its peers. That restart would let A vote for a
+        // while, and the rollout would go on to B. During a rollout, only a spec change may therefore restart A.
         if self.is_rollout_pending {
             pending.retain(|need| need.cause == Cause::SpecChanged);
         }

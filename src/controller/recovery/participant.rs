@@ -312,8 +312,9 @@ impl<'a> Participant<'a> {
             return false;
         };
 
-        // The volume is compared with the ledger that the previous pod reached. Once the new pod runs,
-        // `highest_live_ledger` includes the new pod's progress, and would make a good volume look behind.
+        // Compare the volume with the ledger that the previous pod reached. Suppose that A stopped at ledger 100, and
+        // its new pod found 100 and has since reached 101. `highest_live_ledger` is now 101 and would make the volume
+        // look behind, whereas the status still says 100.
         let ledger_before_stop = if self.is_running() {
             self.live_ledger_in_status()
         } else {
@@ -345,7 +346,7 @@ impl<'a> Participant<'a> {
     /// The status survives a suspension. Besides votes, it counts ledgers on the volume, in an archive or in a backup.
     pub(super) fn has_recorded_history(&self) -> bool {
         let is_stored = self.stored_status().is_some_and(|stored| stored.has_voted);
-        self.has_voted_since_resume() || (is_stored && Clause::TraceLasts.applies())
+        self.has_voted_since_resume() || (is_stored && Clause::StatusRemembersVotes.applies())
     }
 
     /// Returns `true` if the user has changed the written quorum set since the validator last voted.

@@ -359,7 +359,8 @@ fn current_and_earlier_keys<'a>(
     for participant in group.active().filter(|participant| predicate(participant)) {
         keys.extend(participant.key());
 
-        // A volume that was copied from another validator does not represent that validator.
+        // If B's volume is a copy of A's, it lists A's key as an earlier key. But A may have voted since the copy was
+        // made, so B's volume cannot stand in for A's.
         let earlier_keys = participant.earlier_keys().iter().map(String::as_str);
         keys.extend(earlier_keys.filter(|key| !keys_in_use.contains(key)));
     }

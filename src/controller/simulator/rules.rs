@@ -186,9 +186,9 @@ impl World {
         let options = &self.operator.options;
 
         for lease in snapshot.slots.values() {
-            // A slot is active until its deadline. The deadline can later move into the future again, after a rollback
-            // or when an unreadable StellarNode is corrected. The operator may have granted another slot by then, so a
-            // slot that was once overdue never counts again.
+            // A slot that was once overdue never counts again. Suppose that A's slot passes its deadline, and B then
+            // gets a slot. If the user rolls A back or corrects its unreadable StellarNode, A's deadline can move into
+            // the future again. Both slots then look active, although the operator did nothing wrong.
             let overdue = lease
                 .slots
                 .iter()

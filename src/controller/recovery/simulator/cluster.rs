@@ -7,7 +7,7 @@
 //! Throughout, `index` selects a validator in [`World::instances`]. A `tip` is the last ledger on a volume, and the
 //! `oracle` knows every ledger's number and hash.
 
-use super::keys::{Key, Keys};
+use super::keys::{Key, KeySet};
 use super::operator::network;
 use super::oracle::{GENESIS, LedgerId};
 use super::world::{Core, Data, Instance, Kind, Pod, Pvc, Template, World};
@@ -26,13 +26,13 @@ const TENANT_HISTORY_LENGTH: u32 = 100_000;
 
 impl Instance {
     /// Returns the written quorum set, or else the generated set in the status.
-    pub(super) fn desired_set(&self) -> Option<Keys> {
+    pub(super) fn desired_set(&self) -> Option<KeySet> {
         if self.written_set.is_some() {
             return self.written_set;
         }
 
         let generated = self.node.as_ref()?.quorum.as_ref()?;
-        Some(Keys::parse(&generated.validators))
+        Some(KeySet::parse(&generated.validators))
     }
 
     /// Returns the pod template for the current spec.
@@ -205,7 +205,7 @@ impl World {
                         data.vote = None;
                     }
                     Role::Follow(source) => {
-                        quorum_set = Keys::default().with(Key::parse(&source.key));
+                        quorum_set = KeySet::default().with(Key::parse(&source.key));
                         started.follows = Some(source.key.clone());
                     }
                 }

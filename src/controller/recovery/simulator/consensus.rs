@@ -4,11 +4,11 @@
 //! if they form a quorum. The others then try to catch up. Every new ledger is registered with the *oracle*, which knows
 //! the network's true (*canonical*) history and its newest ledger, the *head*. Extending any other ledger is a fork.
 //!
-//! [`blame`] decides whether a fork is the operator's fault.
+//! [`blame`] decides whether a fork is the operator's fault, which is called a *violation*.
 
 mod blame;
 
-use super::keys::{Bits, Key, Keys};
+use super::keys::{Bits, Key, KeySet};
 use super::oracle::{Fork, LedgerId};
 use super::world::{Data, Instance, Kind, Vote, World};
 
@@ -19,7 +19,7 @@ struct Voter {
     index: usize,
     key: Key,
     /// The validator's quorum set.
-    set: Keys,
+    set: KeySet,
     partition: Partition,
     tip: LedgerId,
 }
@@ -34,7 +34,7 @@ struct Partition {
 /// Returns the union of all quorums among `voters`.
 fn largest_quorum(mut voters: Vec<Voter>) -> Vec<Voter> {
     loop {
-        let keys: Keys = voters.iter().map(|voter| voter.key).collect();
+        let keys: KeySet = voters.iter().map(|voter| voter.key).collect();
         let previous_count = voters.len();
         voters.retain(|voter| voter.set.is_met_by(keys));
         if voters.len() == previous_count {
@@ -87,7 +87,8 @@ impl World {
             return None;
         }
 
-        let (key, _) = pod.rendered?;
+        // A pod keeps the key with which it rendered its config, even if the seed has changed since.
+        let (key, _rendered_at) = pod.rendered?;
         let core = pod.core?;
         Some(Voter {
             index,
@@ -178,13 +179,15 @@ impl World {
             if quorum.len() > 1 {
                 self.oracle.fork.get_or_insert(Fork::Violation);
             }
-            let distance = 1;
-            return self.oracle.add(parent, distance);
+            // Unlike `close`, `add` records no fork.
+            let ledgers_after_parent = 1;
+            return self.oracle.add(parent, ledgers_after_parent);
         }
 
-        // `close` uses the cause only if `parent` is not the head. For the head, `Violation` is just a placeholder.
+        // Extending the head is never a fork. `close` requires a cause even then, but ignores it.
+        let ignored_cause = Fork::Violation;
         let cause_if_fork = if parent == self.oracle.head {
-            Fork::Violation
+            ignored_cause
         } else {
             self.classify_fork(quorum)
         };
@@ -240,6 +243,7 @@ impl World {
         if has_caught_up {
             data.has_caught_up = true;
             data.is_rolled_back = false;
+            // From now on, an undetectable restore of this volume no longer excuses a fork.
             data.unseen = None;
         }
 

@@ -8,7 +8,7 @@
 
 use std::fmt;
 
-use super::keys::{Bits, Key, Keys};
+use super::keys::{Bits, Key, KeySet};
 use super::oracle::{GENESIS, Unseen};
 use super::user::Task;
 use super::world::{Data, Instance, Kind, Node, Operator, Pvc, World};
@@ -436,7 +436,7 @@ impl World {
     }
 
     /// Replaces the written quorum set of every member that has one.
-    pub(super) fn edit_sets(&mut self, set: Keys) {
+    pub(super) fn edit_sets(&mut self, set: KeySet) {
         for index in self.indices(|instance| instance.kind == Kind::Member && instance.written_set.is_some()) {
             self.instances[index].written_set = Some(set);
             // Only record the time of the edit.

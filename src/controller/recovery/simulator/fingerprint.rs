@@ -7,7 +7,7 @@
 //! The fields are documented in the `world` module. Their meaning does not matter here, only that each one that can
 //! affect the future is hashed. If one is left out, the search treats different states as equal and skips some.
 
-use super::keys::{Key, Keys};
+use super::keys::{Key, KeySet};
 use super::oracle::{GENESIS, LedgerId};
 use super::world::{Instance, Node, Pod, Pvc, World};
 use crate::controller::model::starts::ComparisonRequest;
@@ -109,13 +109,13 @@ impl Fingerprint<'_> {
         self.add(key.map_or(u64::MAX, |key| key.0 as u64));
     }
 
-    fn add_set(&mut self, set: Option<Keys>) {
+    fn add_set(&mut self, set: Option<KeySet>) {
         self.add(set.map_or(0, |set| set.0));
     }
 
     fn add_generated_set(&mut self, set: Option<&QuorumStatus>) {
         let Some(set) = self.add_presence(set) else { return };
-        self.add(Keys::parse(&set.validators).0);
+        self.add(KeySet::parse(&set.validators).0);
         let is_newest = Some(set.since.0) >= self.newest_set_since;
         self.add(is_newest as u64);
     }
@@ -211,7 +211,7 @@ impl Fingerprint<'_> {
             (Some(marker), Some(template)) => marker.start_without_permit(&template.volume, ledger).is_some(),
             _ => false,
         };
-        self.add(Keys::parse(&report.earlier_keys).0);
+        self.add(KeySet::parse(&report.earlier_keys).0);
         self.add_flags(&[
             data.has_caught_up,
             data.is_rolled_back,

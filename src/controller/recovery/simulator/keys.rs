@@ -44,9 +44,9 @@ impl fmt::Display for Key {
 
 /// A set of keys. When used as a quorum set, its threshold is [`PERCENT`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Keys(pub(super) u64);
+pub(super) struct KeySet(pub(super) u64);
 
-impl Keys {
+impl KeySet {
     /// Returns the initial keys of the first `count` validators.
     pub(super) fn first(count: usize) -> Self {
         Self((1 << count) - 1)
@@ -87,7 +87,7 @@ impl Keys {
     }
 }
 
-impl FromIterator<Key> for Keys {
+impl FromIterator<Key> for KeySet {
     fn from_iter<T: IntoIterator<Item = Key>>(keys: T) -> Self {
         keys.into_iter().fold(Self::default(), Self::with)
     }

@@ -2,7 +2,7 @@
 
 use super::disturbance::Disturbance::{self, *};
 use super::disturbance::Who::{All, AllButLast, First, Half, Last, These};
-use super::keys::Keys;
+use super::keys::KeySet;
 use super::oracle::{Fork, GENESIS, LedgerId, Unseen};
 use super::search::Trace;
 use super::search_tests::Network::{
@@ -52,7 +52,7 @@ impl World {
         plan.unwrap_or_else(|| panic!("{}", self.describe()))
     }
 
-    fn generated_set(&self) -> Keys {
+    fn generated_set(&self) -> KeySet {
         self.instances
             .iter()
             .find(|instance| instance.active_node().is_some())
@@ -114,7 +114,7 @@ fn a_suspension_needs_no_person_and_changes_no_set() {
             let world = Running(count, sets).world().after(&[first, Suspend(All)]);
             let head = world.oracle.head;
             let world = world.after(&[Resume(All)]).needs(&[]).keeps(head);
-            assert_eq!(world.generated_set(), Keys::first(count));
+            assert_eq!(world.generated_set(), KeySet::first(count));
         }
     }
 }
@@ -155,7 +155,7 @@ fn validators_that_are_suspended_one_by_one_keep_their_set() {
         world
             .instances
             .iter()
-            .all(|instance| instance.desired_set() == Some(Keys::first(4)))
+            .all(|instance| instance.desired_set() == Some(KeySet::first(4)))
     );
 }
 
@@ -335,7 +335,7 @@ fn followers_of_a_voter_are_not_restarted_while_their_set_lacks_a_validator() {
 #[test]
 fn a_validator_that_trusts_only_itself_is_told_to_name_those_that_went_on() {
     let mut world = Growing(Written).world().after(&[GrowAndEditSets]);
-    world.instances[0].written_set = Some(Keys::first(1));
+    world.instances[0].written_set = Some(KeySet::first(1));
     let world = world.after(&[Wipe(First)]);
     let condition = world.instances[0].active_node().unwrap().condition.clone().unwrap();
     assert!(
@@ -368,7 +368,7 @@ fn a_copy_waits_and_stops_no_pod_of_the_original() {
 #[test]
 fn after_the_deletion_of_one_of_three_the_named_command_ends_the_halt() {
     let world = Running(3, Generated).world().after(&[Delete(Last)]);
-    assert_eq!(world.needs(&[RECOVER, LOSSY]).generated_set(), Keys::first(2));
+    assert_eq!(world.needs(&[RECOVER, LOSSY]).generated_set(), KeySet::first(2));
     let world = Running(3, Written).world().after(&[Delete(Last)]);
     world.needs(&[RECOVER, EditSets, RECOVER, LOSSY]);
 }
@@ -562,7 +562,7 @@ fn followers_that_cannot_catch_up_are_named_and_join_again_later() {
         condition.message
     );
     let world = world.needs(&[SuspendFollowers, LOSSY]).keeps(head);
-    assert_eq!(world.generated_set(), Keys::first(3));
+    assert_eq!(world.generated_set(), KeySet::first(3));
 }
 
 #[test]

@@ -15,7 +15,7 @@ mod recover;
 use std::fmt;
 
 use super::disturbance::Who;
-use super::keys::{Bits, Keys};
+use super::keys::{Bits, KeySet};
 use super::oracle::GENESIS;
 use super::rpc::Rpc;
 use super::world::{Instance, Node, Operator, World};
@@ -185,7 +185,7 @@ impl World {
             .is_some_and(|node| !self.is_closing_ledgers(node))
     }
 
-    fn member_keys(&self, predicate: impl Fn(&Instance) -> bool) -> Keys {
+    fn member_keys(&self, predicate: impl Fn(&Instance) -> bool) -> KeySet {
         self.members()
             .map(|index| &self.instances[index])
             .filter(|instance| predicate(instance))
@@ -194,7 +194,7 @@ impl World {
     }
 
     /// Returns the written quorum sets of the validators that are followers or are not voting.
-    fn sets_of_followers_and_stalled(&self) -> impl Iterator<Item = Keys> {
+    fn sets_of_followers_and_stalled(&self) -> impl Iterator<Item = KeySet> {
         self.instances
             .iter()
             .filter(|instance| Self::is_follower(instance) || self.is_stalled(instance))
@@ -244,7 +244,7 @@ impl World {
     fn remedy_for_consensus(&self, nodes: &[&Node]) -> Option<Remedy> {
         let voters =
             self.member_keys(|instance| instance.active_node().is_some_and(|node| self.is_closing_ledgers(node)));
-        let has_voters = voters != Keys::default();
+        let has_voters = voters != KeySet::default();
         let has_diverged = self
             .instances
             .iter()

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::backup::Backup;
-use super::keys::{Bits, Key, Keys};
+use super::keys::{Bits, Key, KeySet};
 use super::leader::ProgressTracker;
 use super::oracle::{GENESIS, LedgerId, Oracle, Unseen};
 use super::rpc::Rpc;
@@ -35,7 +35,7 @@ pub(super) const REMOTE_NAMESPACE: &str = "other";
 pub(super) struct Vote {
     pub(super) key: Key,
     /// The quorum set with which the validator first voted on this ledger.
-    pub(super) set: Keys,
+    pub(super) set: KeySet,
     /// The result, if the ledger was decided but this validator has not applied it.
     pub(super) decided: Option<LedgerId>,
 }
@@ -70,7 +70,7 @@ pub(super) struct Pvc {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Template {
     /// The quorum set, or `None` for a pod that only reports its key.
-    pub(super) set: Option<Keys>,
+    pub(super) set: Option<KeySet>,
     pub(super) version: u32,
     /// The volume name that the pod compares with the marker file on its volume.
     pub(super) volume: String,
@@ -82,7 +82,7 @@ pub(super) struct Template {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Core {
     /// The quorum set that the process runs with.
-    pub(super) set: Keys,
+    pub(super) set: KeySet,
     pub(super) started: i64,
     /// The ledger number at which the process started.
     pub(super) first: u32,
@@ -169,7 +169,7 @@ pub(super) struct Instance {
     /// The public key of the seed in the validator's Secret.
     pub(super) key: Key,
     /// The quorum set in the manifest, or `None` if the operator generates it.
-    pub(super) written_set: Option<Keys>,
+    pub(super) written_set: Option<KeySet>,
     pub(super) node: Option<Node>,
     pub(super) pvc: Option<Pvc>,
     /// The volume snapshot from which the user can restore the PVC.
@@ -247,7 +247,7 @@ pub(super) struct World {
 }
 
 impl Instance {
-    fn new(kind: Kind, namespace: &'static str, key: usize, written: Option<Keys>) -> Self {
+    fn new(kind: Kind, namespace: &'static str, key: usize, written: Option<KeySet>) -> Self {
         Self {
             kind,
             namespace,
@@ -292,7 +292,7 @@ impl World {
     /// Creates a world in which `count` validators have just been applied together.
     pub(super) fn applied(count: usize, sets: Sets) -> Self {
         let written_set = match sets {
-            Sets::Written => Some(Keys::first(count)),
+            Sets::Written => Some(KeySet::first(count)),
             Sets::Generated => None,
         };
         let tick = Duration::from_secs(TICK.unsigned_abs());
@@ -349,7 +349,7 @@ impl World {
     pub(super) fn with_room_for(mut self, count: usize) -> Self {
         let old_size = self.instances.len();
         let new_size = old_size + count;
-        let written_set = self.instances[0].written_set.map(|_| Keys::first(new_size));
+        let written_set = self.instances[0].written_set.map(|_| KeySet::first(new_size));
 
         for key in old_size..new_size {
             self.instances
@@ -368,7 +368,7 @@ impl World {
 
     pub(super) fn with_tenant(mut self) -> Self {
         let index = self.instances.len();
-        let only_itself = Keys::default().with(Key(index));
+        let only_itself = KeySet::default().with(Key(index));
         self.instances
             .push(Instance::new(Kind::Tenant, REMOTE_NAMESPACE, index, Some(only_itself)));
         self

@@ -14,11 +14,11 @@ pub(crate) enum Clause {
     /// validators could fork.
     OneNewcomer,
     /// A validator in a joined namespace counts only if a local quorum set names it.
-    OwnKeysOnly,
+    TrustedRemotesOnly,
     /// A network starts from genesis only if there is no trace of an earlier ledger.
-    NeverBegan,
+    GenesisNeedsNoHistory,
     /// The status remembers that a validator has voted after its volume or member record is gone.
-    TraceLasts,
+    StatusRemembersVotes,
     /// A plan is lossless only if every quorum has an intact volume.
     IntactInEachQuorum,
     /// A plan is lossless only if no intact validator's written set has changed since it voted.

@@ -122,8 +122,8 @@ fn hide_inputs_of_disabled_checks(observed: &mut Observed) {
         }
     }
 
-    // If an observer becomes unreachable, its last report is stale but can still veto restarts. The safeguard ends that
-    // veto once the missing validator becomes Ready after `stale_since`. `Timestamp::MAX` makes that impossible.
+    // Suppose that A reports B as missing and then becomes unreachable. A's stale report normally vetoes restarts only
+    // until B becomes Ready after `stale_since`. With `Timestamp::MAX`, that never happens.
     if is_disabled("stale veto")
         && let Some(reports) = &mut observed.quorum_reports
     {

@@ -1,7 +1,7 @@
 //! Converts the simulated world into the snapshot, roster and PVCs that the production planner reads.
 //!
 //! An *instance* is everything that belongs to one validator name, and its [`Node`] is the StellarNode with its
-//! StatefulSet and pod. A simulated quorum set is a bit mask ([`Keys`]), and `version` stands for the rest of the spec.
+//! StatefulSet and pod. A quorum set is a bit mask ([`KeySet`]), and `version` stands for the rest of the spec.
 //! [`at`] turns simulated seconds into a timestamp.
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::controller::model::roster::{Roster, VolumeState};
 use crate::controller::model::snapshot::{self, Blocked, Snapshot, Validator, Workload};
 use crate::controller::model::starts::ComparisonRequest;
 use crate::controller::model::volumes::Volume;
-use crate::controller::recovery::simulator::keys::{Keys, PERCENT};
+use crate::controller::recovery::simulator::keys::{KeySet, PERCENT};
 use crate::controller::recovery::simulator::world::{
     Kind, LOCAL_NAMESPACE, Node, Pod, REMOTE_NAMESPACE, Template, World,
 };
@@ -25,8 +25,8 @@ fn name(index: usize) -> String {
     format!("v{index}")
 }
 
-fn spec_hash(quorum_set: Option<Keys>, version: u32) -> String {
-    let Keys(key_mask) = quorum_set.unwrap_or_default();
+fn spec_hash(quorum_set: Option<KeySet>, version: u32) -> String {
+    let KeySet(key_mask) = quorum_set.unwrap_or_default();
     format!("{key_mask}.{version}")
 }
 
@@ -37,7 +37,7 @@ fn revision(template: &Template) -> String {
         volume,
         restarts,
     } = template;
-    let Keys(key_mask) = quorum_set.unwrap_or_default();
+    let KeySet(key_mask) = quorum_set.unwrap_or_default();
     format!("{key_mask}.{version}.{volume}.{restarts}")
 }
 
@@ -120,7 +120,7 @@ impl World {
     }
 
     /// Converts a simulated pod into the planner's model, taking the remaining fields from `sample`.
-    fn pod(&self, node: &Node, pod: &Pod, desired_set: Option<Keys>, sample: snapshot::Pod) -> snapshot::Pod {
+    fn pod(&self, node: &Node, pod: &Pod, desired_set: Option<KeySet>, sample: snapshot::Pod) -> snapshot::Pod {
         let pod_quorum_set = pod.core.map(|core| core.set).or(pod.template.set);
         // Without a quorum set, the pod reports its public key and does not start stellar-core.
         let only_reports_key = pod.template.set.is_none();
