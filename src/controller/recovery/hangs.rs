@@ -214,7 +214,7 @@ impl HungValidator<'_> {
     }
 
     fn wait_if_only_suspected(&self) -> Option<Wait> {
-        let message = "the operator restarts the validator after five minutes without a response";
+        let message = "the operator will restart this validator if stellar-core is still silent after five minutes";
         (self.stage == HangStage::Suspected).then(|| Wait::For(message.into()))
     }
 
