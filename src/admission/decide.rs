@@ -80,7 +80,8 @@ pub fn decide_validate(review: &mut Review<'_>, context: &dyn Context) -> Result
 
     let mut verdict =
         check_metadata_only_update(&object, old.as_ref()).unwrap_or_else(|| validate(&object, old.as_ref(), context));
-    if old.is_none() && verdict.passes() && lacks_stellar_node(&object, context) {
+    let is_create = old.is_none();
+    if is_create && verdict.passes() && lacks_stellar_node(&object, context) {
         verdict.warnings.push(NO_NODE_WARNING.to_owned());
     }
 

@@ -332,6 +332,7 @@ impl AwaitLedger {
     }
 
     fn write_handover(&self, handover: &Handover) -> Result<(), AwaitError> {
+        // Only a pod that starts stellar-core from shell scripts passes `--offline-info`.
         match self.offline_info {
             Some(_) => script_files::write(handover, &self.config).map_err(file_error(&self.config)),
             None => write_atomically(&self.handover, &to_text(handover), 0o666).map_err(file_error(&self.handover)),

@@ -277,8 +277,9 @@ impl Change<'_> {
             // The operator normally carries out a user's restart request by copying it into the template. The pod is
             // about to be replaced anyway, so copying the request now saves a second restart.
             //
-            // If the operator restarts this StatefulSet by deleting pods, the template needs no copy. A copy would only
-            // keep a later rollback from reproducing the earlier template.
+            // If the operator restarts this StatefulSet by deleting pods, the template needs no copy. A copy would also
+            // survive a rollback of the user's manifest, so that pods which still have the earlier template would look
+            // outdated.
             let operator_deletes_pods = self.is_held || desired.distinct_seeds;
             if !operator_deletes_pods {
                 mark_restart_request_satisfied(set, self.object);

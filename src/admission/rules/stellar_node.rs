@@ -88,7 +88,8 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     readable::check(spec, verdict);
 }
 
-/// Applies the rules for a create only. On updates, they would stop a group from changing one validator at a time.
+/// Applies the rules for a create only. They require a validator to match its group. If they applied to updates,
+/// validator A could not change before B, nor B before A.
 pub(crate) fn check_new(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdict) {
     if node["spec"]["nodeType"] == "Validator" {
         second_network::check_new(node, context, verdict);

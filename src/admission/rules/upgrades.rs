@@ -162,7 +162,7 @@ fn reported_protocol(node: &Json<'_>, context: &dyn Context) -> Option<u32> {
     let namespace = raw::namespace(node);
     let network = raw::network(&node["spec"]);
 
-    // The node's own status is available even while the caches are still loading.
+    // Just after the operator starts, `context` has no nodes yet. The node's own status arrives with the request.
     context.ledger_protocol(namespace, &network).max(status_protocol(node))
 }
 

@@ -44,6 +44,7 @@ pub(super) struct OldObjects {
 
 impl OldObjects {
     pub(super) fn new(name: &str, pod: Option<String>) -> Self {
+        // Only a StatefulSet's pod has a name that is known in advance.
         let kind = if pod.is_some() { "statefulset" } else { "deployment" };
         Self {
             workload: format!("{kind}/{name}"),

@@ -70,7 +70,8 @@ fn is_organisation(nodes: &[ImportedNode]) -> bool {
 
 /// Gives all validators of an organisation the same `quorumSet`, unless that would change whom any of them trusts.
 ///
-/// The shared text can list every validator, because each pod leaves out its own entry.
+/// For example, A's config lists only B, and B's lists only A. The shared text lists both, which changes nothing,
+/// because each pod removes its own entry at startup.
 pub(super) fn share_quorum_set(nodes: &mut [ImportedNode]) {
     if !is_organisation(nodes) {
         return;

@@ -69,8 +69,8 @@ pub(super) fn move_sensitive_command_to_secret(location: &str, command: &mut Str
 
     let files = node.secrets.get(&SecretKind::Files).into_iter().flatten();
     let number = files.filter(|(file, _)| file.ends_with(".sh")).count() + 1;
-    // `check` detects a shared archive by comparing the validators' upload commands, so the script's name must differ
-    // between nodes.
+    // The script is named after the node. Otherwise, validators A and B could get identical upload commands, and
+    // `stellar-operator check` would conclude that they write to the same archive.
     let file = format!("{}-{number}.sh", node.name);
     let reference = node.store_secret(SecretKind::Files, &file, &script(command));
 

@@ -66,7 +66,8 @@ impl AwaitLedger {
 
     /// Fails if the backup no longer ends at `checkpoint`, but only on this pod's first attempt at the restore.
     ///
-    /// By the time of a second attempt, the other restored validators may legitimately have added to the backup.
+    /// Suppose that validators A and B both restore, and A's download is interrupted. By A's second attempt, B may have
+    /// resumed the network and uploaded a later checkpoint. That must not block A.
     pub(super) async fn check_backup_unchanged_once(
         &self,
         backup: &Backup,

@@ -141,7 +141,8 @@ impl<'a> Backfill<'a> {
         // The uploader checks only the tip and the checkpoint before it. If the tip has moved by more than two
         // checkpoints, a checkpoint in between may be missing.
         let may_have_new_hole = tip.last.number.saturating_sub(self.last_seen_tip) > 2 * tip.length;
-        let has_walk_result = self.progress.borrow().first.is_some();
+        let oldest_backed_up_ledger = self.progress.borrow().first;
+        let has_walk_result = oldest_backed_up_ledger.is_some();
         if may_have_new_hole || !has_walk_result {
             self.next_walk_at = Instant::now();
             self.retry_delay = INITIAL_RETRY_DELAY;
@@ -158,7 +159,8 @@ impl<'a> Backfill<'a> {
             self.retry_delay = WALK_INTERVAL.min(self.retry_delay * 2);
         }
 
-        if walk.refill_from.is_some() && walk.failed_downloads == 0 {
+        let is_refill_complete = walk.refill_from.is_some() && walk.failed_downloads == 0;
+        if is_refill_complete {
             self.backup.volume.store.delete(&REFILL_MARKER.into()).await?;
             info!("finished downloading the older history from the backup to the volume");
         }

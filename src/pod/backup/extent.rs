@@ -33,7 +33,8 @@ impl Archive {
     ///
     /// `None` means that the archive is empty, apart from any files of an interrupted first upload.
     pub(super) async fn newest_checkpoint(&self) -> Result<Option<u32>, BackupError> {
-        // The root state alone is not enough, because a slow writer can overwrite it with an older state.
+        // The root state alone is not enough. After validator A has set it to checkpoint 191, a delayed write from B
+        // can set it back to 127.
         let newest_with_state = self.newest_state(u32::MAX).await?;
         let had_complete_checkpoint = match self.root_state().await? {
             FileStatus::Valid(root) => {

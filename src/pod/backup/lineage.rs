@@ -26,7 +26,8 @@ use crate::util::clock;
 
 /// The file that names the first checkpoint written to a backup. Backups started by older releases lack it.
 ///
-/// The sides of a fork may be at different checkpoints, so only a fixed path makes them contend for the same file.
+/// After a fork, validator A may start the backup with checkpoint 127, and B with 191. Their headers have different
+/// paths, so both writes would succeed. This file has a fixed path, so only one of them can create it.
 pub(super) const ORIGIN_FILE: &str = ".well-known/stellar-backup.json";
 /// The age at which a claim expires. This can be short, because a writer uploads the large bucket files beforehand.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);

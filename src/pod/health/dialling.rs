@@ -113,7 +113,8 @@ impl DialPlanner {
                 .is_some_and(|address| open.established.contains(address))
         });
 
-        // Pod addresses are reused, so a dialled address counts only if the list does not assign it to another member.
+        // Pod addresses are reused. If A was last dialled at an address that the list now gives to B, a connection to
+        // that address counts only for B.
         let assigned: BTreeSet<&String> = connected.iter().filter_map(|member| member.address.as_ref()).collect();
         let (connected_at_dialled_address, unconnected): (Vec<_>, Vec<_>) = remaining.into_iter().partition(|member| {
             self.dialled_address(&member.node)

@@ -34,7 +34,8 @@ impl HangTimer {
     fn record(&mut self, poll: &LatestPoll, now: Instant) -> Option<Duration> {
         if poll.is_unanswered {
             let since = *self.unanswered_since.get_or_insert(now);
-            return self.voter_started_on.is_some().then(|| now.duration_since(since));
+            let process_has_voted = self.voter_started_on.is_some();
+            return process_has_voted.then(|| now.duration_since(since));
         }
         self.unanswered_since = None;
 

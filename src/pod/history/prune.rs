@@ -167,7 +167,8 @@ impl Archive {
             unused.remove(hash);
         }
         self.for_each_checkpoint(Path::new("history"), &mut |checkpoint| {
-            if checkpoint == 0 || batch.contains(&checkpoint) {
+            let is_initial_state = checkpoint == 0;
+            if is_initial_state || batch.contains(&checkpoint) {
                 return Ok(());
             }
             let state = match self.state(&state_path(checkpoint)) {

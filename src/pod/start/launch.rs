@@ -156,7 +156,8 @@ fn has_archive_advanced(host: &Host, archive: &Archive, handover: &Handover) -> 
         return Ok(false);
     };
 
-    // Checkpoints up to the volume's ledger are harmless: a cache may have hidden the validator's own last upload.
+    // Checkpoints up to the volume's ledger are harmless: they may be this validator's own uploads, which `new-db`
+    // missed because a cache in front of the archive served an old root state.
     let volume_ledger = handover.ledger.map_or(0, |ledger| ledger.number);
     Ok(state.ledger > reported_checkpoint.max(volume_ledger))
 }

@@ -56,9 +56,12 @@ fn query_value(host: &Host, query: &str) -> Observation<String> {
     }
 }
 
-/// Counts the tables, which are `Absent` in an empty database.
+/// Counts the tables in the database.
 ///
-/// Returns `None` if the image has no `psql`. Unlike a failed query, that will not change on a retry.
+/// - `Some(Present(count))`: the database has at least one table.
+/// - `Some(Absent)`: the query succeeded, and the database is empty.
+/// - `Some(Unknown(_))`: the query failed, and may succeed on a retry.
+/// - `None`: the image has no `psql`, so a retry cannot help.
 pub(super) fn count_tables(host: &Host) -> Option<Observation<u32>> {
     let query = "SELECT count(*) FROM pg_tables WHERE schemaname = ANY (current_schemas(false))";
     match run_sql(host, Operation::Read, query).map(|text| text.parse()) {

@@ -201,8 +201,9 @@ fn shrinks_safely(config: &ValidatorConfig, removal: Removal, remaining: usize) 
     removal == Removal::Suspension && QuorumSet::can_spare_one(remaining, generated_quorum.percent())
 }
 
-/// If the others still form a quorum, they keep voting but have no validator to spare. If they do not, a deletion halts
-/// them at once, whereas a suspended validator keeps voting with them until the set has shrunk.
+/// If the others still form a quorum, they keep voting but have no validator to spare. If they do not, the outcome
+/// depends on the kind of removal. Suppose that the set needs all of A, B and C. Deleting C halts A and B at once. A
+/// suspended C keeps voting until A and B have loaded a set without C, so the network halts only during their restarts.
 fn consequence_for_generated_set(others_form_quorum: bool, removal: Removal) -> &'static str {
     if others_form_quorum {
         return "all of them are needed, so the network halts whenever one restarts; the operator will remove this \

@@ -59,8 +59,9 @@ fn create(host: &Host, database: &Database, uid: &str, is_confirmed: bool) -> Re
 
     if matches!(database, Database::Postgres) {
         // The owner record lets a later start drop the tables without asking the user. A failed `new-db` may have left
-        // someone else's tables in place. That is ruled out only if this attempt needed no confirmation to drop tables,
-        // and the database contains no ledger.
+        // someone else's tables in place. For example, the user lets validator A empty B's database, and `new-db` fails
+        // before it drops anything. After a failure, the record is therefore written only if this attempt needed no
+        // confirmation, and the database contains no ledger.
         let owns_tables =
             result.is_ok() || (!is_confirmed && postgres::last_ledger_buckets(host) == Observation::Absent);
         if owns_tables {
