@@ -361,7 +361,8 @@ pub(crate) async fn roll_out(
     let stored = deadline(api.get(&workload.name)).await?;
 
     let desired_template_id = template::wanted(node.base, &node.spec_hash(), Some(&stored));
-    if slot.spec_hash != Some(desired_template_id) {
+    let granted_template_id = slot.spec_hash.as_ref();
+    if granted_template_id != Some(&desired_template_id) {
         return Err(ApplyError::Outdated);
     }
 
@@ -402,8 +403,8 @@ async fn apply_template(
     if let Some(volume_name) = volume_name {
         resources::set_volume_name(&mut objects.stateful_set, volume_name);
     }
-    // Keep a running pod even if the spec asks for none. A suspended validator is restarted only while a generated
-    // quorum set still needs its vote.
+    // The spec of a suspended validator A asks for no pod, but A keeps running while B's generated quorum set needs its
+    // vote. A restart during that time must not scale A to zero.
     let running_replicas = workload.replicas.min(1);
     objects.stateful_set["spec"]["replicas"] = json!(objects.replicas.max(running_replicas));
 

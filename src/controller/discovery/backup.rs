@@ -24,7 +24,8 @@ pub(super) fn backup_status(validator: &Validator, observed: &Observed) -> Optio
 
     // A pod that was polled, but returned no diagnostics or no backup progress, loses its stored status.
     let progress = diagnostics.as_ref()?.backup?;
-    if progress.ledger == 0 {
+    let has_backed_up_ledger = progress.ledger != 0;
+    if !has_backed_up_ledger {
         return None;
     }
 

@@ -280,8 +280,8 @@ impl Contest {
 
     /// Finds a rival that this process has started with the resource.
     ///
-    /// A claim is not removed when its validator stops, so a suspended rival's claim to a seed has to be ignored. This
-    /// is safe because `in_use` has already checked whether that rival's StatefulSet or pod still runs.
+    /// Suppose that this process started A, and the user then suspends A to move its seed to B. A's claim remains, so
+    /// it must be ignored. B still waits for A to stop, because `in_use` checks A's StatefulSet and pod first.
     fn rival_started_by_this_process(&self, node: &StellarNode, what: Exclusive) -> Option<Holder> {
         rivals(node, what, &self.nodes)
             .into_iter()

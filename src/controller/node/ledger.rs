@@ -36,8 +36,8 @@ pub(super) fn annotation_write(
     if spec_sets_annotation(node) || !is_ours(pvc.labels()) {
         return None;
     }
-    // The template has the current quorum set if it was built from the current spec, or if the operator has put the
-    // current generated set into an otherwise outdated template.
+    // Normally, the template has the current quorum set if it was built from the current spec. But suppose that B joins
+    // while a version change of A is waiting. A's template then gets the new generated set and keeps the old version.
     let has_current_set =
         built_from(stateful_set) == Some(spec_hash) || generated_set::was_replaced_with_current(stateful_set, node);
     if !has_current_set || !is_voting_with_template(stateful_set) {

@@ -99,12 +99,12 @@ impl Reader {
         }
 
         // Find out whether this reconcile would make the validator begin to use its seed, its database or both.
-        let exclusive_resources = exclusivity::taken_into_use(objects.replicas > 0, stored.stateful_set.as_ref());
-        if exclusive_resources.is_empty() {
+        let resources_to_acquire = exclusivity::taken_into_use(objects.replicas > 0, stored.stateful_set.as_ref());
+        if resources_to_acquire.is_empty() {
             return Ok((stored, None));
         }
 
-        let guard = locks.start(node, &exclusive_resources);
+        let guard = locks.start(node, &resources_to_acquire);
         stored.contest = match &guard {
             Some(guard) => self.contest(node, &namespace, guard).await?,
             // Another reconcile holds the guard.
@@ -113,7 +113,7 @@ impl Reader {
                 ..Contest::default()
             },
         };
-        stored.contest.kinds = exclusive_resources;
+        stored.contest.kinds = resources_to_acquire;
 
         Ok((stored, guard))
     }

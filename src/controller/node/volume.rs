@@ -148,6 +148,11 @@ pub(super) fn check_unbound(node: &StellarNode, pvc: &PersistentVolumeClaim) -> 
     })
 }
 
+/// Returns `true` if a write from `ensure` enlarges the PVC. No other write is allowed to fail.
+pub(super) fn is_expansion(write: &Write) -> bool {
+    write.may_fail
+}
+
 /// Returns the write that creates the PVC or updates its mutable fields, if one is needed.
 ///
 /// Fails if the operator should create the PVC, but somebody else's PVC has its name.

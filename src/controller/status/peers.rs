@@ -153,6 +153,7 @@ fn slot_state<'a>(
     SlotState {
         is_held: slot.is_some(),
         is_for_peers: slot.is_some_and(|slot| slot.cause != Cause::SpecChanged),
+        // Compare the template for which the slot was granted with the template that is wanted now.
         is_for_older_spec: slot
             .is_some_and(|slot| slot.cause == Cause::SpecChanged && slot.spec_hash != validator.spec_hash),
         // The validator gave an earlier slot back, for example because the API server refused the write that starts
@@ -197,10 +198,11 @@ impl Reporter<'_> {
         conditions.extend(self.pod_blocked());
         conditions.extend(self.rollout_stalled());
 
+        let spec_generation = self.validator.verdict.generation;
         PeersReport {
             peers: self.peers_status(member),
             conditions,
-            generation: self.validator.verdict.generation,
+            generation: spec_generation,
             tells_progress: false,
             observed: None,
         }
@@ -296,9 +298,9 @@ impl Reporter<'_> {
     /// Returns `true` if the peer port is not open, and neither the operator's StatefulSet nor the status stores the
     /// validator's membership yet.
     ///
-    /// A validator that is listed by DNS name gets a `Member` before its pod runs, but `Joined=True` has to wait. When
-    /// a StatefulSet has no membership record, the operator restores it from that condition. The status does not say
-    /// whether the validator has ever voted, so the restored record assumes that it has, which would be wrong here.
+    /// Suppose that a new validator A is listed by DNS name, and so gets a `Member` before its pod runs. If
+    /// `Joined=True` were stored before the record on A's StatefulSet, the next cycle would take the record for lost
+    /// and restore it from that condition. A restored record assumes that the validator has voted, which A never has.
     fn awaits_member_record(&self) -> bool {
         let workload = self.validator.workload.as_ref();
         let is_missing_from_stateful_set = workload.is_some_and(|workload| workload.ours && workload.member.is_none());

@@ -52,7 +52,8 @@ impl Baseline {
             highest_vote = highest_vote.max(started_vote(details, now).unwrap_or(0));
         }
 
-        // A vote that has started may already have passed, and no report says otherwise.
+        // Suppose that A's pod was told to vote for protocol 23, and no sidecar is reachable. The vote may have passed
+        // unseen, so 23 counts as reached.
         if highest_protocol == 0 && !has_voter_report {
             highest_protocol = highest_vote;
         }

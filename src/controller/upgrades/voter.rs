@@ -127,11 +127,12 @@ impl Voter<'_> {
             None => return None,
         };
 
-        Some(UpgradedCondition::new(
-            reason,
-            &message,
-            self.validator.verdict.generation,
-        ))
+        Some(UpgradedCondition::new(reason, &message, self.spec_generation()))
+    }
+
+    /// Returns the StellarNode's `metadata.generation`.
+    fn spec_generation(&self) -> Option<i64> {
+        self.validator.verdict.generation
     }
 
     /// Returns `true` if a private network still has its initial protocol, and no vote to raise it is in sight.
@@ -213,8 +214,8 @@ impl Voter<'_> {
 
     /// Describes an applied vote, with a note if a newer protocol is delayed or available.
     ///
-    /// A vote can be applied and still have a `protocol_wait`. With `Newest`, the validator votes for the protocol that
-    /// all nodes support, while a later protocol waits for the nodes that lag behind.
+    /// A vote can be applied and still have a `protocol_wait`. If A supports protocol 24 and B only 23, `Newest` makes
+    /// both vote for 23. That vote is applied, while protocol 24 waits for B.
     fn describe_applied_vote(&self, upgrades: &Upgrades, protocol_wait: Option<String>) -> (UpgradedReason, String) {
         let note = protocol_wait.or_else(|| {
             let desired = upgrades.protocol_version?;
@@ -262,7 +263,7 @@ impl Voter<'_> {
             .stored_status
             .condition
             .as_ref()
-            .filter(|stored| stored.reason == reason && stored.generation == self.validator.verdict.generation)
+            .filter(|stored| stored.reason == reason && stored.generation == self.spec_generation())
     }
 }
 

@@ -68,8 +68,8 @@ fn assign_generated_set(
 ) {
     let status = &mut report.peers;
     if departing.contains(&validator.id) {
-        // Once removed from the set, a departing validator keeps its old set. The new set would restart the validator
-        // while the others still need its vote.
+        // Suppose that A is departing, and the new set omits A. B needs A's vote until B has restarted with that set.
+        // Assigning the set to A would restart A too, so A keeps its old set.
         if is_in_set(validator, &generated.set) {
             status.quorum = Some(generated.set.clone());
         }

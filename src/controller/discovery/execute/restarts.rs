@@ -42,9 +42,9 @@ impl Execution<'_> {
             return self.delete_user_managed_pod(&fresh, slot).await;
         }
 
-        // Most writes need no time limit. The exception is a holder whose organisation has validators elsewhere, which
-        // the operator sees through the holder's maintenance report. That report allows a restart only during the
-        // holder's turn, so a late write could overlap with a restart in another cluster.
+        // Most writes need no time limit. But suppose that the holder A shares an organisation with B in another
+        // cluster. A's maintenance report shows that it is A's turn to restart. If the write were delayed into B's
+        // turn, both could be down at once.
         //
         // If no report arrived, `fresh_plan` allowed the restart without a report, so there is nothing to expire.
         let write = Box::pin(self.restart(slot));

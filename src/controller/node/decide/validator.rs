@@ -3,6 +3,8 @@
 //! The pod template of a running validator is never changed here, because the restart needs a slot from discovery.
 //!
 //! `objects` is what the spec asks for, and `stored` is what exists. In both, `claim` is the PVC.
+//!
+//! `decision.again` repeats the read and the decision within this reconcile. `decision.next` schedules a later one.
 
 use std::time::Duration;
 
@@ -45,7 +47,10 @@ pub(super) fn decide_validator(
 
     match add_validator_writes(node, objects, stored, settings, &mut decision) {
         Ok(()) => decision,
-        Err(conflict) => decision.blocked(name_conflict(objects.replicas, &conflict), settings.look_again),
+        Err(conflict) => {
+            let retry_delay = settings.look_again;
+            decision.blocked(name_conflict(objects.replicas, &conflict), retry_delay)
+        }
     }
 }
 
@@ -66,7 +71,8 @@ pub(super) fn decide_with_foreign_pvc(
     }
 
     let replicas = stateful_set.and_then(spec_replicas).unwrap_or_default();
-    decision.blocked(not_ours(replicas, message), settings.look_again)
+    let retry_delay = settings.look_again;
+    decision.blocked(not_ours(replicas, message), retry_delay)
 }
 
 /// Adds a validator's writes to `decision`. Stops with an error at the first object that belongs to somebody else.
@@ -99,8 +105,8 @@ fn add_validator_writes(
         .writes
         .extend(ensure(stored.service.as_ref(), &objects.service)?);
 
-    // Two validators must never run with the same seed or database. `stored.contest` describes the rivals for both. It
-    // is empty unless this reconcile creates the StatefulSet or starts a stopped validator.
+    // Two validators must never run with the same seed or database. If A is running and B is created with A's seed, B
+    // waits here. A passes, because rivals are looked up only to create a StatefulSet or to start a stopped validator.
     let stateful_set = stored.stateful_set.as_ref();
     if stored.contest.is_under_way {
         // Another reconcile is starting a rival right now. Keep the status as it is until the outcome is known.
@@ -115,18 +121,24 @@ fn add_validator_writes(
     }
 
     // A group's first quorum set is generated from the validators' public keys. Normally, the pod starts early to
-    // report its key. If the user has declared the key in an annotation, the pod can wait for the set instead. The wait
-    // ends when the set exists, because `declared_key` then returns `None`.
-    if stateful_set.is_none() && declared_key(node).is_some() {
+    // report its key. If the user has declared the key in an annotation, the StatefulSet waits for the set instead.
+    if stateful_set.is_none() && awaits_first_set_with_declared_key(node) {
         return Ok(());
     }
 
-    let acquires_seed_or_database = !stored.contest.kinds.is_empty();
-    decision.starts = acquires_seed_or_database;
+    // No rival is in the way. If the writes below take the seed or the database into use, `starts` tells the caller to
+    // reserve it for this validator first.
+    let resources_to_acquire = &stored.contest.kinds;
+    decision.starts = !resources_to_acquire.is_empty();
     match stateful_set {
         Some(stateful_set) => add_updates(node, objects, stored, stateful_set, settings, &mut decision.writes),
         None => create_stateful_set(node, objects, stored, decision),
     }
+}
+
+/// `declared_key` ignores the annotation unless the validator requests a generated quorum set and has none yet.
+fn awaits_first_set_with_declared_key(node: &StellarNode) -> bool {
+    declared_key(node).is_some()
 }
 
 /// Adds the writes for the ConfigMap, StatefulSet and PVC of a validator whose StatefulSet exists.
@@ -175,10 +187,12 @@ fn update_stateful_set(
     part: Part,
     settings: &Settings,
 ) -> Option<Write> {
-    // The volume may have been replaced while the validator was stopped. A new *volume name* (a token in the template,
-    // not the PVC's name) marks it as unverified, so that the next pod reports its ledger before it starts.
+    // The volume may have been replaced while the validator was stopped. On a private network, an init container
+    // compares a token in the template (the *volume name*) with a marker file on the volume. A new token makes them
+    // differ, so the next pod reports its ledger and waits for a start permit.
     let is_resuming = objects.replicas > 0 && !runs(stateful_set);
-    if is_resuming && resources::checks_volume_name(&objects.stateful_set) {
+    let pod_checks_token = resources::checks_volume_name(&objects.stateful_set);
+    if is_resuming && pod_checks_token {
         let volume_name = ledger::next_volume_name(node, stored.claim.as_ref(), Some(stateful_set));
         if resources::stored_volume_name(stateful_set) != Some(&volume_name) {
             return Some(reapply_stateful_set(objects, stateful_set, Some(&volume_name)));
@@ -219,7 +233,7 @@ fn update_pvc(
     let node_uid = node.uid().unwrap_or_default();
 
     let update = volume::ensure(pvc, desired, &node_uid, PvcCreator::StatefulSet)?;
-    let is_expansion = update.as_ref().is_some_and(|write| write.may_fail);
+    let is_expansion = update.as_ref().is_some_and(volume::is_expansion);
     if update.is_some() && !is_expansion {
         return Ok(update);
     }
@@ -318,6 +332,7 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
 ///
 /// Returns `None` if the node is already the owner, and an error if something else is.
 fn adoption(node: &StellarNode, stateful_set: &StatefulSet) -> Result<Option<Write>, Obstacle> {
+    // `belonging` returns the labels and owner references to set, unless the StatefulSet already has them.
     let missing_metadata = resources::belonging(stateful_set, node).map_err(|owner| Obstacle::Owned {
         object: format!("StatefulSet {}", stateful_set.name_any()),
         owner,
@@ -339,6 +354,7 @@ fn scale(stateful_set: &StatefulSet, replicas: i32) -> Option<Write> {
     let object = resources::scale(&stateful_set.name_any(), &namespace, replicas);
     let write = Write::apply(object, labels::MANAGER_REPLICAS, Some(stateful_set));
     Some(Write {
+        // If somebody had scaled the validator to several pods, this text becomes a warning Event after the write.
         second_pods: extra_pods_warning(stateful_set, replicas),
         ..write.with_log(format!("StatefulSet scaled to {replicas}"))
     })
