@@ -217,7 +217,7 @@ async fn run_cycles(executor: &Executor, background: &Background) {
         failed_cycles = if has_failed { failed_cycles.saturating_add(1) } else { 0 };
 
         let delay = if has_panicked {
-            tracing::error!("a discovery cycle panicked; nothing was removed, and the cycle will be retried");
+            tracing::error!("a discovery cycle panicked; peer lists and restarts wait until the operator retries");
             retry_after(failed_cycles)
         } else if has_failed {
             retry_after(failed_cycles).min(max_delay)
@@ -394,7 +394,7 @@ fn log_observed(snapshot: &Snapshot, reported: &mut Reported) {
     for lease in unreadable_leases.difference(&reported.unreadable_leases) {
         tracing::warn!(
             lease,
-            "the Lease that stores the restart slots cannot be parsed, which blocks restarts; delete the Lease \
+            "the Lease that orders validator restarts cannot be parsed, which blocks restarts; delete the Lease \
              once no validator is down"
         );
     }
