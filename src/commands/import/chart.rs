@@ -223,8 +223,8 @@ impl Workload<'_> {
         if mounts_config_map(self.pod, &reserved_name) {
             old_objects.replaced.push(format!("configmap/{reserved_name}"));
             node.add_note(format!(
-                "the operator will create its own ConfigMap {reserved_name}, so a migration step deletes your \
-                 ConfigMap of that name: keep a copy, and make sure that no other pod reads it"
+                "the operator will create its own ConfigMap {reserved_name}, so the steps below tell you to delete \
+                 your ConfigMap of that name: keep a copy, and make sure that no other pod reads it"
             ));
         }
 

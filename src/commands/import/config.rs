@@ -186,7 +186,7 @@ fn convert_seed(file: &ConfigFile, config: &mut Table, node: &mut ImportedNode) 
                 file.error(
                     "NODE_SEED",
                     None,
-                    format!("{error}: correct NODE_SEED, or remove it and fill it in later"),
+                    format!("{error}: correct NODE_SEED, or remove it and put the seed in secrets/seed.env later"),
                 )
             })?;
 

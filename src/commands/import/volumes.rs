@@ -200,11 +200,11 @@ impl Transfer {
             None
         } else if self.source_pvcs.contains(pvc) {
             Some(format!(
-                "the PVC {pvc} stays. A migration step copies the node's files from that PVC to the volume of the \
-                 PVC {target}, which needs room for them"
+                "the PVC {pvc} is kept, but the new pod does not mount it. When you run move/rename.sh in the steps \
+                 below, it copies the node's files to the volume of the PVC {target}, which needs room for them"
             ))
         } else {
-            Some(format!("the PVC {pvc} stays, and the new pod does not mount it"))
+            Some(format!("the PVC {pvc} is kept, but the new pod does not mount it"))
         }
     }
 }

@@ -212,7 +212,7 @@ fn consequence_for_generated_set(others_form_quorum: bool, removal: Removal) -> 
 
     match removal {
         Removal::Suspension => {
-            "that is too few for a quorum, so the network halts each time a remaining validator restarts; this \
+            "the operator will restart them with a smaller quorum set, so expect a halt during each restart; this \
              validator keeps running until the others vote with a quorum set that excludes it"
         }
         Removal::Deletion => {
