@@ -82,7 +82,7 @@ pub(super) fn for_group<'a>(
         .iter()
         .any(|validator| is_in_quiet_period(validator, snapshot, options))
     {
-        return Err("waiting for the operator's --quiet period to end, in case more validators are created".to_owned());
+        return Err("the first quorum set is delayed briefly, in case more validators are created".to_owned());
     }
     if members.len() > MAX_GENERATED_VALIDATORS {
         let count = members.len();

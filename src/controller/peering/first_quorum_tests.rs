@@ -64,7 +64,7 @@ fn the_first_set_waits_for_all_keys() {
     assert_eq!(twice, "stellar/a and stellar/d have the same seed");
     assert_eq!(
         with(&|one| one.created = at(995)),
-        "waiting for the operator's --quiet period to end, in case more validators are created"
+        "the first quorum set is delayed briefly, in case more validators are created"
     );
 }
 
@@ -80,7 +80,7 @@ fn the_first_set_of_a_network_that_runs_has_its_validators_alone() {
     all[0].created = at(995);
     assert_eq!(
         first(all, volumes()),
-        "waiting for the operator's --quiet period to end, in case more validators are created"
+        "the first quorum set is delayed briefly, in case more validators are created"
     );
 }
 
