@@ -144,7 +144,7 @@ impl Running<'_> {
                            update it, which halts the network meanwhile if the quorum needs this validator";
             Finding::new(Progressing::WaitsForPerson, false, message)
         } else if self.replicas > 0 && built_from(stored) != Some(self.spec_hash) {
-            let message = "the spec has changed, and the validator is waiting for its turn to restart";
+            let message = "the spec has changed, and the validator is waiting for a restart slot";
             Finding::new(Progressing::WaitsForTurn, false, message)
         } else {
             Finding::new(Progressing::RolloutComplete, false, "the pod matches the spec")
