@@ -8,6 +8,8 @@
 //! - A validator does not restart into a quorum set with which it could not vote yet.
 //! - A validator with ephemeral storage does not restart while the network depends on it.
 //! - A validator that is waiting to start or being compared needs no slot, because recovery replaces its pod directly.
+//!
+//! `hold_for_quorum` runs first, and records which validators have to wait. `adjust` then edits the list.
 
 use std::borrow::Cow;
 use std::cell::LazyCell;
@@ -97,8 +99,7 @@ fn delay_unsafe_restarts(
         && is_indispensable(group, participant.validator);
 
     for need in pending {
-        // Restarts rely on readiness, which is misleading during a fork. A validator on the wrong history can be Ready,
-        // and a voting validator can be unready because its ledgers carry the other history's old close times.
+        // Restarts rely on readiness, which is misleading during a fork: a validator on the wrong history can be Ready.
         if network_is_forked && participant.is_active() {
             let message = "the network has forked: see the Ledger condition for the next steps";
             need.wait = Some(Wait::ForPerson(message.into()));
@@ -154,14 +155,12 @@ pub(super) fn hold_for_quorum(group: &RecoveryGroup<'_>, recovery: &mut Recovery
 
 /// Returns `true` if enough other validators are Ready for the follower to restart with its own quorum `set`.
 ///
-/// Restarting too early would make the next pod a follower again, and the restarts would never end. How many validators
-/// are enough depends on why the validator became a follower. With a set that needs three of four, a follower that
-/// joined a running network waits for all three others. A follower in a recovery plan waits for two.
+/// How many are enough depends on whether the follower joined a running network, or is part of a recovery plan.
 fn can_stop_following(participant: &Participant<'_>, set: &QuorumSet, voters: &Voters<'_>) -> bool {
     let is_other_and_ready = |key: &str| voters.is_ready(key) && participant.key() != Some(key);
 
-    // This follower joined a running network. Its volume stays unverified, so its next pod waits for a start permit and
-    // casts no vote meanwhile. The other validators must therefore satisfy the set by themselves.
+    // After joining a running network, the next pod needs a start permit. Unless the others satisfy the set by
+    // themselves, that permit would make the pod a follower again, and the restarts would never end.
     if participant.follows_a_voter() {
         return is_satisfied(set, is_other_and_ready);
     }
@@ -169,8 +168,8 @@ fn can_stop_following(participant: &Participant<'_>, set: &QuorumSet, voters: &V
     // A set of just the follower has no other validator to wait for.
     let is_alone_in_set = set.keys().len() == 1;
 
-    // This follower is part of a recovery plan. Its volume is verified once it has caught up, so its next pod starts
-    // without a permit. If every slice has another Ready validator, that pod cannot close a ledger apart from them.
+    // In a recovery plan, the next pod starts without a permit. It cannot fork if each of its slices includes another
+    // Ready validator. With a set that needs three of four, two Ready validators are enough for that.
     is_alone_in_set || every_slice_has(set, is_other_and_ready)
 }
 

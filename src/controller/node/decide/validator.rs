@@ -105,8 +105,8 @@ fn add_validator_writes(
         .writes
         .extend(ensure(stored.service.as_ref(), &objects.service)?);
 
-    // Two validators must never run with the same seed or database. If A is running and B is created with A's seed, B
-    // waits here. A passes, because rivals are looked up only to create a StatefulSet or to start a stopped validator.
+    // Two validators must never run with the same seed or database. If this validator is about to start, the caller has
+    // looked for *rivals* that are configured with either, and put the result in `stored.contest`.
     let stateful_set = stored.stateful_set.as_ref();
     if stored.contest.is_under_way {
         // Another reconcile is starting a rival right now. Keep the status as it is until the outcome is known.
@@ -136,7 +136,7 @@ fn add_validator_writes(
     }
 }
 
-/// `declared_key` ignores the annotation unless the validator requests a generated quorum set and has none yet.
+/// Returns `true` if the validator has declared its public key, and its first quorum set is yet to be generated.
 fn awaits_first_set_with_declared_key(node: &StellarNode) -> bool {
     declared_key(node).is_some()
 }
@@ -238,8 +238,8 @@ fn update_pvc(
         return Ok(update);
     }
 
-    // The ledger record notes on the PVC that the validator has voted. An ordinary update goes before the record. An
-    // expansion goes after the record, because the storage class may reject the expansion forever.
+    // The ledger record notes on the PVC that the validator has voted. It takes priority over an expansion, which the
+    // storage class may reject in every reconcile.
     let ledger_record = pvc.and_then(|pvc| ledger::annotation_write(node, &objects.spec_hash, stateful_set, pvc));
     Ok(ledger_record.or(update))
 }

@@ -28,8 +28,7 @@ pub(super) use user_managed_check::user_managed_pods;
 /// `Guard::check_restart` in `rollout::guard` evaluates the sets. It allows a halt that waiting cannot avoid, as when
 /// three validators all need each other. If its verdict is unknown or unreliable, validators are counted instead.
 pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // Restarting a validator that is not voting costs no vote and may fix that validator, so the restart passes. A
-    // restart that only reloads changed peers does not count as a fix, and so gets no such priority.
+    // A restart that may fix a validator that is not voting costs no vote.
     if stop.may_restore_voting() {
         return None;
     }
@@ -54,15 +53,12 @@ pub(super) fn quorum_sets(stop: &Stop<'_, '_>) -> Option<Refusal> {
 /// - `not_voting`: the other members of this group that are not voting, and hold no active slot.
 /// - `stalled_or_about_to_stop`: validators of the network that are still down in a stalled slot, or that still vote
 ///   although Kubernetes is about to replace their pod.
-///
-/// A stalled member of this group would count twice, but `one_at_a_time::stalled_slot` refuses the restart first.
 fn limit_unavailable_members(stop: &Stop<'_, '_>, group: &Group<'_>) -> Option<Refusal> {
     let gate = stop.gate;
     let active_slots = stop.active_slots();
     let not_voting = members_not_voting(gate.snapshot, gate.options, group, stop.validator, &active_slots);
 
-    // If `not_voting` is empty, the restart passes this check. `free_slot` and `other_restarts` in `one_at_a_time`
-    // already apply the limit to the other two kinds.
+    // If no member is missing, the restart passes. The checks in `one_at_a_time` still limit concurrent restarts.
     let first = not_voting.first()?;
 
     let stalled_or_about_to_stop = one_at_a_time::stalled_or_about_to_stop(stop);
