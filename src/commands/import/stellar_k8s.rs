@@ -149,7 +149,11 @@ fn convert_pod_settings(node: &mut ImportedNode) {
 
 fn convert_storage(node: &mut ImportedNode) {
     if node.spec["storage"]["mode"] == "Local" {
-        drop_field(node, "storage.mode", "a local volume needs only its storage class");
+        drop_field(
+            node,
+            "storage.mode",
+            "for a local volume, choose a local StorageClass in storage.storageClass",
+        );
     }
     if node.spec["storage"]["retentionPolicy"] == "Delete" {
         drop_field(

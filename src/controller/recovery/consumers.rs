@@ -143,8 +143,8 @@ fn set_hold(consumer: &Consumer, hold: ServerHold, recovery: &mut Recovery) {
     let condition = if awaits_reset(consumer, &hold) {
         let command = format!("stellar-operator reset --namespace {}", consumer.node.namespace);
         let message = format!(
-            "{stopped}, and its data may contain ledgers that were lost. To delete that data and start the \
-                 node, run: {command}"
+            "{stopped}, and its data may contain later ledgers, which the network has discarded. To delete that data \
+             and start the node, run: {command}"
         );
         LedgerCondition::new(LedgerReason::NeedsReset, &message)
     } else {

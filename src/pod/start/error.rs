@@ -87,7 +87,7 @@ pub(super) enum StartError {
          the other validator, and delete this pod"
     )]
     ArchiveAdvanced,
-    #[error("the restore has not reached the ledger named in the recovery plan")]
+    #[error("the restore stopped before the ledger from which the network is to continue, and will be retried")]
     NotRestored(#[source] Option<Box<Self>>),
 }
 

@@ -363,7 +363,7 @@ fn a_restore_sets_queued_uploads_aside_and_must_reach_its_ledger() {
     pod.write("buckets/publishqueue/3f.checkpoint", "queued");
     let message = pod.run(FAILS, |_| true).unwrap_err();
     assert!(
-        message.starts_with("restoring the ledger: the restore has not reached"),
+        message.starts_with("restoring the ledger: the restore stopped before"),
         "{message}"
     );
     assert!(pod.starts() && pod.starts());
