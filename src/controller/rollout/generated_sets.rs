@@ -55,11 +55,12 @@ pub(crate) fn adjust(
         }
 
         // Pod templates take the set from the validator's status. Until a new set is stored there, a restart would load
-        // the old set, and a voter would have to give up its vote twice. A restart for peers also waits for a set that
+        // the old set, and the validator would have to restart twice. A restart for peers also waits for a set that
         // is expected but has not been generated yet.
         let is_set_new = *set_in_status != generated.set;
         for need in pending.iter_mut().filter(|need| need.wait.is_none()) {
-            if is_set_new && validator.is_voting() {
+            let may_be_a_fix = !validator.is_voting() && need.cause != Cause::PeersChanged;
+            if is_set_new && !may_be_a_fix {
                 need.wait = Some(Wait::For(
                     "waiting for the operator to store the group's new quorum set".into(),
                 ));
