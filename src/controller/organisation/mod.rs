@@ -154,6 +154,16 @@ impl<'a> OrganisationGuard<'a> {
         })
     }
 
+    /// Returns the name of another member whose pod is Ready, and whose public key matches `predicate`.
+    pub(crate) fn find_ready_member(&self, validator: &Validator, predicate: impl Fn(&str) -> bool) -> Option<String> {
+        let org = self.organisation(validator)?;
+        let member = org
+            .members
+            .iter()
+            .find(|member| member.node().is_some_and(Validator::is_voting) && predicate(member.key))?;
+        Some(member.name())
+    }
+
     /// Returns `true` if the validator's pod reports a checkpoint that is waiting to be published.
     pub(crate) fn has_pending_uploads(&self, validator: &Validator) -> bool {
         let report = self.roster.get(&validator.id).polled.maintenance.report();

@@ -206,6 +206,24 @@ fn a_held_change_reaches_a_validator_whose_earlier_change_fails_late() {
 }
 
 #[test]
+fn a_join_restarts_a_broken_validator_once() {
+    assert_sound(
+        &[(Layout::Generated, Good(1))],
+        &[Event::LastHangs, Event::AddValidator],
+        &[Long, Short],
+    );
+}
+
+#[test]
+fn a_drain_waits_for_a_hung_member_of_the_organisation_that_is_still_ready() {
+    assert_sound(
+        &[(Layout::Organisation, Good(1))],
+        &[Event::Freeze, Event::Evict],
+        &[Long, Short],
+    );
+}
+
+#[test]
 fn a_validator_freezes_during_a_rollout() {
     let rollouts = [Layout::Generated, Layout::Three, Layout::Mixed, Layout::Organisation]
         .map(|layout| [(layout, Good(1)), (layout, Crashing)]);

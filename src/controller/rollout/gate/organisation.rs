@@ -13,10 +13,16 @@ use super::{Refusal, Remedy};
 use crate::controller::model::severity::Severity;
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::organisation::Blocker;
+use crate::controller::rollout::observers::VoteStatus;
 use crate::controller::rollout::wait::Wait;
 
 /// Refuses a stop while another validator of the same organisation is missing from consensus.
 pub(super) fn others_vote(stop: &Stop<'_, '_>) -> Option<Refusal> {
+    absent_member(stop).or_else(|| unheard_member(stop))
+}
+
+/// Looks for an absent member in the pods' statuses and the validator's maintenance report.
+fn absent_member(stop: &Stop<'_, '_>) -> Option<Refusal> {
     // Only a restart has a cause.
     if let Some(cause) = stop.cause() {
         let blocker = stop
@@ -32,6 +38,32 @@ pub(super) fn others_vote(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let missing = status.missing.first()?;
     let message = format!("waiting for {missing} of the same organisation to take part in consensus");
     Some(Refusal::waiting(message, Remedy::Wait))
+}
+
+/// Looks for a member whose pod is Ready although no quorum observer receives its votes.
+///
+/// A pod stays Ready for a while after its stellar-core has hung, and a PodDisruptionBudget counts that pod as healthy.
+fn unheard_member(stop: &Stop<'_, '_>) -> Option<Refusal> {
+    let observers = stop.gate.enforced_observers(stop.list.id)?;
+    if !observers.know_of_absence() {
+        return None;
+    }
+
+    let is_unheard = |key: &str| observers.vote_status(key) == VoteStatus::Missing;
+    let costs_a_vote = stop.validator.is_voting() && !stop.validator.public_key.as_deref().is_some_and(is_unheard);
+    if !costs_a_vote {
+        return None;
+    }
+
+    let member = stop.gate.organisations.find_ready_member(stop.validator, is_unheard)?;
+    let message =
+        format!("waiting for {member} of the same organisation, whose votes do not reach the other validators");
+    let remedy = if stop.is_eviction() {
+        Remedy::Wait
+    } else {
+        Remedy::Override
+    };
+    Some(Refusal::waiting(message, remedy))
 }
 
 /// Refuses to restart a user-managed pod until the other nodes of its peer list have been up long enough.
