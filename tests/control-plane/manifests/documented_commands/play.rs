@@ -35,7 +35,8 @@ impl Play {
         let output = output.expect("bash runs");
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{line}: {printed}{errors}");
+        // The summary of a test run shows only the first lines of a failure.
+        assert!(output.status.success(), "{line}: {errors}{printed}");
         printed
     }
 
