@@ -123,16 +123,8 @@ fn role_for_join<'a>(
     // A pod with an older quorum set has to wait, because the operator knows only the current set.
     let set = participant.pod_quorum_set()?;
 
-    // Without a Ready pod, the only voters are validators outside the cluster, which are merely assumed to vote.
-    if !group.has_ready_pod() {
-        // This validator may be a restored copy, whose original is still running in another namespace.
-        if !is_new_validator(participant) && group.is_running_elsewhere() {
-            return None;
-        }
-        // Assumed votes are no reason to skip a comparison that the user has requested.
-        if group.is_comparison_requested() {
-            return None;
-        }
+    if !group.has_ready_pod() && !may_rely_on_external_voters(group, participant) {
+        return None;
     }
 
     let has_voter_in_every_slice = every_slice_has_voter(set, participant, voters, another_is_joining);
@@ -145,20 +137,31 @@ fn role_for_join<'a>(
         return Some(Role::Start);
     }
 
-    // Follow a proven voter from the validator's own set, preferably a member of the independent quorum, so that both
-    // sides close the same ledgers.
+    // Prefer a member of the independent quorum, so that both sides close the same ledgers.
     let trusted_keys = set.keys();
     let source = independent_quorum
         .into_iter()
         .chain(group.local())
-        .filter(|other| !other.is_follower())
-        .find(|other| {
-            other
-                .key()
-                .is_some_and(|key| voters.is_proven(key) && trusted_keys.contains(&key))
-        })?;
+        .find(|other| can_be_source(other, voters, &trusted_keys))?;
     let halted_at = None;
     follow(source, halted_at)
+}
+
+/// Returns `true` if the validator may join on the mere assumption that validators outside the cluster are voting.
+///
+/// Without a Ready pod, there are no other voters. The assumption is not enough if the validator may be a restored copy
+/// whose original still runs in another namespace, or if the user has requested a comparison.
+fn may_rely_on_external_voters(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
+    let may_be_copy = !is_new_validator(participant) && group.is_running_elsewhere();
+    !may_be_copy && !group.is_comparison_requested()
+}
+
+/// Returns `true` if a validator whose quorum set names `trusted_keys` may follow `candidate`.
+fn can_be_source(candidate: &Participant<'_>, voters: &Voters<'_>, trusted_keys: &[&str]) -> bool {
+    !candidate.is_follower()
+        && candidate
+            .key()
+            .is_some_and(|key| voters.is_proven(key) && trusted_keys.contains(&key))
 }
 
 /// Returns `true` if every slice of `set`, the waiting validator's quorum set, contains a voter.

@@ -104,10 +104,7 @@ fn replace_outdated_and_collect<'a, 'b>(group: &'b RecoveryGroup<'a>, recovery: 
         if participant.is_outdated() {
             // The new pod will have the current spec, and will wait for a permit too.
             group.stop_for_inspection(participant, recovery);
-        } else if participant.volume.is_some() || participant.is_ephemeral() || timed_out {
-            // A permit should name the pod's PVC, so the pod normally waits until the operator has read that PVC
-            // (`volume`). An ephemeral pod has no PVC. After the timeout, the permit names none, which is safe: a later
-            // comparison then does not count the volume as intact (see `Participant::has_original_pvc`).
+        } else if !must_wait_for_pvc(participant, timed_out) {
             candidates.push(participant);
         }
     }
@@ -116,6 +113,14 @@ fn replace_outdated_and_collect<'a, 'b>(group: &'b RecoveryGroup<'a>, recovery: 
         candidates,
         any_timed_out,
     }
+}
+
+/// Returns `true` if the permit has to wait until the operator has read the pod's PVC, which the permit should name.
+///
+/// After the timeout, the permit names no PVC. That is safe: a later comparison does not count such a volume as intact.
+fn must_wait_for_pvc(participant: &Participant<'_>, timed_out: bool) -> bool {
+    let is_pvc_unread = participant.volume.is_none() && !participant.is_ephemeral();
+    is_pvc_unread && !timed_out
 }
 
 /// Decides whether pods that cannot join keep waiting, or the operator compares all volumes without a request.

@@ -36,11 +36,8 @@ pub(crate) fn adjust(
             continue;
         };
 
-        // Both a new set and a spec change are pending, so the set gets a restart of its own. That restart reloads the
-        // peers too. It therefore takes the place, and the cause, of any `PeersChanged` restart.
         if roster.get(&validator.id).loads_quorum_set_first() {
-            pending.retain(|need| need.cause != Cause::PeersChanged);
-            pending.extend(need_for_set_alone(group, validator, pending));
+            add_restart_for_set_alone(group, validator, pending);
             continue;
         }
 
@@ -54,13 +51,9 @@ pub(crate) fn adjust(
             pending.retain(|need| need.cause != Cause::PeersChanged);
         }
 
-        // Pod templates take the set from the validator's status. Until a new set is stored there, a restart would load
-        // the old set, and the validator would have to restart twice. A restart for peers also waits for a set that
-        // is expected but has not been generated yet.
         let is_set_new = *set_in_status != generated.set;
         for need in pending.iter_mut().filter(|need| need.wait.is_none()) {
-            let may_be_a_fix = !validator.is_voting() && need.cause != Cause::PeersChanged;
-            if is_set_new && !may_be_a_fix {
+            if is_set_new && must_wait_until_set_is_stored(validator, need) {
                 need.wait = Some(Wait::For(
                     "waiting for the operator to store the group's new quorum set".into(),
                 ));
@@ -73,6 +66,22 @@ pub(crate) fn adjust(
             needs.remove(&validator.id);
         }
     }
+}
+
+/// Gives a new set a restart of its own, ahead of the pending spec change.
+///
+/// That restart reloads the peers too, so it takes the place, and the cause, of any `PeersChanged` restart.
+fn add_restart_for_set_alone(group: &Group<'_>, validator: &Validator, pending: &mut Vec<Need>) {
+    pending.retain(|need| need.cause != Cause::PeersChanged);
+    pending.extend(need_for_set_alone(group, validator, pending));
+}
+
+/// Returns `true` if the restart has to wait until a new set is in the validator's status.
+///
+/// Pod templates take the set from the status, so an earlier restart would load the old set and have to be repeated.
+/// That cost is accepted only if the validator is not voting, and a new spec or a reconnection may be the fix.
+fn must_wait_until_set_is_stored(validator: &Validator, need: &Need) -> bool {
+    validator.is_voting() || need.cause == Cause::PeersChanged
 }
 
 /// Returns the restart that loads only the set. It shares the approval hash and the waits of the pending spec change.

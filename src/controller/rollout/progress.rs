@@ -32,20 +32,21 @@ pub(crate) fn is_triggered(slot: &Slot, validator: &Validator) -> bool {
         return false;
     };
     match slot.cause {
-        Cause::SpecChanged => {
-            // Normally, the StatefulSet gets the slot's spec hash with the write. A restart that undoes *drift*
-            // (another program's edit of the template) has the same hash before and after. In that case, the operator's
-            // last write (`drift.applied`) must also date from this slot. Kubernetes records that time in whole
-            // seconds.
-            let drift = workload.drift.as_ref();
-            let is_written = drift.is_none_or(|drift| drift.applied.as_second() >= slot.since.as_second());
-            workload.spec_hash == slot.spec_hash && is_written
-        }
+        Cause::SpecChanged => workload.spec_hash == slot.spec_hash && !has_drift_left_to_undo(slot, workload),
         // These restarts stamp the StatefulSet with the slot's start time.
         Cause::PeersChanged | Cause::NotLinked => {
             workload.last_restart.as_ref().is_some_and(|last| last.at == slot.since)
         }
     }
+}
+
+/// Returns `true` if another program has edited the template, and the operator's last write is older than the slot.
+///
+/// Undoing such *drift* leaves the spec hash unchanged, so only the time of the write shows that the restart has begun.
+/// Kubernetes records that time in whole seconds.
+fn has_drift_left_to_undo(slot: &Slot, workload: &Workload) -> bool {
+    let drift = workload.drift.as_ref();
+    drift.is_some_and(|drift| drift.applied.as_second() < slot.since.as_second())
 }
 
 fn workload_and_pod(validator: &Validator) -> Option<(&Workload, &Pod)> {

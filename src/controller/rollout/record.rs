@@ -178,8 +178,7 @@ pub(super) fn next(gate: &Gate<'_>, lease: &str, slots: &[Slot], needs: &BTreeMa
 
 /// Builds the record's list of changed validators.
 ///
-/// Normally, an entry is added when its slot first appears in `planned_slots`, and stays until it `is_resolved`. The
-/// *stored* slots are those in the Lease now. Unlike `planned_slots`, they include the slots that end in this cycle.
+/// Normally, an entry is added when its slot first appears in `planned_slots`, and stays until it is resolved.
 fn next_changed(
     gate: &Gate<'_>,
     lease: &str,
@@ -192,14 +191,7 @@ fn next_changed(
         .collect();
 
     for slot in stored_slots(gate, lease) {
-        if ended_unused(gate, slot) {
-            // The entry was added when the slot was granted, but the holder never received the change.
-            changed.retain(|entry| !was_changed_in(entry, &[slot]));
-        } else if changed.iter().any(|entry| was_changed_in(entry, &[slot])) {
-            // The user's approval of a new key or role can end the slot in this cycle. The loop over the planned slots
-            // would then miss that key or role.
-            update_entry(gate, slot, &mut changed);
-        }
+        settle_stored_slot(gate, slot, &mut changed);
     }
     for slot in planned_slots {
         update_entry(gate, slot, &mut changed);
@@ -219,6 +211,18 @@ fn next_changed(
     });
     enforce_entry_limit(gate, &mut changed);
     changed
+}
+
+/// Updates the entry of a slot that is in the Lease now, but may end in this cycle and so not be planned again.
+///
+/// If the slot ended unused, the holder never received the change, so the entry is removed. A slot can also end because
+/// the user has approved a new key or role, which the entry must still take into account.
+fn settle_stored_slot(gate: &Gate<'_>, slot: &Slot, changed: &mut Vec<ChangedValidator>) {
+    if ended_unused(gate, slot) {
+        changed.retain(|entry| !was_changed_in(entry, &[slot]));
+    } else if changed.iter().any(|entry| was_changed_in(entry, &[slot])) {
+        update_entry(gate, slot, changed);
+    }
 }
 
 /// Returns `true` if the operator no longer manages the validator's restarts, and the validator left in working order.

@@ -27,34 +27,37 @@ pub(super) fn check(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let group_changes: Vec<_> = record::changed_validators(stop.gate)
         .filter(|changed| stop.list.includes(&changed.group))
         .collect();
-    // Skip the validators that still hold the slot in which they were changed. They are expected to be down, and the
-    // limit on concurrent restarts (rule R3) covers them.
-    let mut others: Vec<_> = group_changes
-        .iter()
-        .filter(|changed| changed.node != stop.validator.id && !record::was_changed_in(changed, stop.slots))
-        .collect();
-
-    // If this validator has itself been changed already, its new template may be a revert or a fix.
-    if let Some(own_change) = group_changes.iter().find(|changed| changed.node == stop.validator.id) {
-        // A revert is safe, because the validator was voting with that template before the rollout.
-        if is_revert(stop, own_change) {
-            return None;
-        }
-        if record::outcome(stop.gate, own_change) != Outcome::Proven {
-            // The validator's restart has not ended. Correcting its template within the same slot takes no further
-            // validator down.
-            if still_holds_slot(stop, own_change) {
-                return None;
-            }
-            // Suppose that A and then B were changed, and neither votes. A does not block B, whose new template may be
-            // the fix. B does block A, which may be healthy and have lost its quorum only because B broke.
-            others.retain(|other| other.since > own_change.since);
-        }
+    let own_change = group_changes.iter().find(|changed| changed.node == stop.validator.id);
+    if own_change.is_some_and(|own| is_revert(stop, own) || is_correction_within_slot(stop, own)) {
+        return None;
     }
 
-    others
+    group_changes
         .iter()
+        .filter(|other| other.node != stop.validator.id && !is_expected_to_be_down(stop, other))
+        .filter(|other| !own_change.is_some_and(|own| may_fix_later_change(stop, own, other)))
         .find_map(|other| refusal(other, record::outcome(stop.gate, other)))
+}
+
+/// Returns `true` if the validator gets another template while its restart for `own_change` is still in progress.
+///
+/// Such a correction takes no further validator down.
+fn is_correction_within_slot(stop: &Stop<'_, '_>, own_change: &ChangedValidator) -> bool {
+    record::outcome(stop.gate, own_change) != Outcome::Proven && still_holds_slot(stop, own_change)
+}
+
+/// Returns `true` if `other` is still restarting for its change. The limit on concurrent restarts (rule R3) covers that
+/// absence.
+fn is_expected_to_be_down(stop: &Stop<'_, '_>, other: &ChangedValidator) -> bool {
+    record::was_changed_in(other, stop.slots)
+}
+
+/// Returns `true` if the new template may fix `own_change`, which is unproven and no older than the change of `other`.
+///
+/// Suppose that A and then B were changed, and neither votes. A does not block B, whose new template may be the fix.
+/// B does block A, which may be healthy and have lost its quorum only because B broke.
+fn may_fix_later_change(stop: &Stop<'_, '_>, own_change: &ChangedValidator, other: &ChangedValidator) -> bool {
+    own_change.since >= other.since && record::outcome(stop.gate, own_change) != Outcome::Proven
 }
 
 /// Returns `true` if the validator still holds the slot in which it was changed. The Leases are searched, because
@@ -81,6 +84,8 @@ fn gets_a_changed_template(stop: &Stop<'_, '_>) -> bool {
 }
 
 /// Returns `true` if the validator is going back to the template that it had before this rollout.
+///
+/// A revert is safe, because the validator was voting with that template.
 pub(super) fn is_revert(stop: &Stop<'_, '_>, entry: &ChangedValidator) -> bool {
     let validator = stop.validator;
     let Some(original_template) = entry.earlier.as_deref() else {

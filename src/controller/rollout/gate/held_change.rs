@@ -58,23 +58,25 @@ pub(in crate::controller::rollout) fn must_outlast_outage(
 pub(super) fn keep_holding(stop: &Stop<'_, '_>) -> Option<Refusal> {
     let looks_like_fix = changes_spec(stop) && !appears_to_vote(stop);
     let is_older_than_outage = looks_like_fix && record::was_held_while_voting(stop.gate, stop.validator);
-    if !is_older_than_outage {
-        return None;
-    }
-
-    // Normally the change keeps waiting. But if this validator has already had an earlier change in this rollout, that
-    // change may have caused the outage, and waiting would not end it. The pending change goes ahead in two cases:
-    // - stellar-core has started. It may have failed on the earlier change, so any other spec may be the fix.
-    // - The pending change is a revert to the template from before the rollout.
-    let has_started = stop.validator.pod.as_ref().is_some_and(|pod| pod.started.is_some());
-    let earlier_change = record::changed_validators(stop.gate).find(|changed| changed.node == stop.validator.id);
-    if earlier_change.is_some_and(|changed| has_started || failed_change::is_revert(stop, &changed)) {
+    if !is_older_than_outage || may_fix_applied_change(stop) {
         return None;
     }
 
     let message = "the change was already waiting when this validator stopped voting, and could halt the network if it \
                    fails. The change keeps waiting until the network has a quorum without this validator";
     Some(Refusal::waiting(message.to_owned(), Remedy::Override))
+}
+
+/// Returns `true` if the held change may fix a change that the validator has already received in this rollout.
+///
+/// Suppose that the validator went from version 1 to version 2, and then stops voting while version 3 is being held.
+/// If stellar-core has started in the current pod, version 2 runs without voting and may be at fault, so holding
+/// version 3 could leave the network halted. If stellar-core has not started, the pod shows no such fault, and only a
+/// revert to version 1 counts as a fix.
+fn may_fix_applied_change(stop: &Stop<'_, '_>) -> bool {
+    let has_core_started = stop.validator.pod.as_ref().is_some_and(|pod| pod.started.is_some());
+    let applied_change = record::changed_validators(stop.gate).find(|changed| changed.node == stop.validator.id);
+    applied_change.is_some_and(|changed| has_core_started || failed_change::is_revert(stop, &changed))
 }
 
 /// Returns `true` if the restart applies an edit of a StellarNode that affects more than its peers and quorum set.
@@ -99,22 +101,23 @@ fn validators_with_outdated_set<'a>(gate: &Gate<'_>, group: &Group<'a>) -> impl 
 /// Returns `true` if the quorum needs this validator only because others were suspended or deleted.
 ///
 /// For example, a set that needs three of four validators can spare any of them, but none once the fourth is deleted.
+/// The result is always `false` without `--quorum-guard hold`.
 fn is_needed_because_of_removal(gate: &Gate<'_>, validator: &Validator) -> bool {
     let (Some(set), Some(key)) = (&validator.quorum_set, validator.public_key.as_deref()) else {
         return false;
     };
-    // `down` has the keys that the cluster's objects show not to be voting, including those of removed validators. It
-    // is available only with `--quorum-guard hold`.
-    let Some(observers) = gate
-        .enforced_observers(&validator.list)
-        .filter(|observers| !observers.down.is_empty())
-    else {
+    let Some(observers) = gate.enforced_observers(&validator.list) else {
         return false;
     };
+    // This is only a shortcut: every gone key is also down.
+    if observers.down.is_empty() {
+        return false;
+    }
 
     let mut absent = BTreeSet::from([key]);
     let is_always_needed = set.is_blocked_by(&absent);
-    // A key is *gone* if only the user can bring its validator back.
-    absent.extend(set.keys().into_iter().filter(|key| observers.is_gone(key)));
+
+    let gone_keys = set.keys().into_iter().filter(|key| observers.is_gone(key));
+    absent.extend(gone_keys);
     !is_always_needed && set.is_blocked_by(&absent)
 }

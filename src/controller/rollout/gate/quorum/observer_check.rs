@@ -33,14 +33,7 @@ pub(in crate::controller::rollout::gate) fn observers(stop: &Stop<'_, '_>) -> Op
     if !is_enforced {
         return None;
     }
-    // A veto waits for an absent validator, so an eviction needs no check if no validator is absent. An `unpolled`
-    // observer may still reveal an absence. A restart is checked in any case, because `find_veto` also counts the other
-    // slot holders as absent.
-    let may_have_absence = observers.know_of_absence() || observers.unpolled.is_some();
-    if stop.is_eviction() && !may_have_absence {
-        return None;
-    }
-    if !costs_a_vote(stop, observers) {
+    if !may_have_absent_validator(stop, observers) || !costs_a_vote(stop, observers) {
         return None;
     }
 
@@ -50,6 +43,14 @@ pub(in crate::controller::rollout::gate) fn observers(stop: &Stop<'_, '_>) -> Op
         return Some(refusal_for_veto(veto));
     }
     wait_for_first_poll(stop, observers).or_else(|| wait_after_list_change(stop, observers))
+}
+
+/// Returns `true` if there may be an absent validator for the stop to wait for.
+///
+/// For a restart, that is always possible, because the other slot holders count as absent. For an eviction, an absence
+/// must be known already, or an observer that could reveal an absence must still be unpolled.
+fn may_have_absent_validator(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> bool {
+    observers.know_of_absence() || observers.unpolled.is_some() || !stop.is_eviction()
 }
 
 fn refusal_for_veto(veto: Veto) -> Refusal {
@@ -101,19 +102,12 @@ fn wait_after_list_change(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> Opt
 /// Normally the observers decide: the stop costs a vote if they receive the validator's votes. If the validator's key
 /// is unknown, or the observers know nothing about that key, the pod's own status (`may_vote`) decides.
 fn costs_a_vote(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> bool {
-    // Two kinds of restart have no vote to lose:
-    // - A repair replaces a broken user-managed pod. The exception is `is_repair_of_a_voter`: that pod is in sync, and
-    //   counts as broken only because the user has not confirmed its key.
-    // - A validator that `is_reconnecting` is not voting, and restarts because it cannot reach its group.
-    let repairs_non_voter = stop.is_repair() && !stop.is_repair_of_a_voter();
-    if repairs_non_voter || stop.is_reconnecting() {
+    if restarts_broken_non_voter(stop) || is_in_another_network(stop) {
         return false;
     }
 
     let may_vote = match stop.user_managed {
         Some(pod) => pod.node.is_expected_to_vote() && pod.availability != Availability::Down,
-        // This StellarNode names the group's peer list but has another passphrase, so it casts no vote in the group.
-        None if stop.validator_group().is_none() => return false,
         None => stop.validator.is_voting(),
     };
 
@@ -125,6 +119,19 @@ fn costs_a_vote(stop: &Stop<'_, '_>, observers: &Observers<'_>) -> bool {
         VoteStatus::Missing => false,
         VoteStatus::Unknown => may_vote,
     }
+}
+
+/// Returns `true` if the restart repairs or reconnects a validator that has no vote to lose.
+///
+/// Not every repair qualifies: a pod that is in sync counts as broken too if the user has not confirmed its key.
+fn restarts_broken_non_voter(stop: &Stop<'_, '_>) -> bool {
+    let repairs_non_voter = stop.is_repair() && !stop.is_repair_of_a_voter();
+    repairs_non_voter || stop.is_reconnecting()
+}
+
+/// Returns `true` for a StellarNode that names the group's peer list, but has another passphrase.
+fn is_in_another_network(stop: &Stop<'_, '_>) -> bool {
+    stop.user_managed.is_none() && stop.validator_group().is_none()
 }
 
 /// Returns the objection of the first observer that cannot spare the validator.

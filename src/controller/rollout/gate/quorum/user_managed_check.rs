@@ -32,16 +32,9 @@ pub(in crate::controller::rollout::gate) fn user_managed_pods(stop: &Stop<'_, '_
 /// A restart normally waits until the other user-managed pods are up. The restart of a user-managed validator also
 /// waits until the group's other members, including StellarNodes, are voting.
 fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
-    // A repair normally does not wait, because it replaces a broken pod. This pod, however, is in sync, and counts as
-    // broken only because the user has not confirmed its key. The network may need its vote, so the repair waits. Other
-    // pods in the same state do not block the repair, or two such pods would wait for each other for ever.
     if stop.is_repair_of_a_voter() {
-        let absent = stop
-            .other_user_managed_pods()
-            .find(|other| !other.availability.is_up() && !other.votes_with_unconfirmed_key())?;
-        return Some(absent.describe_absence());
+        return describe_voter_repair_blocker(stop);
     }
-
     if !stop.risks_vote_or_bad_update() {
         return None;
     }
@@ -49,12 +42,26 @@ fn describe_restart_blocker(stop: &Stop<'_, '_>) -> Option<String> {
         return Some(other.describe_absence());
     }
 
-    // Only a user-managed validator goes on to wait for the group's members. For a StellarNode, the `quorum_sets` check
-    // in the parent module decides which members are needed. A watcher has no vote to lose.
-    let pod_to_stop = stop.user_managed?;
-    if !pod_to_stop.node.is_expected_to_vote() {
+    // A StellarNode's quorum set shows which members it needs, and a watcher has no vote to lose.
+    let is_user_managed_validator = stop.user_managed.is_some_and(|pod| pod.node.is_expected_to_vote());
+    if !is_user_managed_validator {
         return None;
     }
+    describe_member_not_voting(stop)
+}
+
+/// Describes a pod that must be up before the repair of a pod that votes with an unconfirmed key.
+///
+/// Such a pod counts as broken, but the network may need its vote, so this repair waits although others do not. Pods in
+/// the same state do not block the repair, or two such pods would wait for each other for ever.
+fn describe_voter_repair_blocker(stop: &Stop<'_, '_>) -> Option<String> {
+    let absent = stop
+        .other_user_managed_pods()
+        .find(|other| !other.availability.is_up() && !other.votes_with_unconfirmed_key())?;
+    Some(absent.describe_absence())
+}
+
+fn describe_member_not_voting(stop: &Stop<'_, '_>) -> Option<String> {
     let group = stop.list.group?;
     let exempt_slots = [];
     members_not_voting(
