@@ -60,63 +60,69 @@ pub(super) fn update(
     let stored_hold = stored.and_then(read_hold);
     let must_keep_hold = stored_hold.is_some() && !can_release(requested, stored);
     if must_keep_hold && is_operator_managed(requested) {
-        let message = format!(
-            "the operator is still replacing this StatefulSet's pods because of the annotation {}: run \
-             `stellar-operator wait`, then try again",
-            labels::PROTECT
-        );
-        return Err(FieldError::forbidden("spec.updateStrategy", message));
+        return Err(early_adoption_error());
     }
 
-    // Pods from before the join label have no sidecar to report their keys, so the user normally has to confirm that
-    // each replacement has the same public key. That is unnecessary if the StatefulSet is *only labelled*: the user
-    // added the label, and has changed nothing else in the template since.
-    let is_only_labelled = was_only_labelled(stored, stored_hold.as_ref())
-        && stored_stripped.is_some_and(|stored_stripped| has_same_user_template(stored_stripped, requested_stripped));
-
     // The API server may call the webhook twice for one request. The second call carries the hold from the first.
-    let previous_hold = read_hold(requested).or(stored_hold);
-    let strategy = user_strategy(&requested_stripped["spec"]["updateStrategy"], previous_hold.as_ref());
-
-    // The StatefulSet is held if it asks for protection, or if its earlier hold cannot end yet. The hold records which
-    // additions the pods have, which is normally `desired`. After the join label is removed, `desired` is `None` but
-    // the running pods are unchanged, so the previous hold's record is kept.
-    let additions_to_record = if must_keep_hold || is_protection_requested(requested) {
-        desired.or(previous_hold.as_ref().map(|hold| &hold.pods))
-    } else {
-        None
-    };
-    let Some(additions) = additions_to_record else {
-        // Either no hold is needed, or invalid settings prevent a first hold. Give back any saved strategy.
-        if previous_hold.is_some() {
-            requested_stripped["spec"]["updateStrategy"] = strategy;
-        }
-        set_metadata(requested_stripped, "annotations", labels::HELD, None);
+    let previous_hold = read_hold(requested).or_else(|| stored_hold.clone());
+    if !must_keep_hold && !is_protection_requested(requested) {
+        end_hold(requested_stripped, previous_hold.as_ref());
         return Ok(None);
+    }
+
+    let (additions, ledger_volume) = match (desired, &previous_hold) {
+        (Some(desired), _) => (desired, None),
+        // The join label is gone or the settings are invalid, but the running pods still have their additions.
+        (None, Some(previous_hold)) => (&previous_hold.pods, stored.and_then(last_ledger_volume)),
+        // Invalid settings prevent a first hold.
+        (None, None) => {
+            remove_hold_annotation(requested_stripped);
+            return Ok(None);
+        }
     };
 
-    // The user may remove the annotation that names the ledger's volume together with the join label. The operator
-    // still needs that name to replace the old pods safely, so the hold keeps a copy.
-    let ledger_volume = if desired.is_none() {
-        stored.and_then(last_ledger_volume)
-    } else {
-        None
-    };
     let hold = HoldRecord {
-        strategy,
+        strategy: user_strategy(&requested_stripped["spec"]["updateStrategy"], previous_hold.as_ref()),
         pods: AdmissionRecord {
             // The pull secret's name is needed only to edit the template, so the hold omits it.
             pull_secret: None,
             ..additions.clone()
         },
         ledger_volume,
-        is_only_labelled,
+        is_only_labelled: was_only_labelled(stored, stored_hold.as_ref())
+            && stored_stripped
+                .is_some_and(|stored_stripped| has_same_user_template(stored_stripped, requested_stripped)),
     };
+    place_hold(requested_stripped, &hold);
+    Ok(Some(hold))
+}
 
+fn place_hold(requested_stripped: &mut Value, hold: &HoldRecord) {
     // Replace the whole strategy, because Kubernetes refuses `OnDelete` alongside the defaulted `rollingUpdate`.
     requested_stripped["spec"]["updateStrategy"] = json!({ "type": ON_DELETE });
-    set_metadata(requested_stripped, "annotations", labels::HELD, Some(&to_text(&hold)));
-    Ok(Some(hold))
+    set_metadata(requested_stripped, "annotations", labels::HELD, Some(&to_text(hold)));
+}
+
+/// Restores the user's strategy if the StatefulSet was held, and removes any `HELD` annotation.
+fn end_hold(requested_stripped: &mut Value, previous_hold: Option<&HoldRecord>) {
+    if previous_hold.is_some() {
+        let strategy = user_strategy(&requested_stripped["spec"]["updateStrategy"], previous_hold);
+        requested_stripped["spec"]["updateStrategy"] = strategy;
+    }
+    remove_hold_annotation(requested_stripped);
+}
+
+fn remove_hold_annotation(requested_stripped: &mut Value) {
+    set_metadata(requested_stripped, "annotations", labels::HELD, None);
+}
+
+fn early_adoption_error() -> FieldError {
+    let message = format!(
+        "the operator is still replacing this StatefulSet's pods because of the annotation {}: run \
+         `stellar-operator wait`, then try again",
+        labels::PROTECT
+    );
+    FieldError::forbidden("spec.updateStrategy", message)
 }
 
 /// Returns `true` if the request asks to end the hold, and doing so would replace no pod.
@@ -127,8 +133,11 @@ fn can_release(requested: &Json<'_>, stored: Option<&Json<'_>>) -> bool {
     asks_for_release && stored.is_some_and(|stored| all_pods_are_current(requested, stored))
 }
 
-/// Returns `true` if the stored hold says that the user's template is unchanged since before joining. Without a hold,
-/// returns `true` if a stored StatefulSet exists and lacks the join label.
+/// Returns `true` if, before this request, the user had changed nothing in the template since adding the join label.
+/// That includes a stored StatefulSet that has neither a hold nor the label yet.
+///
+/// Pods from before the join label have no sidecar to report their keys, so the user normally has to confirm that each
+/// replacement has the same public key. An unchanged template makes the confirmation unnecessary.
 fn was_only_labelled(stored: Option<&Json<'_>>, stored_hold: Option<&HoldRecord>) -> bool {
     match stored_hold {
         Some(hold) => hold.is_only_labelled,
@@ -177,6 +186,9 @@ fn user_strategy(requested: &Value, hold: Option<&HoldRecord>) -> Value {
 }
 
 /// Returns the name of the ledger's volume from the stored object's annotation, or else from its hold.
+///
+/// The user may remove that annotation together with the join label. The operator still needs the name to replace the
+/// old pods safely, so the hold keeps a copy.
 fn last_ledger_volume(stored: &Json<'_>) -> Option<String> {
     let annotated = settings::ledger_volume(stored).filter(|name| is_dns_label(name));
     annotated

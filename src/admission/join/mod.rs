@@ -187,13 +187,16 @@ impl Change<'_> {
         let Some(old_stripped) = old_stripped else {
             return true;
         };
-        if self.corrects_command_port() {
-            return true;
-        }
+        self.corrects_command_port() || self.changes_desired_additions(old_stripped, template_changed)
+    }
 
-        // Recompute the old additions instead of using the stored record. Another release may have derived a different
-        // record from the same settings, and that difference alone must not restart the validator.
+    /// Returns `true` if this release derives different additions from the stored object than from the request.
+    ///
+    /// The stored record is not compared. Another release may have derived a different record from the same settings,
+    /// and that difference alone must not restart the validator.
+    fn changes_desired_additions(&self, old_stripped: &Value, template_changed: bool) -> bool {
         let (mut old_desired, _) = settings::desired_additions(old_stripped);
+
         // `has_claim` records whether the ledger is known to be on a PVC. The user can change that flag without
         // touching the template, by naming the ledger's volume in an annotation. Ignore such a change: discovery
         // inspects the volumes itself, so the flag is not worth a restart.
@@ -224,20 +227,8 @@ impl Change<'_> {
             return Ok(());
         };
 
-        // Without the `distinct-seeds` annotation, the operator's admission policy lets only pod 0 be created. Rolling
-        // out such a template to several replicas would stop the other pods for good. The validating webhook checks the
-        // replicas too, but only warns if the stored object has the same error, so the request is refused here.
-        //
-        // If the stored template already limits the StatefulSet to pod 0, the new template adds no such risk.
-        let was_joined_with_one_seed = self.previous_additions.is_some_and(|previous| !previous.distinct_seeds);
-        if self.desired_additions.is_some() && !was_joined_with_one_seed {
-            check_replicas(self.object)?;
-        }
-
-        let has_pods = old["spec"]["replicas"] != 0 && self.object["spec"]["replicas"] != 0;
-        // The operator replaces held pods. Kubernetes replaces the others, except with `OnDelete` or a partition.
-        let will_replace_pods = has_pods && (self.is_held || rolls_all_pods(self.object));
-        if !will_replace_pods {
+        self.check_all_replicas_can_return()?;
+        if !self.will_replace_pods(old) {
             return Ok(());
         }
         // With neither record, the webhook has no additions to make or remove, so it does not cause the replacement.
@@ -253,6 +244,26 @@ impl Change<'_> {
             warnings.push(unprotected_warning());
         }
         Ok(())
+    }
+
+    /// Refuses a new template with which only the first of several replicas could be recreated.
+    ///
+    /// Without the `distinct-seeds` annotation, the operator's admission policy lets only pod 0 be created, so a
+    /// rollout would stop the other pods for good. The validating webhook checks the replicas too, but only warns if
+    /// the stored object has the same error.
+    fn check_all_replicas_can_return(&self) -> Result<(), FieldError> {
+        let is_already_limited_to_pod_0 = self.previous_additions.is_some_and(|previous| !previous.distinct_seeds);
+        if self.desired_additions.is_some() && !is_already_limited_to_pod_0 {
+            check_replicas(self.object)?;
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if a new template leads to the replacement of existing pods. The operator replaces held pods.
+    /// Kubernetes replaces other pods, except with `OnDelete` or a partition.
+    fn will_replace_pods(&self, old: &Json<'_>) -> bool {
+        let has_pods = old["spec"]["replicas"] != 0 && self.object["spec"]["replicas"] != 0;
+        has_pods && (self.is_held || rolls_all_pods(self.object))
     }
 
     /// Returns `true` if the webhook is responsible for checking that the ledger survives the pod's replacement.
@@ -273,21 +284,23 @@ impl Change<'_> {
     fn rebuild_template(&self, set: &mut Value, sidecar: &Sidecar, edited_sidecar: Option<&Value>) {
         if let Some(desired) = self.desired_additions {
             template::add(set, desired, sidecar, edited_sidecar);
-
-            // The operator normally carries out a user's restart request by copying it into the template. The pod is
-            // about to be replaced anyway, so copying the request now saves a second restart.
-            //
-            // If the operator restarts this StatefulSet by deleting pods, the template needs no copy. A copy would also
-            // survive a rollback of the user's manifest, so that pods which still have the earlier template would look
-            // outdated.
-            let operator_deletes_pods = self.is_held || desired.distinct_seeds;
-            if !operator_deletes_pods {
-                mark_restart_request_satisfied(set, self.object);
-            }
+            self.include_requested_restart(set, desired);
         } else if self.is_leaving() && self.previous_additions.is_some() {
             for name in TEMPLATE_RESTART_ANNOTATIONS {
                 set_metadata(&mut set["spec"]["template"], "annotations", name, None);
             }
+        }
+    }
+
+    /// Copies a user's restart request into the new template, which saves a second restart. The operator would
+    /// otherwise make that copy later, and so replace the pod again.
+    ///
+    /// A StatefulSet that the operator restarts by deleting pods gets no copy. The copy would survive a rollback of the
+    /// user's manifest, so that pods which still have the earlier template would look outdated.
+    fn include_requested_restart(&self, set: &mut Value, desired: &AdmissionRecord) {
+        let operator_deletes_pods = self.is_held || desired.distinct_seeds;
+        if !operator_deletes_pods {
+            mark_restart_request_satisfied(set, self.object);
         }
     }
 }

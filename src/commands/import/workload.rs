@@ -66,24 +66,7 @@ impl<'a> Workload<'a> {
     fn new(object: &'a Value, namespace: &'a str, objects: &'a [Value], maps_by_name: &ConfigMaps<'a>) -> Self {
         let pod = pod_spec(object);
         let containers = array_items(&pod["containers"]);
-        let json = Json::from(object);
-        let is_annotated =
-            core_container::find_metadata_value(&json, "annotations", labels::CORE_CONTAINER_NAME).is_some();
-
-        let core_index = match core_container::find_in_stateful_set(&json) {
-            Ok(core) => Ok(core.index),
-            // The user has named a container in an annotation, so do not guess another.
-            Err(error) if is_annotated => Err(error),
-            // The webhook would ask the user to name the container in an annotation. The import instead accepts the
-            // only container with the stellar-core image, or else the only container that mounts a config.
-            Err(error) => unique_position(containers, has_core_image)
-                .or_else(|| {
-                    unique_position(containers, |container| {
-                        find_config(container, pod, namespace, maps_by_name).is_some()
-                    })
-                })
-                .ok_or(error),
-        };
+        let core_index = find_core_index(object, namespace, maps_by_name);
         let config = match core_index {
             Ok(index) => find_config(&pod["containers"][index], pod, namespace, maps_by_name),
             // Any container's config shows that this is a node, so that the import reports the error instead of
@@ -155,6 +138,32 @@ impl<'a> Workload<'a> {
             name_of(self.object)
         )
     }
+}
+
+/// Returns the index of the workload's stellar-core container.
+///
+/// Where the webhook would ask the user to name the container in an annotation, the import guesses: it takes the only
+/// container with the stellar-core image, or else the only container that mounts a config.
+fn find_core_index<'a>(
+    object: &'a Value,
+    namespace: &'a str,
+    maps_by_name: &ConfigMaps<'a>,
+) -> Result<usize, FieldError> {
+    let json = Json::from(object);
+    let is_named_by_user =
+        core_container::find_metadata_value(&json, "annotations", labels::CORE_CONTAINER_NAME).is_some();
+    let error = match core_container::find_in_stateful_set(&json) {
+        Ok(core) => return Ok(core.index),
+        Err(error) if is_named_by_user => return Err(error),
+        Err(error) => error,
+    };
+
+    let pod = pod_spec(object);
+    let containers = array_items(&pod["containers"]);
+    let mounts_config = |container: &'a Value| find_config(container, pod, namespace, maps_by_name).is_some();
+    unique_position(containers, has_core_image)
+        .or_else(|| unique_position(containers, mounts_config))
+        .ok_or(error)
 }
 
 /// Returns the index of the matching container, if exactly one matches.

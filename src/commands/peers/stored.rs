@@ -46,6 +46,9 @@ pub(super) fn fill_in(
 }
 
 /// Copies the conditions that the operator derives by contacting the node's pod.
+///
+/// Stored messages about corrupt data are never copied. They advise whether to wipe the volume, which is safe only
+/// while the ledger exists elsewhere, and that advice may be outdated.
 fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
     let id = NodeId::new(node.namespace().unwrap_or_default(), node.name_any());
     let Some(report) = plan.reports.get_mut(&id) else {
@@ -56,45 +59,56 @@ fn copy_pod_conditions(plan: &mut Plan, node: &StellarNode) {
         .conditions
         .extend(stored_findings(node, &[ConditionType::Reachable]));
 
-    // Corrupt data is a special case below. Its message advises whether to wipe the volume, which is safe only while
-    // the ledger exists elsewhere (see `discovery::wipes`). Stored advice may be outdated, so it is never shown.
     let stored_problems = Problem::all_from_node(node);
-    let is_corrupt = |problem: &Problem| problem.reason == ProblemReason::DataCorrupt;
-    let is_corruption_confirmed = stored_problems.iter().any(is_corrupt);
+    if !stored_problems.iter().any(is_corruption) {
+        copy_reason_for_not_voting(&mut report.conditions, node);
+    }
+    copy_problems(plan.problems.entry(id.clone()).or_default(), stored_problems);
 
-    // The plan can tell that a validator is not voting, but only the stored condition has stellar-core's reason. Use
-    // the stored condition if both conditions are false, except for corrupt data.
+    if is_blocked_without_pod_report(plan, &id) {
+        copy_restart_status(plan, &id, node);
+    }
+}
+
+fn is_corruption(problem: &Problem) -> bool {
+    problem.reason == ProblemReason::DataCorrupt
+}
+
+/// Replaces the planned `Voting` condition with the stored condition if both are false. The plan can tell that a
+/// validator is not voting, but only the stored condition has stellar-core's reason.
+fn copy_reason_for_not_voting(planned: &mut [Finding], node: &StellarNode) {
     if let Some(stored) = stored_findings(node, &[ConditionType::Voting]).pop()
         && !stored.status
-        && !is_corruption_confirmed
-        && let Some(voting) = report
-            .conditions
+        && let Some(voting) = planned
             .iter_mut()
             .find(|finding| finding.condition() == ConditionType::Voting)
         && !voting.status
     {
         *voting = stored;
     }
+}
 
-    // The operator polls the pods, so its stored problems normally replace the planned problems. Two kinds of planned
-    // problem are kept.
-    let problems = plan.problems.entry(id.clone()).or_default();
-    problems.retain(|problem| {
-        // The operator may have been running on the lost machine, and then could not store this problem.
+/// Replaces the planned problems with the problems that the operator has stored, with two exceptions:
+///
+/// - A lost machine stays in the plan. The operator may have run on that machine, and so could not store the problem.
+/// - Corruption is shown only if both the plan and the operator have found it, and with the plan's up-to-date advice.
+fn copy_problems(planned: &mut Vec<Problem>, stored: Vec<Problem>) {
+    let is_corruption_confirmed = stored.iter().any(is_corruption);
+    planned.retain(|problem| {
         let is_lost_machine = problem.reason == ProblemReason::MachineUnreachable;
-        // Corruption is shown only if the operator has also found it, but with the plan's up-to-date advice.
-        is_lost_machine || (is_corrupt(problem) && is_corruption_confirmed)
+        is_lost_machine || (is_corruption(problem) && is_corruption_confirmed)
     });
-    problems.extend(stored_problems.into_iter().filter(|problem| !is_corrupt(problem)));
+    planned.extend(stored.into_iter().filter(|problem| !is_corruption(problem)));
+}
 
-    // A validator may restart only if its organisation can spare it. If some members run in another cluster, the
-    // operator polls the validator's pod for their state. This command polls no pod, so its plan blocks the restart
-    // even where the operator would allow it.
-    let needs_pod_report = plan.organisations.reporters.contains(&id);
-    let blocking_rule = plan.rollout.holds.get(&id).map(|hold| hold.rule);
-    if needs_pod_report && blocking_rule == Some(Rule::Organisation) {
-        copy_restart_status(plan, &id, node);
-    }
+/// Returns `true` if the plan may be blocking the validator's restart only because this command polls no pod.
+///
+/// A validator may restart only if its organisation can spare it. If some members run in another cluster, the operator
+/// polls the validator's pod for their state, and so may allow a restart that this plan blocks.
+fn is_blocked_without_pod_report(plan: &Plan, id: &NodeId) -> bool {
+    let needs_pod_report = plan.organisations.reporters.contains(id);
+    let blocking_rule = plan.rollout.holds.get(id).map(|hold| hold.rule);
+    needs_pod_report && blocking_rule == Some(Rule::Organisation)
 }
 
 /// Replaces the plan's explanation of a pending restart with the explanation in the stored status.

@@ -36,41 +36,11 @@ pub(super) fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut I
         return Ok(());
     };
 
-    // A validator adds itself to `[[VALIDATORS]]` under its `NODE_HOME_DOMAIN`, but a watcher does not. The same
-    // config can therefore yield two different quorum sets.
-    let public_key = node.public_key.as_deref();
-    let set_as_watcher = imported::watcher_quorum_set(config);
-    let mut config_with_likely_domain = None;
-    if config.contains_key("VALIDATORS") && !has_home_domain {
-        // The user has to choose the home domain. Check the quorum set with the likely choice, if there is one.
-        config.insert("NODE_HOME_DOMAIN".to_owned(), FILL_IN.into());
-        config_with_likely_domain = with_likely_home_domain(config, public_key);
-        if config_with_likely_domain.is_none() {
-            declare_placeholder_domain(config);
-        }
-    }
-    let config_to_check = config_with_likely_domain.as_ref().unwrap_or(&*config);
-    let (set_as_validator, problem) = imported::validator_quorum_set(config_to_check, public_key);
-
     if is_watcher {
-        let change = describe_threshold_change(set_as_watcher, set_as_validator)
-            .map(|sentence| format!(". {sentence}"))
-            .unwrap_or_default();
-        if let Some(problem) = problem {
-            let message = format!(
-                "this node only watches the network, but import makes it a validator, and its config is invalid for a \
-                 validator: {problem}{change}"
-            );
-            return Err(file.error(quorum_key, None, message));
-        }
-
-        node.add_note(format!(
-            "NODE_IS_VALIDATOR is not true, so the old node only watches the network. The new node will vote, and no \
-             other node may vote with its seed{change}"
-        ));
-        return Ok(());
+        return convert_watcher_quorum(file, config, node, quorum_key);
     }
 
+    let (_, problem) = complete_validator_quorum(file, config, node.public_key.as_deref());
     if let Some(problem) = problem {
         return Err(file.error(quorum_key, None, problem));
     }
@@ -83,6 +53,55 @@ pub(super) fn convert_quorum(file: &ConfigFile, config: &mut Table, node: &mut I
         );
     }
     Ok(())
+}
+
+/// Tells the user that a watcher will now vote, and fails if its quorum settings are invalid for a validator.
+///
+/// A validator adds itself to `[[VALIDATORS]]` under its `NODE_HOME_DOMAIN`, but a watcher does not. The same config
+/// can therefore yield two different quorum sets.
+fn convert_watcher_quorum(
+    file: &ConfigFile,
+    config: &mut Table,
+    node: &mut ImportedNode,
+    quorum_key: &str,
+) -> Result<(), InputError> {
+    let set_as_watcher = imported::watcher_quorum_set(config);
+    let (set_as_validator, problem) = complete_validator_quorum(file, config, node.public_key.as_deref());
+    let change = describe_threshold_change(set_as_watcher, set_as_validator)
+        .map(|sentence| format!(". {sentence}"))
+        .unwrap_or_default();
+    if let Some(problem) = problem {
+        let message = format!(
+            "this node only watches the network, but import makes it a validator, and its config is invalid for a \
+             validator: {problem}{change}"
+        );
+        return Err(file.error(quorum_key, None, message));
+    }
+
+    node.add_note(format!(
+        "NODE_IS_VALIDATOR is not true, so the old node only watches the network. The new node will vote, and no \
+         other node may vote with its seed{change}"
+    ));
+    Ok(())
+}
+
+/// Adds a placeholder if `[[VALIDATORS]]` needs a home domain for the node. Returns the quorum set that the node has as
+/// a validator, and the first problem with that set.
+///
+/// The user has yet to replace the placeholder, so the set is computed with the likely home domain if possible.
+fn complete_validator_quorum(
+    file: &ConfigFile,
+    config: &mut Table,
+    public_key: Option<&str>,
+) -> (Option<QuorumSet>, Option<String>) {
+    if config.contains_key("VALIDATORS") && file.text("NODE_HOME_DOMAIN").is_none() {
+        config.insert("NODE_HOME_DOMAIN".to_owned(), FILL_IN.into());
+        if let Some(likely_config) = with_likely_home_domain(config, public_key) {
+            return imported::validator_quorum_set(&likely_config, public_key);
+        }
+        declare_placeholder_domain(config);
+    }
+    imported::validator_quorum_set(config, public_key)
 }
 
 /// Returns a sentence to append to a message, if the thresholds change when a watcher becomes a validator.
