@@ -174,12 +174,11 @@ impl<'a> Progress<'a> {
         // A validator that is running normally has no phase.
         let phases: Vec<RecoveryPhase> = active.iter().filter_map(|row| row.status.phase).collect();
         if phases.contains(&RecoveryPhase::Forked) {
-            // The user may have resolved the fork by wiping a volume, while one stale status still shows it. Believe
-            // the fork only once every validator reports it, together with the ledger on its volume.
-            let all_report_fork = active
-                .iter()
-                .all(|row| row.has_phase(RecoveryPhase::Forked) && row.status.volume.is_some());
-            return if all_report_fork { Self::Forked } else { Self::Waiting };
+            return if all_report_fork(&active) {
+                Self::Forked
+            } else {
+                Self::Waiting
+            };
         }
 
         if active.iter().all(|row| row.is_blocked_by_archive) {
@@ -207,6 +206,15 @@ impl<'a> Progress<'a> {
             Self::Waiting
         }
     }
+}
+
+/// Returns `true` if every validator reports a fork, together with the ledger on its volume.
+///
+/// A single report is not enough. After the user resolves a fork by wiping A's volume, B's status may still show the
+/// fork for a moment.
+fn all_report_fork(rows: &[&Row]) -> bool {
+    rows.iter()
+        .all(|row| row.has_phase(RecoveryPhase::Forked) && row.status.volume.is_some())
 }
 
 /// Returns `true` if a validator reports a halt or a fork, or if no validator is voting.

@@ -84,14 +84,7 @@ pub async fn list(
     });
 
     let Some(seen) = seen else {
-        // Unlike an apply, a create fails if somebody else has a ConfigMap with this name.
-        let annotations = settings.map(|settings| json!({ labels::SETTINGS: settings }));
-        let object: ConfigMap = serde_json::from_value(json!({
-            "metadata": { "name": write.id.name, "labels": labels, "annotations": annotations },
-            "data": write.data,
-        }))?;
-        deadline(api.create(&create_params(labels::MANAGER), &object)).await?;
-        return Ok(());
+        return create_list(&api, write, &labels, settings).await;
     };
 
     // A merge patch removes only the keys that it names. If the data was too large for a peer list, the cache has
@@ -101,13 +94,39 @@ pub async fn list(
         return replace_list_data(&api, write, seen, &labels).await;
     }
 
+    merge_list_data(&api, write, seen, &labels).await
+}
+
+/// Creates the ConfigMap. Unlike an apply, a create fails if somebody else has a ConfigMap with this name.
+async fn create_list(
+    api: &Api<ConfigMap>,
+    write: &ListWrite,
+    operator_labels: &Value,
+    settings: Option<&str>,
+) -> Result<(), ApplyError> {
+    let annotations = settings.map(|settings| json!({ labels::SETTINGS: settings }));
+    let object: ConfigMap = serde_json::from_value(json!({
+        "metadata": { "name": write.id.name, "labels": operator_labels, "annotations": annotations },
+        "data": write.data,
+    }))?;
+    deadline(api.create(&create_params(labels::MANAGER), &object)).await?;
+    Ok(())
+}
+
+/// Writes the new data with a merge patch, and removes the other keys that `seen` has.
+async fn merge_list_data(
+    api: &Api<ConfigMap>,
+    write: &ListWrite,
+    seen: &PublishedList,
+    operator_labels: &Value,
+) -> Result<(), ApplyError> {
     // Old keys that get no new value stay `null`, which removes them.
     let mut data: BTreeMap<String, Value> = seen.data.keys().map(|key| (key.clone(), Value::Null)).collect();
     for (key, text) in &write.data {
         data.insert(key.clone(), Value::String(text.clone()));
     }
     let patch = json!({
-        "metadata": { "resourceVersion": seen.resource_version, "labels": labels },
+        "metadata": { "resourceVersion": seen.resource_version, "labels": operator_labels },
         "data": data,
         "binaryData": null,
     });

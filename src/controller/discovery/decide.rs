@@ -234,13 +234,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
     let snapshot = &*departing.still_running_in(&observed.snapshot);
     let groups = groups::form_with(snapshot, roster, options);
     let mut plan = plan_peer_lists(snapshot, roster, options, &groups);
-
-    // The membership of a user-managed node is written together with its other annotations.
-    let user_managed_members = plan
-        .records
-        .extract_if(.., |write| roster.get(&write.node).user_managed.is_some())
-        .map(|write| (write.node, write.member))
-        .collect();
+    let user_managed_members = take_user_managed_members(&mut plan.records, roster);
 
     let gate = Gate::new(observed, snapshot, options, &groups);
     let mut needs = find_restart_needs(snapshot, roster, options, &groups, &gate);
@@ -320,6 +314,20 @@ fn plan_peer_lists(snapshot: &Snapshot, roster: &Roster, options: &Options, grou
     }
     plan.removals = list_removals(snapshot);
     plan
+}
+
+/// Removes and returns the membership changes of user-managed nodes.
+///
+/// Such a change must be written together with the other annotations of the user's StatefulSet, because a second write
+/// to the same object would fail its `resourceVersion` precondition.
+fn take_user_managed_members(
+    records: &mut Vec<RecordWrite>,
+    roster: &Roster,
+) -> BTreeMap<NodeId, Option<MemberRecord>> {
+    records
+        .extract_if(.., |write| roster.get(&write.node).user_managed.is_some())
+        .map(|write| (write.node, write.member))
+        .collect()
 }
 
 fn find_restart_needs(

@@ -18,7 +18,7 @@ use crate::controller::peering::budgets;
 use crate::controller::peering::groups::{self, Group};
 use crate::controller::recovery::{Recovery, restarts};
 use crate::controller::rollout::gate::{Gate, Remedy};
-use crate::controller::rollout::plan::{PlannedSlots, VetoWrite};
+use crate::controller::rollout::plan::{PlannedSlots, RolloutPlan, SlotPlan, VetoWrite};
 use crate::controller::rollout::slots;
 use crate::controller::rollout::wait::Need;
 use crate::controller::user_managed::drains::{self, DrainPlan};
@@ -36,28 +36,8 @@ pub(super) struct RolloutPlanner<'r, 'a> {
 impl RolloutPlanner<'_, '_> {
     /// Grants and ends slots. `needs` lists the reasons why each validator needs a restart.
     pub(super) fn plan_slots(&self, recovery: &Recovery, needs: &BTreeMap<NodeId, Vec<Need>>, plan: &mut Plan) {
-        // This stands in for a Lease that does not exist yet. `readable` defaults to false, which would block restarts.
-        let empty_lease = SlotLease {
-            readable: true,
-            ..SlotLease::default()
-        };
-
         for key in self.lease_keys() {
-            let stored = self.snapshot.slots.get(key).unwrap_or(&empty_lease);
-            // A slot ends when its holder votes again, so it would be stuck while a halted network is being recovered.
-            let lease = restarts::without_stuck_slots(stored, self.groups, recovery);
-            let mut slot_plan = slots::plan_with_gate(self.gate, key, &lease, needs, &mut plan.rollout);
-
-            let removed_stuck_slots = matches!(lease, Cow::Owned(_));
-            if removed_stuck_slots {
-                // Write the removal even if nothing else changed, and carry the Lease's other records over.
-                let lease = lease.into_owned();
-                slot_plan.write.get_or_insert(PlannedSlots {
-                    slots: lease.slots,
-                    served: lease.served,
-                    joined: lease.joined,
-                });
-            }
+            let slot_plan = self.plan_lease(key, recovery, needs, &mut plan.rollout);
             plan.slots.insert(key.to_owned(), slot_plan);
         }
 
@@ -67,6 +47,38 @@ impl RolloutPlanner<'_, '_> {
             plan.rollout.poll_targets = self.gate.poll_targets();
             plan.rollout.vetoes = self.veto_updates(plan);
         }
+    }
+
+    /// Plans the slots of one Lease.
+    ///
+    /// A slot normally ends when its holder votes again, so the slot would be stuck while a halted network is being
+    /// recovered. Stuck slots are removed first, and their removal is written even if nothing else changes.
+    fn plan_lease(
+        &self,
+        key: &str,
+        recovery: &Recovery,
+        needs: &BTreeMap<NodeId, Vec<Need>>,
+        rollout: &mut RolloutPlan,
+    ) -> SlotPlan {
+        // This stands in for a Lease that does not exist yet. `readable` defaults to false, which would block restarts.
+        let empty_lease = SlotLease {
+            readable: true,
+            ..SlotLease::default()
+        };
+        let stored = self.snapshot.slots.get(key).unwrap_or(&empty_lease);
+        let lease = restarts::without_stuck_slots(stored, self.groups, recovery);
+        let mut slot_plan = slots::plan_with_gate(self.gate, key, &lease, needs, rollout);
+
+        let removed_stuck_slots = matches!(lease, Cow::Owned(_));
+        if removed_stuck_slots && slot_plan.write.is_none() {
+            let lease = lease.into_owned();
+            slot_plan.write = Some(PlannedSlots {
+                slots: lease.slots,
+                served: lease.served,
+                joined: lease.joined,
+            });
+        }
+        slot_plan
     }
 
     /// Returns the keys of the Leases to plan: the Lease of each network, the Lease of each peer list whose

@@ -38,6 +38,9 @@ use crate::util::shared::Shared;
 pub(super) use ownership::select_pod;
 use ownership::select_sources;
 
+/// The pods and StatefulSets that refer to each seed, keyed by namespace and seed.
+type WorkloadsBySeed = HashMap<(String, SeedSource), Present>;
+
 /// The Kubernetes objects from which a snapshot is built.
 #[derive(Debug, Default)]
 pub struct Objects {
@@ -80,19 +83,8 @@ impl Objects {
         for (id, instance) in cache.instances.iter() {
             match (&instance.derived, &instance.node) {
                 (Some(converted), _) => {
-                    // The roster keeps the record's details and returns its validator, which is copy-on-write. The
-                    // changes below therefore reach this snapshot but not the cache.
                     let mut validator = roster.insert(converted.record.clone());
-                    let Sources { workload, pod, .. } = &converted.sources;
-                    add_event_details(&mut validator, workload.as_deref(), pod.as_deref(), &events);
-
-                    // A seed is *awaited* if the spec names it, but neither the pod nor its template uses it yet.
-                    // Another pod may still be signing with that seed.
-                    if let Some(seed) = converted.awaited_seed.clone()
-                        && let Some(holder) = self.seed_holder(seed, &converted.sources, &workloads_by_seed)
-                    {
-                        validator.seed_held_by = Some(holder);
-                    }
+                    self.add_uncached_details(&mut validator, converted, &events, &workloads_by_seed);
                     validators.push(validator);
                 }
                 // The StellarNode cannot be parsed.
@@ -148,6 +140,27 @@ impl Objects {
             });
     }
 
+    /// Adds the details that depend on objects outside the validator's instance: Events, and other users of its seed.
+    ///
+    /// `validator` is copy-on-write, so the cached conversion stays unchanged.
+    fn add_uncached_details(
+        &self,
+        validator: &mut Shared<Validator>,
+        converted: &Converted,
+        events: &LastEvents<'_>,
+        workloads_by_seed: &LazyCell<WorkloadsBySeed, impl FnOnce() -> WorkloadsBySeed>,
+    ) {
+        let Sources { workload, pod, .. } = &converted.sources;
+        add_event_details(validator, workload.as_deref(), pod.as_deref(), events);
+
+        // A seed is *awaited* if the spec names the seed, but neither the pod nor its template uses the seed yet.
+        if let Some(seed) = converted.awaited_seed.clone()
+            && let Some(holder) = self.seed_holder(seed, &converted.sources, workloads_by_seed)
+        {
+            validator.seed_held_by = Some(holder);
+        }
+    }
+
     /// Adds all user-managed nodes to `roster`, and the validators among them to `validators`, which stays sorted.
     fn add_user_managed_nodes(
         &self,
@@ -199,14 +212,8 @@ impl Objects {
 
     /// Returns the name of another pod or StatefulSet that may sign with the seed that this validator is about to use.
     ///
-    /// `workloads_by_seed` has the pods and StatefulSets that refer to each seed in a namespace. Terminated pods,
-    /// StatefulSets without replicas and workloads known to be on another network do not count.
-    fn seed_holder(
-        &self,
-        seed: SeedSource,
-        sources: &Sources,
-        workloads_by_seed: &HashMap<(String, SeedSource), Present>,
-    ) -> Option<String> {
+    /// Terminated pods, StatefulSets without replicas and workloads known to be on another network do not count.
+    fn seed_holder(&self, seed: SeedSource, sources: &Sources, workloads_by_seed: &WorkloadsBySeed) -> Option<String> {
         let node = sources.node.0.as_ref().ok()?;
         let workloads = workloads_by_seed.get(&(node.namespace()?, seed))?;
 

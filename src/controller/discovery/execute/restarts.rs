@@ -36,23 +36,27 @@ impl Execution<'_> {
             return Err(ApplyError::Outdated);
         }
 
-        // A user-managed node that is protected, or is one of several replicas, is restarted by deleting its pod. The
-        // time limit below does not apply, because only StellarNodes are polled for a maintenance report here.
+        // A user-managed node that is protected, or is one of several replicas, is restarted by deleting its pod.
+        // Only StellarNodes are polled for a maintenance report here, so no report can expire during the deletion.
         if slot.deletes_pod() {
             return self.delete_user_managed_pod(&fresh, slot).await;
         }
 
-        // Most writes need no time limit. But suppose that the holder A shares an organisation with B in another
-        // cluster. A's maintenance report shows that it is A's turn to restart. If the write were delayed into B's
-        // turn, both could be down at once.
-        //
-        // If no report arrived, `fresh_plan` allowed the restart without a report, so there is nothing to expire.
-        let write = Box::pin(self.restart(slot));
-        let reports_on_validators_elsewhere = fresh_plan.organisations.reporters.contains(&slot.node);
-        let depends_on_report = has_maintenance_report && reports_on_validators_elsewhere;
-        if !depends_on_report {
-            return write.await;
+        let has_remote_organisation_member = fresh_plan.organisations.reporters.contains(&slot.node);
+        let plan_relies_on_report = has_maintenance_report && has_remote_organisation_member;
+        if plan_relies_on_report {
+            return self.restart_before_report_expires(slot, requested_at).await;
         }
+
+        Box::pin(self.restart(slot)).await
+    }
+
+    /// Restarts the holder of `slot`, but gives up once its maintenance report is too old.
+    ///
+    /// Suppose that the holder A shares an organisation with B in another cluster. The report shows that it is A's turn
+    /// to restart. If the write were delayed into B's turn, both validators could be down at once.
+    async fn restart_before_report_expires(&self, slot: &Slot, requested_at: Instant) -> Result<(), ApplyError> {
+        let write = Box::pin(self.restart(slot));
         maintenance::while_report_is_fresh(requested_at, write)
             .await
             .unwrap_or(Err(ApplyError::Outdated))

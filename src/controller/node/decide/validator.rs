@@ -93,9 +93,7 @@ fn add_validator_writes(
             decision.again = true;
             return Ok(());
         }
-        // A suspended validator keeps running while a generated quorum set may still need its vote.
-        let should_stop = objects.replicas == 0 && !is_suspended_but_needed(node);
-        if should_stop {
+        if should_stop(node, objects) {
             // Scale down before any write that can fail, so that the user can always stop a validator.
             decision.writes.extend(scale(stateful_set, 0));
         }
@@ -105,8 +103,25 @@ fn add_validator_writes(
         .writes
         .extend(ensure(stored.service.as_ref(), &objects.service)?);
 
-    // Two validators must never run with the same seed or database. If this validator is about to start, the caller has
-    // looked for *rivals* that are configured with either, and put the result in `stored.contest`.
+    add_workload_writes(node, objects, stored, settings, decision)
+}
+
+/// Returns `true` if the spec asks for no pod, and no generated quorum set may still need the validator's vote.
+fn should_stop(node: &StellarNode, objects: &ValidatorObjects) -> bool {
+    objects.replicas == 0 && !is_suspended_but_needed(node)
+}
+
+/// Adds the writes for the ConfigMap, StatefulSet and PVC, unless the validator has to wait.
+///
+/// Two validators must never run with the same seed or database. If this validator is about to take either resource
+/// into use, `stored.contest` describes its *rivals*: the other validators that are configured with that resource.
+fn add_workload_writes(
+    node: &StellarNode,
+    objects: &ValidatorObjects,
+    stored: &Stored,
+    settings: &Settings,
+    decision: &mut Decision,
+) -> Result<(), Obstacle> {
     let stateful_set = stored.stateful_set.as_ref();
     if stored.contest.is_under_way {
         // Another reconcile is starting a rival right now. Keep the status as it is until the outcome is known.
@@ -120,14 +135,11 @@ fn add_validator_writes(
         return Ok(());
     }
 
-    // A group's first quorum set is generated from the validators' public keys. Normally, the pod starts early to
-    // report its key. If the user has declared the key in an annotation, the StatefulSet waits for the set instead.
     if stateful_set.is_none() && awaits_first_set_with_declared_key(node) {
         return Ok(());
     }
 
-    // No rival is in the way. If the writes below take the seed or the database into use, `starts` tells the caller to
-    // reserve it for this validator first.
+    // With `starts` set, the seed or database is reserved for this validator before the writes are sent.
     let resources_to_acquire = &stored.contest.kinds;
     decision.starts = !resources_to_acquire.is_empty();
     match stateful_set {
@@ -137,6 +149,9 @@ fn add_validator_writes(
 }
 
 /// Returns `true` if the validator has declared its public key, and its first quorum set is yet to be generated.
+///
+/// That set is generated from the validators' public keys, so a pod normally starts early to report its key. With the
+/// key declared in an annotation, no pod is needed until the set exists.
 fn awaits_first_set_with_declared_key(node: &StellarNode) -> bool {
     declared_key(node).is_some()
 }

@@ -67,7 +67,7 @@ fn to_workload(id: &NodeId, set: &StatefulSet, pod: Option<&Pod>, node: &UserMan
     let set_state = &node.stateful_set;
     let applied_restart = set.template_annotation(labels::RESTART).map(String::as_str);
 
-    let set_workload = convert_workload(set, id);
+    let set_workload = convert_user_stateful_set(set, id);
     let slot_returned_at = pod_annotation(pod, labels::SLOT_GIVEN_BACK).and_then(|time| time.parse().ok());
     Workload {
         // A valid admission record lets the operator write, even if the webhook's other changes are missing.
@@ -78,14 +78,21 @@ fn to_workload(id: &NodeId, set: &StatefulSet, pod: Option<&Pod>, node: &UserMan
         // An unused slot is marked on the object that the restart would have changed: the StatefulSet or the pod.
         given_back: set_workload.given_back.max(slot_returned_at),
         spec_hash: Some(template::identity(PLACEHOLDER_SPEC_HASH, applied_restart)),
-        // The next four fields apply only to StatefulSets that the operator builds. `convert_workload` may have set
-        // them by mistake, if a user's container is called `render-config` or `history`, or if a former StellarNode has
-        // left annotations behind.
+        ..set_workload
+    }
+}
+
+/// Converts a user's StatefulSet, and clears the fields that apply only to StatefulSets that the operator builds.
+///
+/// Those fields could be set by mistake if a user's container is called `render-config` or `history`, or if a former
+/// StellarNode has left annotations behind.
+fn convert_user_stateful_set(set: &StatefulSet, id: &NodeId) -> Workload {
+    Workload {
         reports: false,
         history: None,
         drift: None,
         assumed: None,
-        ..set_workload
+        ..convert_workload(set, id)
     }
 }
 
@@ -137,9 +144,6 @@ pub(super) fn blank_validator(id: NodeId, peer_list: &str, metadata: &ObjectMeta
 }
 
 /// Converts a user-managed pod, taking its voting state from what the sidecar has reported.
-///
-/// The pod's Ready condition is used only if there is no sidecar, because the user's probe may prove little. The probe
-/// in SDF's chart passes at ledger 1, without any peers.
 pub(super) fn to_snapshot_pod(object: &Pod, node: &UserManagedNode) -> snapshot::Pod {
     let admission = json_annotation::<AdmissionRecord>(object.annotations(), labels::ADDED)
         .or_else(|| node.stateful_set.template_additions.clone())
@@ -165,9 +169,17 @@ pub(super) fn to_snapshot_pod(object: &Pod, node: &UserManagedNode) -> snapshot:
         report: None,
         ..base
     };
+    set_voting_state(&mut pod, node);
+    pod
+}
 
-    let recorded_status = node.recorded_status_for(Some(&pod));
-    let availability = node.availability(Some(&pod));
+/// Overwrites `ready`, `voting_since` and `silent_since` according to the sidecar's reports.
+///
+/// The pod's Ready condition is used only if there is no sidecar, because the user's probe may prove little. The probe
+/// in SDF's chart passes at ledger 1, without any peers.
+fn set_voting_state(pod: &mut snapshot::Pod, node: &UserManagedNode) {
+    let recorded_status = node.recorded_status_for(Some(&*pod));
+    let availability = node.availability(Some(&*pod));
     // A node is *up* while it votes or, as a watcher, follows the ledger. `ready` only requires an open peer port.
     pod.ready = availability.is_up() || recorded_status.is_some_and(|status| status.state.is_serving());
     if availability.is_up() && !node.is_watcher() {
@@ -177,6 +189,4 @@ pub(super) fn to_snapshot_pod(object: &Pod, node: &UserManagedNode) -> snapshot:
         pod.voting_since = None;
         pod.silent_since = recorded_status.map(|status| status.since);
     }
-
-    pod
 }
