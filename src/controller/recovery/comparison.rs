@@ -75,12 +75,17 @@ fn must_stop(participant: &Participant<'_>, plan: Option<&Plan<'_, '_>>) -> bool
         return false;
     }
 
-    // A running pod normally stops. The exception is a pod that step 5 has started: its report is still valid because
-    // it has not voted, and it already does what the plan requires. Such a pod stops only if the user requests that or
-    // has changed its spec.
-    let has_reported_and_not_voted = participant.startup_ledger().is_some();
-    let is_executing_plan = has_reported_and_not_voted && plan.is_some_and(|plan| has_planned_role(participant, plan));
+    let is_executing_plan = plan.is_some_and(|plan| was_started_for_plan(participant, plan));
     participant.is_stop_requested() || participant.is_outdated() || !is_executing_plan
+}
+
+/// Returns `true` if the running pod already does what `plan` requires, and its report is still valid.
+///
+/// For example, an earlier cycle started A from the newest ledger, and A cannot vote until B has started too. Stopping
+/// A again would only undo that progress.
+fn was_started_for_plan(participant: &Participant<'_>, plan: &Plan<'_, '_>) -> bool {
+    let has_reported_and_not_voted = participant.startup_ledger().is_some();
+    has_reported_and_not_voted && has_planned_role(participant, plan)
 }
 
 /// Returns `true` if the way in which the validator's pod was started is consistent with `plan`.

@@ -170,17 +170,7 @@ pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> b
     let has_stalled_validator = group
         .active()
         .any(|participant| participant.is_running() && !participant.may_close_ledgers());
-    if !has_stalled_validator {
-        return false;
-    }
-
-    // A Ready pod whose quorum set is unknown may have a quorum that the operator cannot see. A follower does not
-    // count, because it trusts only its source.
-    let has_unknown_quorum = group
-        .voting()
-        .any(|participant| participant.pod_quorum_set().is_none() && !participant.is_follower());
-    // A proven voter is a Ready pod that demonstrably has a quorum or is closing ledgers.
-    if has_unknown_quorum || Voters::new(group).has_proven_voter() {
+    if !has_stalled_validator || may_have_voting_quorum(group) {
         return false;
     }
 
@@ -193,6 +183,17 @@ pub(super) fn is_halted(group: &RecoveryGroup<'_>, recovery: &mut Recovery) -> b
     let pods = group.active().filter_map(|participant| participant.pod);
     let last_change = pods.filter_map(|pod| pod.silent_since.max(pod.rendered)).max();
     last_change.is_some_and(|since| group.elapsed_or_requeue(since, HALT_TIMEOUT, recovery))
+}
+
+/// Returns `true` if a Ready pod is proven to be voting, or may have a quorum that the operator cannot check.
+///
+/// The operator cannot check a pod whose quorum set is unknown, such as a pod that still uses an older set. A follower
+/// gets no such benefit of the doubt, because a follower is known to trust only its source.
+fn may_have_voting_quorum(group: &RecoveryGroup<'_>) -> bool {
+    let has_unknown_quorum = group
+        .voting()
+        .any(|participant| participant.pod_quorum_set().is_none() && !participant.is_follower());
+    has_unknown_quorum || Voters::new(group).has_proven_voter()
 }
 
 /// Returns `true` if the pod was told to restore a backup, and has neither finished nor failed.

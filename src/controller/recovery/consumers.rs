@@ -38,35 +38,42 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, resume
         return false;
     }
 
-    // A stopped consumer cannot report its ledger, so reuse the decision that is stored in its hold:
-    // - If `hold.needs_reset` is true, the decision applies to any plan, until the user has reset the consumer.
-    // - Otherwise, the decision applies only to a plan from `hold.ledger`. Data that is fine for a plan from ledger 100
-    //   is too new for a plan from ledger 90.
     if let Some(hold) = consumer.hold()
-        && (hold.needs_reset || hold.ledger == resume_ledger.into())
+        && stored_decision_applies(hold, resume_ledger)
     {
         return awaits_reset(consumer, hold);
     }
 
-    // `Unused` means only that the consumer has never been Ready. To rule out ingested ledgers, neither the validators
-    // nor the consumer may have reported a ledger after genesis.
-    if consumer.data == PersistentData::Unused
+    !has_ingested_nothing(group, consumer) && !data_provably_ends_at(consumer, resume_ledger)
+}
+
+/// Returns `true` if the decision in `hold.needs_reset` is valid for a plan that resumes from `resume_ledger`.
+///
+/// The hold stores the decision because a stopped consumer cannot report its ledger. A decision to reset is valid for
+/// any plan. A decision to keep the data is valid only for the same ledger: data that is fine for a plan from ledger
+/// 100 is too new for a plan from ledger 90.
+fn stored_decision_applies(hold: &ServerHold, resume_ledger: Ledger) -> bool {
+    hold.needs_reset || hold.ledger == resume_ledger.into()
+}
+
+/// Returns `true` if the consumer cannot have ingested a ledger after genesis.
+///
+/// `Unused` alone is not enough, because it means only that the consumer has never been Ready.
+fn has_ingested_nothing(group: &RecoveryGroup<'_>, consumer: &Consumer) -> bool {
+    consumer.data == PersistentData::Unused
         && validators_report_no_history(group)
         && is_none_or_genesis(consumer.last_ledger)
-    {
-        return false;
-    }
+}
 
-    // `current_ledger` is `None` unless all pods respond with the same ledger. In doubt, the data may be too new.
-    if consumer.current_ledger != Some(resume_ledger) {
-        return true;
-    }
-
-    // The captive core is at `resume_ledger`, so the database normally ends there too. But a captive core that has
-    // restarted can be behind the database, at genesis or at a checkpoint. For example, it stays at checkpoint 63
-    // during the halt, although the database has already ingested ledger 70.
+/// Returns `true` if the captive core's ledger proves that the consumer's database ends at `resume_ledger`.
+///
+/// The database normally ends at the captive core's ledger. Genesis and checkpoints prove nothing, because a captive
+/// core can fall back to those ledgers when it restarts. For example, the captive core stays at checkpoint 63 during
+/// the halt, although the database has already ingested ledger 70.
+fn data_provably_ends_at(consumer: &Consumer, resume_ledger: Ledger) -> bool {
+    let all_pods_report_ledger = consumer.current_ledger == Some(resume_ledger);
     let may_be_checkpoint = resume_ledger.number % MIN_CHECKPOINT_LENGTH == MIN_CHECKPOINT_LENGTH - 1;
-    may_be_checkpoint || resume_ledger.is_genesis()
+    all_pods_report_ledger && !may_be_checkpoint && !resume_ledger.is_genesis()
 }
 
 /// Returns `true` if no local validator has reported a ledger that a consumer could have ingested.

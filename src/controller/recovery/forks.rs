@@ -128,27 +128,25 @@ fn infer_fork_ledger(participant: &Participant<'_>, sides: &[Side<'_>]) -> Optio
 /// count.
 fn stored_fork_ledger(participant: &Participant<'_>) -> Option<Ledger> {
     let fork_ledger = Ledger::from_status(participant.stored_status()?.fork.as_ref()?)?;
-    // Without a report from the pod's startup, nothing shows that the data has changed.
-    let Some(volume_ledger) = participant.startup_ledger() else {
-        return Some(fork_ledger);
-    };
-
-    // The volume was wiped or rolled back, and no longer contains the disputed ledger.
-    if volume_ledger.number < fork_ledger.number {
-        return None;
-    }
-
-    // A file on the volume records the UID of its PVC. If the current PVC has another UID, the data was restored.
-    let reports_pvc_uid = participant.volume_report().is_some_and(|report| report.claim.is_some());
-    let is_restored = reports_pvc_uid && !participant.has_original_pvc();
-
-    // The stored fork describes the data from before the restore, so ignore it. Once the validator has voted with the
-    // restored data, a stored fork may be a new fork, and counts again.
-    if is_restored && participant.volume.is_some_and(|volume| !volume.was_used_to_vote()) {
+    let data_was_replaced = participant.startup_ledger().is_some_and(|volume_ledger| {
+        let is_wiped_or_rolled_back = volume_ledger.number < fork_ledger.number;
+        is_wiped_or_rolled_back || is_freshly_restored(participant)
+    });
+    if data_was_replaced {
         return None;
     }
 
     Some(fork_ledger)
+}
+
+/// Returns `true` if the data was restored to another PVC, and the validator has not voted with that PVC yet.
+///
+/// Until that vote, a stored fork describes the data from before the restore. Afterwards, a stored fork may be new.
+fn is_freshly_restored(participant: &Participant<'_>) -> bool {
+    // A file on the volume records the UID of its PVC. If the current PVC has another UID, the data was restored.
+    let reports_pvc_uid = participant.volume_report().is_some_and(|report| report.claim.is_some());
+    let is_restored = reports_pvc_uid && !participant.has_original_pvc();
+    is_restored && participant.volume.is_some_and(|volume| !volume.was_used_to_vote())
 }
 
 /// Returns `true` if both validators have reported an identical ledger with a number of at least `min_number`.

@@ -54,38 +54,54 @@ fn has_empty_volume(participant: &Participant<'_>) -> bool {
 }
 
 /// Returns `true` if nothing suggests that the validator has, or once had, a ledger after genesis.
-///
-/// Normally, its pod must have reported an empty volume, and no vote or closed ledger may be on record.
 fn has_no_history(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
-    // A waiting pod has always reported. If it could not read its volume, the report has no ledger and fails
-    // `has_empty_volume`.
-    let has_reported = participant.is_waiting() || participant.startup_ledger().is_some();
-
-    // With ephemeral storage, the user has chosen to lose the ledger with each pod. Earlier votes therefore count only
-    // while stellar-core is running and may still have their ledgers.
     if participant.is_ephemeral() {
-        if has_reported {
-            return has_empty_volume(participant);
-        }
-        let runs_with_ledgers = participant.is_running() && participant.has_voted_since_resume();
-        return !runs_with_ledgers;
+        return has_no_ephemeral_history(participant);
+    }
+    if has_vote_or_ledger_on_record(participant) {
+        return false;
     }
 
+    if has_reported(participant) {
+        has_empty_volume(participant)
+    } else {
+        has_new_or_no_pvc(group, participant)
+    }
+}
+
+/// Returns `true` if nothing suggests that the current pod of an ephemeral validator has a ledger after genesis.
+///
+/// With ephemeral storage, the user has chosen to lose the ledger with each pod. Earlier votes therefore count only
+/// while stellar-core is running and may still have their ledgers.
+fn has_no_ephemeral_history(participant: &Participant<'_>) -> bool {
+    if has_reported(participant) {
+        return has_empty_volume(participant);
+    }
+
+    let runs_with_ledgers = participant.is_running() && participant.has_voted_since_resume();
+    !runs_with_ledgers
+}
+
+fn has_vote_or_ledger_on_record(participant: &Participant<'_>) -> bool {
     let has_closed_ledgers = participant
         .highest_live_ledger()
         .is_some_and(|ledger| !ledger.is_genesis());
     let pvc_records_vote = participant.volume.is_some_and(|volume| volume.record.is_some());
-    if participant.has_recorded_history() || has_closed_ledgers || pvc_records_vote {
-        return false;
-    }
+    participant.has_recorded_history() || has_closed_ledgers || pvc_records_vote
+}
 
-    if has_reported {
-        return has_empty_volume(participant);
-    }
+/// Returns `true` if the pod has a current report on its volume.
+///
+/// A waiting pod has always reported, although the report has no ledger if the pod could not read the volume.
+fn has_reported(participant: &Participant<'_>) -> bool {
+    participant.is_waiting() || participant.startup_ledger().is_some()
+}
 
-    // The pod has not reported, so judge by the PVC's origin. A PVC that does not exist yet has no ledger. A PVC that
-    // is no older than the StellarNode and has the operator's label was created empty for this node. Any other PVC may
-    // have been restored or left behind, and may contain a ledger even though no vote is recorded on it.
+/// Returns `true` if the validator is known to have no PVC, or a PVC that was created empty for this StellarNode.
+///
+/// A PVC that is older than the StellarNode or lacks the operator's label may have been restored or left behind. Such a
+/// PVC may contain a ledger even though it records no vote.
+fn has_new_or_no_pvc(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
     let pvcs_are_known = group.input.volumes.in_namespace(&participant.id().namespace).is_some();
     pvcs_are_known
         && participant

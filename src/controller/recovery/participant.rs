@@ -305,23 +305,30 @@ impl<'a> Participant<'a> {
         }
 
         // Data that was restored to another PVC may lack the latest votes, and a PVC that never voted has none.
-        if !self.has_original_pvc() || !self.volume.is_some_and(Volume::was_used_to_vote) {
-            return false;
-        }
+        let has_voted_with_pvc = self.has_original_pvc() && self.volume.is_some_and(Volume::was_used_to_vote);
+        has_voted_with_pvc && self.volume_reaches_ledger_before_stop()
+    }
+
+    /// Returns `true` if the pod has reported a ledger, and the volume lacks no ledger that was seen before the stop.
+    fn volume_reaches_ledger_before_stop(&self) -> bool {
         let Some(volume_ledger) = self.startup_ledger() else {
             return false;
         };
 
-        // Compare the volume with the ledger that the previous pod reached. Suppose that A stopped at ledger 100, and
-        // its new pod found 100 and has since reached 101. `highest_live_ledger` is now 101 and would make the volume
-        // look behind, whereas the status still says 100.
-        let ledger_before_stop = if self.is_running() {
+        self.ledger_before_stop()
+            .is_none_or(|ledger| ledger.number < volume_ledger.number || ledger == volume_ledger)
+    }
+
+    /// Returns the highest ledger that the validator's previous pod was seen to reach.
+    ///
+    /// Suppose that the previous pod stopped at ledger 100, and the new pod is running and has reached 101. The highest
+    /// live ledger is now 101, so only the status still says 100.
+    fn ledger_before_stop(&self) -> Option<Ledger> {
+        if self.is_running() {
             self.live_ledger_in_status()
         } else {
             self.highest_live_ledger()
-        };
-        // The volume must be past that ledger, or at that ledger with the same hash.
-        ledger_before_stop.is_none_or(|ledger| ledger.number < volume_ledger.number || ledger == volume_ledger)
+        }
     }
 
     /// Returns `true` if the user may have reverted the data to a snapshot without replacing the PVC.

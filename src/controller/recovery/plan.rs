@@ -84,9 +84,19 @@ impl<'a, 'b> Plan<'a, 'b> {
             return Some(from_volumes);
         }
 
-        // Either the first plan needs confirmation, or the backup shows that the volumes have lost ledgers. The user
-        // has to confirm in both cases, so prefer the plan that is most likely to end the halt. That plan uses the
-        // backup, if any, and drops the saved votes in case they are what keeps the network halted.
+        Self::build_for_confirmation(group, volumes, backup)
+    }
+
+    /// Builds the plan that is most likely to end the halt, and requires the user to confirm that plan.
+    ///
+    /// The user has to confirm anyway if the volumes allow no automatic plan, or if the backup shows that they have
+    /// lost ledgers. This plan therefore uses the backup, if any, and drops the saved votes in case they are what keeps
+    /// the network halted.
+    fn build_for_confirmation(
+        group: &'b RecoveryGroup<'a>,
+        volumes: &[&Volume],
+        backup: Option<Ledger>,
+    ) -> Option<Self> {
         let drops_votes = true;
         let mut plan = Self::build(group, volumes, drops_votes, backup)?;
         plan.needs_confirmation = true;
@@ -116,18 +126,9 @@ impl<'a, 'b> Plan<'a, 'b> {
         });
         let intact_keys = current_and_earlier_keys(group, counts_as_intact);
 
-        // The history is complete if every closed ledger is on an intact volume, either applied or as a saved vote. The
-        // proof has four conditions:
-        // - The newest ledger is not genesis, because empty volumes prove nothing.
-        // - The newest ledger is not from the backup, which would show that the volumes are behind.
-        // - Every slice has an intact key, so an intact validator has voted for each closed ledger.
-        // - No quorum set was edited, so these slices are the slices that closed the ledgers.
-        let history_is_complete = !newest.is_genesis()
-            && !from_backup
-            && sets
-                .iter()
-                .all(|set| every_slice_has(set, |key| intact_keys.contains(key)))
-            && !has_edited_quorum_set(group);
+        // Empty volumes prove nothing, and neither do volumes that are behind the backup.
+        let history_is_complete =
+            !newest.is_genesis() && !from_backup && every_ledger_has_intact_voter(group, &sets, &intact_keys);
         let uses_saved_votes = history_is_complete && !drops_votes;
         let followers = choose_followers(&sets, &active_keys, &continuing_keys, uses_saved_votes);
 
@@ -158,15 +159,11 @@ impl<'a, 'b> Plan<'a, 'b> {
             None => missing_validators(group, &sets, &active_keys),
         };
 
-        // A plan normally runs by itself. The user must confirm if any of these holds:
-        // - The plan may lose ledgers.
-        // - The user has requested the comparison.
-        // - A written set cannot be satisfied, because validators are `missing`.
-        // - The plan changes whom validators trust, and the sets are written or automatic restarts are not allowed.
+        let written_set_lacks_quorum = !missing.is_empty();
         let changes_trust = !followers.is_empty() || replaces_quorum_set;
         let needs_confirmation = !is_lossless
             || group.is_comparison_requested()
-            || !missing.is_empty()
+            || written_set_lacks_quorum
             || (changes_trust && !group.may_change_trust_automatically());
 
         let status = RecoveryPlan {
@@ -179,11 +176,11 @@ impl<'a, 'b> Plan<'a, 'b> {
             lossless: is_lossless,
             lost_up_to,
             not_compared: not_compared.into_iter().take(MAX_NAMES).collect(),
-            needs_reset: consumers::in_group(group)
-                .filter(|consumer| !is_lossless && consumers::needs_reset(group, consumer, newest))
-                .map(|consumer| consumer.node.to_string())
-                .take(MAX_NAMES)
-                .collect(),
+            needs_reset: if is_lossless {
+                Vec::new()
+            } else {
+                consumers_to_reset(group, newest)
+            },
             lacks: missing.into_iter().take(MAX_NAMES).collect(),
             replaces_quorum_set,
             original_runs: group.is_running_elsewhere(),
@@ -247,6 +244,20 @@ fn can_restore(participant: &Participant<'_>, backup: Option<Ledger>) -> bool {
 
 fn counts_as_intact(participant: &Participant<'_>) -> bool {
     participant.is_intact() || !Clause::IntactInEachQuorum.applies()
+}
+
+/// Returns `true` if every closed ledger must be on an intact volume, either applied or as a saved vote.
+///
+/// A ledger closes only with the votes of a whole slice, so every slice must contain an intact validator. The `sets`
+/// must also be unedited, or other slices may have closed the ledgers.
+fn every_ledger_has_intact_voter(
+    group: &RecoveryGroup<'_>,
+    sets: &BTreeSet<&QuorumSet>,
+    intact_keys: &BTreeSet<&str>,
+) -> bool {
+    sets.iter()
+        .all(|set| every_slice_has(set, |key| intact_keys.contains(key)))
+        && !has_edited_quorum_set(group)
 }
 
 /// Returns `true` if an intact validator voted with another quorum set, so that its current slices prove nothing.
@@ -366,6 +377,15 @@ fn current_and_earlier_keys<'a>(
     }
 
     keys
+}
+
+/// Names up to `MAX_NAMES` consumers whose data may contain a ledger that is lost by resuming from `newest`.
+fn consumers_to_reset(group: &RecoveryGroup<'_>, newest: Ledger) -> Vec<String> {
+    consumers::in_group(group)
+        .filter(|consumer| consumers::needs_reset(group, consumer, newest))
+        .map(|consumer| consumer.node.to_string())
+        .take(MAX_NAMES)
+        .collect()
 }
 
 /// Names the absent validators of each quorum set that the `active` keys cannot satisfy.

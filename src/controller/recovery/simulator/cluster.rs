@@ -46,6 +46,24 @@ impl Instance {
             restarts: stored.map_or(0, |stored| stored.restarts),
         }
     }
+
+    /// Records on the PVC that the validator has voted, if its pod is voting with the `desired` template.
+    fn record_vote_on_pvc(&mut self, desired: &Template) {
+        let Some(node) = &self.node else { return };
+        let pod = node.pod.as_ref();
+        if let (Some(pvc), Some(key)) = (&mut self.pvc, node.public_key)
+            && pod.is_some_and(|pod| pod.voting_since.is_some() && pod.template == *desired)
+        {
+            pvc.record = Some(LedgerRecord {
+                network: network().short_hash().to_owned(),
+                list: labels::DEFAULT_PEERS_CONFIG_MAP.to_owned(),
+                public_key: key.to_string(),
+                quorum: node.quorum.clone(),
+                claim: Some(pvc.uid.clone()),
+                written: self.written_set.map(|set| quorum_set_digest(&set.quorum_set())),
+            });
+        }
+    }
 }
 
 impl World {
@@ -77,20 +95,7 @@ impl World {
         let is_suspended_but_needed = node.quorum.is_some() && node.is_joined && node.replicas > 0;
         node.replicas = i32::from(!node.suspended || is_suspended_but_needed);
 
-        // Record on the PVC that the validator has voted with it.
-        let pod = node.pod.as_ref();
-        if let (Some(pvc), Some(key)) = (&mut instance.pvc, node.public_key)
-            && pod.is_some_and(|pod| pod.voting_since.is_some() && pod.template == desired)
-        {
-            pvc.record = Some(LedgerRecord {
-                network: network().short_hash().to_owned(),
-                list: labels::DEFAULT_PEERS_CONFIG_MAP.to_owned(),
-                public_key: key.to_string(),
-                quorum: node.quorum.clone(),
-                claim: Some(pvc.uid.clone()),
-                written: instance.written_set.map(|set| quorum_set_digest(&set.quorum_set())),
-            });
-        }
+        instance.record_vote_on_pvc(&desired);
     }
 
     /// Advances the validator's pod by one step: creates, replaces or deletes it, or runs its init containers.

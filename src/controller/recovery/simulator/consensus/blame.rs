@@ -29,13 +29,7 @@ impl World {
 
     /// Finds a restore that the operator could not detect, and that therefore excuses a fork after ledger `parent`.
     fn find_undetectable_restore(&self, parent: LedgerId) -> Option<Unseen> {
-        // The operator can detect a rollback if any status records a ledger that is at least two ahead of `parent`.
-        // A difference of one is normal, because saved votes can reproduce that ledger.
-        let rollback_is_visible = self
-            .instances
-            .iter()
-            .filter_map(|instance| instance.node.as_ref()?.recovery.as_ref()?.last_reported.as_ref())
-            .any(|ledger| ledger.number > self.oracle.number(parent) + 1);
+        let rollback_is_visible = self.status_reveals_rollback_to(parent);
 
         // A disturbance that the operator may be unable to detect marks the volume as `unseen` until it has caught up.
         (0..self.instances.len())
@@ -47,6 +41,16 @@ impl World {
                 // Neither of these causes is a restore.
                 Unseen::LeftOut | Unseen::AllGone => false,
             })
+    }
+
+    /// Returns `true` if any status records a ledger that is at least two ahead of `parent`.
+    ///
+    /// A difference of one reveals no rollback, because saved votes can reproduce that ledger.
+    fn status_reveals_rollback_to(&self, parent: LedgerId) -> bool {
+        self.instances
+            .iter()
+            .filter_map(|instance| instance.node.as_ref()?.recovery.as_ref()?.last_reported.as_ref())
+            .any(|ledger| ledger.number > self.oracle.number(parent) + 1)
     }
 
     /// Returns `true` if the written sets, as they appear in the pod templates, allow two disjoint quorums.
