@@ -139,36 +139,54 @@ impl RenderedConfig {
     pub(crate) fn catchup(&self, permit: &StartPermit, cluster_domain: &str) -> Option<(String, Self)> {
         // The permit repeats the last ledger on the volume, as the pod reported it.
         let on_volume = permit.ledger?;
-        let replay_all = document::is_enabled(&self.0, "CATCHUP_COMPLETE");
 
-        // A restore gets its catchup from `restore_from_volume` or `restore_from_external` instead.
-        if matches!(permit.role, Role::Restore(_)) {
-            return None;
-        }
-
-        if let Role::Follow(source) = &permit.role {
-            // A source that was restored from a backup may have no votes to send. Its ledger can then be reached only
-            // through its archive, however small the gap is.
-            if source.restored {
-                let restored_ledger = source.ledger?;
-                let target = minimal_replay_target(restored_ledger);
-                return Some((target, self.catching_up_with(source, cluster_domain)));
-            }
-            // `source.ledger` is `None` if the source is closing ledgers.
-            if let Some(halted_at) = source.ledger {
-                let target = catchup_target(on_volume, halted_at, replay_all)?;
-                return Some((target, self.catching_up_with(source, cluster_domain)));
+        match &permit.role {
+            // A restore has its own catchup, from the archive that is being restored.
+            Role::Restore(_) => None,
+            Role::Follow(source) if source.restored => self.catchup_to_restored_source(source, cluster_domain),
+            Role::Follow(
+                source @ Source {
+                    ledger: Some(halted_at),
+                    ..
+                },
+            ) => self.catchup_to_halted_source(on_volume, source, *halted_at, cluster_domain),
+            Role::Follow(_) | Role::Start | Role::Resume => {
+                let reached_by_voters = permit.reached?;
+                self.catchup_to_voters(on_volume, reached_by_voters)
             }
         }
+    }
 
-        // There is no halted source, so compare with the ledger that the voting validators are known to have reached.
-        let newest = permit.reached?;
-        // Here even an empty volume leaves a small gap to its peers, whereas `catchup_target` would use an archive.
-        if !is_too_far_behind(on_volume, newest) {
+    /// Uses an archive however small the gap is, because a source restored from a backup may have no votes to send.
+    fn catchup_to_restored_source(&self, source: &Source, cluster_domain: &str) -> Option<(String, Self)> {
+        let restored_ledger = source.ledger?;
+        let target = minimal_replay_target(restored_ledger);
+        Some((target, self.catching_up_with(source, cluster_domain)))
+    }
+
+    /// Uses an archive if the volume is empty, or too far behind the ledger at which the source has halted.
+    fn catchup_to_halted_source(
+        &self,
+        on_volume: Ledger,
+        source: &Source,
+        halted_at: u32,
+        cluster_domain: &str,
+    ) -> Option<(String, Self)> {
+        let target = catchup_target(on_volume, halted_at, self.replays_all_ledgers())?;
+        Some((target, self.catching_up_with(source, cluster_domain)))
+    }
+
+    /// Uses an archive only if the volume, empty or not, is too far behind for the voting validators to fill the gap.
+    fn catchup_to_voters(&self, on_volume: Ledger, reached_by_voters: u32) -> Option<(String, Self)> {
+        if !is_too_far_behind(on_volume, reached_by_voters) {
             return None;
         }
-        let target = catchup_target(on_volume, newest, replay_all)?;
+        let target = catchup_target(on_volume, reached_by_voters, self.replays_all_ledgers())?;
         Some((target, self.clone()))
+    }
+
+    fn replays_all_ledgers(&self) -> bool {
+        document::is_enabled(&self.0, "CATCHUP_COMPLETE")
     }
 
     /// Returns the target and config for catching up to `checkpoint` from the archive on the volume.

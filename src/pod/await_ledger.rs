@@ -257,13 +257,7 @@ impl AwaitLedger {
 
     /// Returns the updated marker if it shows that the volume is verified, or `None` if the pod needs a permit.
     fn verified_marker(&self, pod: &PodState) -> Option<Marker> {
-        // The validator may publish to an archive outside its volume. If that archive is ahead of the volume, the
-        // volume may have been reverted to a snapshot. The marker cannot show this, because it would be in the snapshot
-        // too.
-        if let Some(ledger) = pod.handover.ledger
-            && let Some(archives) = pod.handover.archives()
-            && ledger.number < archives.checkpoint
-        {
+        if may_be_reverted_volume(&pod.handover) {
             return None;
         }
 
@@ -368,6 +362,18 @@ impl AwaitLedger {
     fn write_termination_message(&self, text: &str) -> Result<(), AwaitError> {
         fs::write(&self.report, text).map_err(file_error(&self.report))
     }
+}
+
+/// Returns `true` if the validator publishes to an external archive that is ahead of its volume.
+///
+/// The volume may then have been reverted to a snapshot. The marker cannot show this, because the snapshot includes it.
+fn may_be_reverted_volume(handover: &Handover) -> bool {
+    let Some(ledger) = handover.ledger else {
+        return false;
+    };
+    handover
+        .archives()
+        .is_some_and(|archives| ledger.number < archives.checkpoint)
 }
 
 fn file_error(path: &Path) -> impl FnOnce(io::Error) -> AwaitError {

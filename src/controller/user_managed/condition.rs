@@ -16,6 +16,7 @@ use std::cmp::Reverse;
 use jiff::Timestamp;
 
 use super::drains::DrainPlan;
+use super::restart_status::RestartStatus;
 use super::{GroupDecisions, peer_list_on_same_network, restart_status, restarts};
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, PodBlocked};
 use crate::controller::model::options::Options;
@@ -86,11 +87,8 @@ pub(super) fn evaluate(
 ) -> (ConnectedCondition, Option<Timestamp>) {
     let snapshot = &observed.snapshot;
 
-    // The status of a pod on an unreachable machine is stale. This comes before the StatefulSet's state, because
-    // stopping or changing the node does not free the stuck pod.
-    if let Some(problem) = observed.lost_machines.problems.get(&validator.id) {
-        let lost_machine = ConnectedCondition::new(NeedsUser, problem.reason.as_str(), &problem.message);
-        // A shared key is more urgent still, because it harms consensus.
+    if let Some(lost_machine) = check_lost_machine(observed, validator) {
+        // A shared key is more urgent, because it harms consensus.
         return (check_shared_key(observed, validator).unwrap_or(lost_machine), None);
     }
     if let Some(condition) = check_stateful_set(validator, node) {
@@ -112,13 +110,8 @@ pub(super) fn evaluate(
     {
         core_state.message += &format!("; {hint}");
     }
-    // Mention a restart for peers only once the pod has had time to start. Until then, `escalates_at` is set.
-    let may_be_starting = escalates_at.is_some();
-    if !may_be_starting
-        && let Some(pending) = findings
-            .iter()
-            .find(|finding| finding.reason == PeersReady::RestartPending.into())
-    {
+    let may_still_be_starting = escalates_at.is_some();
+    if !may_still_be_starting && let Some(pending) = find_restart_for_peers(&findings) {
         core_state.message += &format!("; {}", pending.message);
     }
 
@@ -138,15 +131,38 @@ pub(super) fn evaluate(
         .min_by_key(|condition| Reverse(condition.severity))
         .unwrap_or(core_state);
 
-    // Mention a pending pod deletion even if another candidate won, because the new pod may fix that problem.
-    if let Some(restart) = pod_deletion
-        && restart.condition.severity == Waiting
-        && restart.condition.reason != most_severe.reason
-    {
-        most_severe.message += &format!("; {}", restart.condition.message);
+    if let Some(restart) = pod_deletion {
+        mention_pending_deletion(&mut most_severe, restart);
     }
 
     (most_severe, escalates_at)
+}
+
+/// Reports a pod on an unreachable machine.
+///
+/// This outranks the pod's status, which is stale. It also outranks the StatefulSet's state, because stopping or
+/// changing the node does not free the stuck pod.
+fn check_lost_machine(observed: &Observed, validator: &Validator) -> Option<ConnectedCondition> {
+    let problem = observed.lost_machines.problems.get(&validator.id)?;
+    Some(ConnectedCondition::new(
+        NeedsUser,
+        problem.reason.as_str(),
+        &problem.message,
+    ))
+}
+
+fn find_restart_for_peers<'a>(findings: &[&'a Finding]) -> Option<&'a Finding> {
+    findings
+        .iter()
+        .copied()
+        .find(|finding| finding.reason == PeersReady::RestartPending.into())
+}
+
+/// Adds a pending pod deletion to the message about another problem, because the new pod may fix that problem.
+fn mention_pending_deletion(condition: &mut ConnectedCondition, restart: &RestartStatus) {
+    if restart.condition.severity == Waiting && restart.condition.reason != condition.reason {
+        condition.message += &format!("; {}", restart.condition.message);
+    }
 }
 
 /// Returns the findings of peer discovery that apply to the node.

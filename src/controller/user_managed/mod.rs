@@ -201,23 +201,41 @@ fn plan_stateful_set_write(
         return UserManagedWrite::for_stateful_set(validator, Change::Records, patch);
     }
 
-    // If the user has turned protection off, restore their update strategy. Wait until every pod has been replaced and
-    // the last slot has ended, because an unprotected StatefulSet no longer delays other restarts.
-    if let Some(Protection::Ending(strategy)) = &node.stateful_set.protection
-        && node.stateful_set.is_up_to_date
+    plan_end_of_protection(snapshot, nodes).or_else(|| plan_watcher_restart(snapshot, options, validator, node))
+}
+
+/// Restores the user's update strategy on the StatefulSet of `nodes`, if the user has turned protection off.
+///
+/// This waits until every pod has been replaced and the last slot has ended, because an unprotected StatefulSet no
+/// longer delays other restarts.
+fn plan_end_of_protection(snapshot: &Snapshot, nodes: &[(&Validator, &UserManagedNode)]) -> Option<UserManagedWrite> {
+    let &(validator, node) = nodes.first()?;
+    let Some(Protection::Ending(strategy)) = &node.stateful_set.protection else {
+        return None;
+    };
+    let is_rollout_over = node.stateful_set.is_up_to_date
         && nodes
             .iter()
-            .all(|(validator, _)| restart_status::find_slot(snapshot, validator).is_none())
-    {
-        // `HELD` has stored the user's strategy so far. The value `RELEASED` marks the protection as ended.
-        let patch = json!({
-            "metadata": { "annotations": { labels::HELD: RELEASED } },
-            "spec": { "updateStrategy": strategy },
-        });
-        return UserManagedWrite::for_stateful_set(validator, Change::Release, patch);
+            .all(|(validator, _)| restart_status::find_slot(snapshot, validator).is_none());
+    if !is_rollout_over {
+        return None;
     }
 
-    // A watcher has no vote to lose, so a requested restart through its pod template needs no slot.
+    // `HELD` has stored the user's strategy so far. The value `RELEASED` marks the protection as ended.
+    let patch = json!({
+        "metadata": { "annotations": { labels::HELD: RELEASED } },
+        "spec": { "updateStrategy": strategy },
+    });
+    UserManagedWrite::for_stateful_set(validator, Change::Release, patch)
+}
+
+/// Plans a watcher's requested restart through its pod template. A watcher has no vote to lose, so it needs no slot.
+fn plan_watcher_restart(
+    snapshot: &Snapshot,
+    options: &Options,
+    validator: &Validator,
+    node: &UserManagedNode,
+) -> Option<UserManagedWrite> {
     let need = restarts::requested_restart(snapshot, options, validator, node)?;
     if node.is_watcher() && need.wait.is_none() {
         return UserManagedWrite::restart(validator, node);

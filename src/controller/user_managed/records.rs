@@ -12,7 +12,7 @@
 use jiff::Timestamp;
 
 use super::{Edits, peer_list_on_same_network};
-use crate::controller::model::snapshot::{Pod, Snapshot, Validator};
+use crate::controller::model::snapshot::{Pod, Snapshot, Validator, Workload};
 use crate::controller::model::times::is_credible;
 use crate::controller::model::user_managed::{LedgerRetention, ProvenState, RecordedStatus, Role, UserManagedNode};
 use crate::controller::rollout::wait::pending_hash;
@@ -100,39 +100,50 @@ fn next_proven_state(validator: &Validator, node: &UserManagedNode, is_status_cu
 
     let pod = validator.pod.as_ref();
     let mut proven = node.proven.clone().unwrap_or_default();
+    record_approved_role(&mut proven, validator, node);
+    record_first_role(&mut proven, node);
 
-    // A changed role, such as a new key, may be a mistake, so it is stored only once the user approves it.
-    if let Some(role) = node.changed_role(pod)
-        && validator.approved == Some(role_approval_hash(validator, &role))
-    {
-        proven.role = Some(role);
-    }
-
-    // The first reported role normally needs no approval. The exception is an update that both adds the sidecar and
-    // edits the template: the old pod never reported its key, so the edit may have replaced that key unnoticed.
-    let may_hide_change = node.had_unknown_role();
-    if proven.role.is_none() && !may_hide_change {
-        proven.role = node.role();
-    }
-
-    // `revision` is what the pod runs, and `earlier` is what worked before that. `template` is the StatefulSet's latest
-    // revision, which the pod may not run yet.
     let is_up = is_status_current && node.availability(pod).is_up();
     let controller_has_seen_spec = workload.observed;
     if is_up
         && controller_has_seen_spec
         && let Some(pod) = pod
     {
-        if proven.revision != pod.revision {
-            proven.earlier = std::mem::replace(&mut proven.revision, pod.revision.clone());
-        }
-        proven.template.clone_from(&workload.update_revision);
+        record_revisions(&mut proven, pod, workload);
     }
 
     if proven == ProvenState::default() {
         return None;
     }
     Some(proven)
+}
+
+/// Records a changed role, such as a new key, only once the user has approved it, because the change may be a mistake.
+fn record_approved_role(proven: &mut ProvenState, validator: &Validator, node: &UserManagedNode) {
+    if let Some(role) = node.changed_role(validator.pod.as_ref())
+        && validator.approved == Some(role_approval_hash(validator, &role))
+    {
+        proven.role = Some(role);
+    }
+}
+
+/// Records the node's first reported role without approval, unless the node has been up in an unknown role.
+///
+/// That happens if one update both adds the sidecar and edits the template. The old pod never reported its key, so the
+/// edit may have replaced that key unnoticed.
+fn record_first_role(proven: &mut ProvenState, node: &UserManagedNode) {
+    if proven.role.is_none() && !node.had_unknown_role() {
+        proven.role = node.role();
+    }
+}
+
+/// Records the revision of a working pod, the revision that worked `earlier`, and the StatefulSet's latest `template`,
+/// which the pod may not run yet.
+fn record_revisions(proven: &mut ProvenState, pod: &Pod, workload: &Workload) {
+    if proven.revision != pod.revision {
+        proven.earlier = std::mem::replace(&mut proven.revision, pod.revision.clone());
+    }
+    proven.template.clone_from(&workload.update_revision);
 }
 
 /// Returns the status to record for a sidecar's report.
@@ -146,25 +157,12 @@ fn next_status(
     peer_list: Option<&PeerList>,
     now: Timestamp,
 ) -> RecordedStatus {
-    let reported_identity = report.core.as_ref().filter(|identity| identity.is_valid());
-
-    // The reported state is normally recorded as it is. There are two exceptions:
-    // - A serving stellar-core always has an *identity* (its public key and network), so a report without a valid
-    //   identity counts as `Unanswered`.
-    // - `Behind` becomes `Undelivered` if the pod is still waiting for the published peer list. The sidecar cannot
-    //   report that state, because it sees only the list that is mounted.
-    let state = if report.state.is_serving() && reported_identity.is_none() {
-        State::Unanswered
-    } else if peer_list.is_some_and(|peer_list| is_waiting_for_peer_list(validator, report, peer_list)) {
-        State::Undelivered
-    } else {
-        report.state
-    };
+    let state = state_to_record(validator, report, peer_list);
     let since = match &node.recorded_status {
         Some(old) if old.pod == pod.uid && old.state == state && is_credible(old.since, now) => old.since,
         _ => now,
     };
-    let identity_to_record = match reported_identity {
+    let identity_to_record = match valid_identity(report) {
         Some(reported_identity) => Some(merge_identity(node, reported_identity)),
         None => node.identity().cloned(),
     };
@@ -175,6 +173,26 @@ fn next_status(
         since,
         core: identity_to_record,
     }
+}
+
+/// Returns the reported state, with two corrections:
+///
+/// - A serving stellar-core always has an identity, so a report that lacks a valid identity counts as `Unanswered`.
+/// - `Behind` becomes `Undelivered` if the pod is still waiting for the published peer list. The sidecar cannot report
+///   that state, because it sees only the list that is mounted.
+fn state_to_record(validator: &Validator, report: &IdentityReport, peer_list: Option<&PeerList>) -> State {
+    if report.state.is_serving() && valid_identity(report).is_none() {
+        return State::Unanswered;
+    }
+    if peer_list.is_some_and(|peer_list| is_waiting_for_peer_list(validator, report, peer_list)) {
+        return State::Undelivered;
+    }
+    report.state
+}
+
+/// Returns stellar-core's reported identity (its public key and network), if that identity is valid.
+fn valid_identity(report: &IdentityReport) -> Option<&Identity> {
+    report.core.as_ref().filter(|identity| identity.is_valid())
 }
 
 /// Returns `true` if stellar-core is isolated, and has not received a peer list that would give it someone to dial.

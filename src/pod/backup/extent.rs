@@ -47,14 +47,26 @@ impl Archive {
             FileStatus::Missing => newest_with_state.is_some(),
         };
 
-        // The root state is unusable, so headers without a state file are ambiguous: their upload was interrupted, or
-        // the state file was lost.
+        self.newest_without_root_state(newest_with_state, had_complete_checkpoint)
+            .await
+    }
+
+    /// Returns the newest checkpoint of an archive whose root state is missing or damaged.
+    ///
+    /// Suppose that the state files end at checkpoint 127 and the headers at 191. Either the upload of 191 was
+    /// interrupted, or its state file was lost. This function assumes a loss and returns 191, so that the archive never
+    /// looks shorter than it was.
+    ///
+    /// The headers are ignored only if they may belong to the very first upload: no checkpoint is known to have been
+    /// complete, and they link to no earlier headers.
+    async fn newest_without_root_state(
+        &self,
+        newest_with_state: Option<u32>,
+        had_complete_checkpoint: bool,
+    ) -> Result<Option<u32>, BackupError> {
         let Some(newest_with_headers) = self.search(HEADERS_DIR, u32::MAX, End::Newest).await? else {
             return Ok(newest_with_state);
         };
-        // If the archive got past its first upload, assume a loss, so that the archive never looks shorter than it was.
-        // A state file or a damaged root state shows that (`had_complete_checkpoint`). So do headers that link to the
-        // previous checkpoint's headers.
         if had_complete_checkpoint || Box::pin(self.links_to_previous_headers(newest_with_headers)).await? {
             return Ok(newest_with_state.max(Some(newest_with_headers)));
         }

@@ -32,15 +32,11 @@ impl Archive {
     /// This archive must be empty, or contain an earlier attempt to copy the same checkpoint, which is then resumed.
     pub(crate) async fn extract(&self, source: &Self, limit: Option<u32>) -> Result<Extract, BackupError> {
         let newest_at_destination = self.newest_checkpoint().await?;
-        let number_to_copy = if let Some(limit) = limit {
-            source.newest_checkpoint_up_to(limit).await?
-        } else if let Some(newest_at_destination) = newest_at_destination
-            && matches!(self.headers(newest_at_destination).await?, FileStatus::Missing)
-        {
-            // Missing headers show an interrupted copy. Keep its checkpoint, even if the source has grown since.
-            newest_at_destination
-        } else {
-            source.newest_checkpoint().await?.ok_or(BackupError::Empty)?
+        let number_to_copy = match (limit, newest_at_destination) {
+            (Some(limit), _) => source.newest_checkpoint_up_to(limit).await?,
+            // Finish the same checkpoint, even if the source has grown since.
+            (None, Some(number)) if self.is_interrupted_copy(number).await? => number,
+            (None, _) => source.newest_checkpoint().await?.ok_or(BackupError::Empty)?,
         };
         if newest_at_destination.is_some_and(|newest| newest != number_to_copy) {
             return Err(BackupError::Occupied);
@@ -51,15 +47,8 @@ impl Archive {
         let is_resuming = newest_at_destination.is_some();
         self.reserve(&checkpoint, is_resuming).await?;
 
-        self.ensure_files(source, checkpoint.required_files()).await?;
-        // A restore does not need the consensus (SCP) messages, so their file may be missing or damaged.
-        none_if_damaged(self.ensure_file(source, &scp_file(number_to_copy)).await)?;
-
-        // Below ledger 64, a restore replays from genesis. With accelerated time, that spans several short checkpoints.
+        self.copy_files_for_restore(source, &checkpoint, number_to_copy).await?;
         let headers = &checkpoint.headers.content;
-        // Assume an empty volume, which needs the most files.
-        let volume_ledger = None;
-        Box::pin(self.add_files_to_replay(source, headers, volume_ledger)).await?;
         let previous_checkpoint_error = match Box::pin(self.add_previous_checkpoint(source, headers)).await {
             Ok(()) => None,
             Err(error @ BackupError::Damaged(_)) => Some(error),
@@ -76,6 +65,29 @@ impl Archive {
             passphrase: checkpoint.state.content.passphrase,
             previous_checkpoint_error,
         })
+    }
+
+    /// Returns `true` if checkpoint `number` lacks its headers, which a copy writes last.
+    async fn is_interrupted_copy(&self, number: u32) -> Result<bool, BackupError> {
+        Ok(matches!(self.headers(number).await?, FileStatus::Missing))
+    }
+
+    /// Copies the data for restoring checkpoint `number` onto an empty volume, which needs the most files.
+    ///
+    /// Below ledger 64, a restore replays from genesis. With accelerated time, that spans several short checkpoints.
+    async fn copy_files_for_restore(
+        &self,
+        source: &Self,
+        checkpoint: &Checkpoint,
+        number: u32,
+    ) -> Result<(), BackupError> {
+        self.ensure_files(source, checkpoint.required_files()).await?;
+        // A restore does not need the consensus (SCP) messages, so their file may be missing or damaged.
+        none_if_damaged(self.ensure_file(source, &scp_file(number)).await)?;
+
+        let volume_ledger = None;
+        Box::pin(self.add_files_to_replay(source, &checkpoint.headers.content, volume_ledger)).await?;
+        Ok(())
     }
 
     /// Returns the last checkpoint that ends at or before ledger `limit`, even if its state file is lost.

@@ -16,7 +16,7 @@ use object_store::{PutMode, UpdateVersion};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::archive::{Archive, FileStatus, Parsed, headers_path};
+use super::archive::{Archive, Checkpoint, FileStatus, Parsed, headers_path};
 use super::headers::Headers;
 use super::transfer::HeadersWrite;
 use super::{Backup, BackupError};
@@ -199,18 +199,12 @@ impl Backup {
 
     /// Returns the volume's headers of checkpoint `backup_end`, if they can safely replace the backup's lost headers.
     ///
-    /// For example, the backup ends at checkpoint 191 and has lost its headers, so the hash of ledger 191 cannot be
-    /// compared. This function walks back to 127, 63 and so on, until the backup has a hash to compare with the
-    /// volume's. A match at 127 does not rule out a fork after 127. So each state file that the backup has for a later
-    /// checkpoint must also list the same buckets as the volume's.
-    ///
-    /// Returns `None` if anything differs, or if too little is left to compare.
+    /// The volume must agree with what the backup has left: with the checkpoint's state, if that file or its copy at
+    /// the root of the archive survives, and with the newest ledger hash.
     async fn find_replacement_headers(&self, backup_end: u32) -> Result<Option<Headers>, BackupError> {
-        let mut on_volume = self.volume.checkpoint(backup_end).await?;
+        let on_volume = self.volume.checkpoint(backup_end).await?;
         let replacement = on_volume.headers.content.clone();
 
-        // Unlike older checkpoints, `backup_end` can have a second copy of its state file, at the root of the archive.
-        // The loop does not read that copy, so compare this state first.
         let end_state = match self.remote.state(backup_end).await?.valid() {
             Some(state) => Some(state),
             None => self.remote.root_state_at(backup_end).await?,
@@ -220,37 +214,48 @@ impl Backup {
             return Ok(None);
         }
 
-        // Each iteration compares the checkpoint `on_volume` with the backup, then steps back by one checkpoint.
+        let has_same_history = self.matches_back_to_known_hash(on_volume, has_end_state).await?;
+        Ok(has_same_history.then_some(replacement))
+    }
+
+    /// Walks back from the checkpoint `on_volume` until the backup has a ledger hash to compare with the volume's.
+    /// Returns `false` if anything differs, or if too little is left to compare.
+    ///
+    /// For example, the backup ends at checkpoint 191 and has lost its headers, so the walk tries 127, 63 and so on. A
+    /// match at 127 does not rule out a fork after 127, so each state file on the way must also list the same buckets
+    /// as the volume's. `has_end_state` means that the backup has a matching state for 191.
+    async fn matches_back_to_known_hash(
+        &self,
+        mut on_volume: Box<Checkpoint>,
+        has_end_state: bool,
+    ) -> Result<bool, BackupError> {
         loop {
             let state = self.remote.state(on_volume.number()).await?.valid();
             if state.is_some_and(|state| state.content.buckets != on_volume.state.content.buckets) {
-                return Ok(None);
+                return Ok(false);
             }
 
             // The backup may have a hash to compare in two places: in its origin file, for this checkpoint's last
             // ledger, or in its headers, for the previous checkpoint's last ledger.
             if self.remote.has_origin(on_volume.last_ledger()).await? {
-                return Ok(Some(replacement));
+                return Ok(true);
             }
             let previous_ledger = on_volume.headers.content.previous_ledger();
-            match self.remote.matches_hash_of(previous_ledger).await? {
-                Some(true) => return Ok(Some(replacement)),
-                Some(false) => return Ok(None),
-                // The backup has no hash for that ledger.
-                None => {}
+            if let Some(is_same_hash) = self.remote.matches_hash_of(previous_ledger).await? {
+                return Ok(is_same_hash);
             }
 
             let earlier_checkpoint = self.volume.checkpoint(previous_ledger.number).await?;
 
             // The backup has no usable headers for the earlier checkpoint either, so only a state file can reveal a
-            // fork. Go on only if the backup has one, at `backup_end` or at the earlier checkpoint.
+            // fork. Go on only if the backup has a state at its end or at the earlier checkpoint.
             let has_state_to_compare = has_end_state || self.remote.has_state(previous_ledger.number).await?;
             if !has_state_to_compare {
-                return Ok(None);
+                return Ok(false);
             }
             if earlier_checkpoint.last_ledger() != previous_ledger {
-                // The volume's own hash chain is broken, so an older match would prove nothing about `backup_end`.
-                return Ok(None);
+                // The volume's own hash chain is broken, so an older match would prove nothing about later ledgers.
+                return Ok(false);
             }
             on_volume = earlier_checkpoint;
         }

@@ -5,7 +5,7 @@
 
 use super::ConnectedCondition;
 use crate::controller::model::severity::Severity::{Healthy, NeedsUser, Waiting};
-use crate::controller::model::snapshot::Validator;
+use crate::controller::model::snapshot::{Validator, Workload};
 use crate::controller::model::user_managed::UserManagedNode;
 use crate::kubernetes::join::MAX_PODS;
 use crate::labels;
@@ -16,26 +16,38 @@ pub(super) fn check_stateful_set(validator: &Validator, node: &UserManagedNode) 
         Some(workload) if !validator.deleting => workload,
         _ => return Some(leaving()),
     };
-    if let Some(condition) = check_configuration(validator, node) {
-        return Some(condition);
-    }
+    check_configuration(validator, node)
+        .or_else(|| check_scaled_away(workload, node))
+        .or_else(|| check_pod_from_before_joining(validator, workload, node))
+}
 
-    // `workload.replicas` counts only this node's pod, so it is 0 once the node's ordinal has been scaled away.
-    if workload.replicas == 0 {
-        // Ordinal 0 remains, to report that the StatefulSet is stopped. The other nodes disappear with their pods.
-        if node.ordinal > 0 {
-            return Some(leaving());
-        }
-        return Some(ConnectedCondition::new(
-            Healthy,
-            "Stopped",
-            "the StatefulSet is scaled to 0",
-        ));
+/// Reports a node whose ordinal the user has scaled away.
+///
+/// Ordinal 0 remains, to report that the StatefulSet is stopped. The other nodes disappear with their pods.
+fn check_scaled_away(workload: &Workload, node: &UserManagedNode) -> Option<ConnectedCondition> {
+    let replicas_of_this_node = workload.replicas;
+    if replicas_of_this_node != 0 {
+        return None;
     }
+    if node.ordinal > 0 {
+        return Some(leaving());
+    }
+    Some(ConnectedCondition::new(
+        Healthy,
+        "Stopped",
+        "the StatefulSet is scaled to 0",
+    ))
+}
 
-    // A pod from before the StatefulSet joined has no sidecar. With `OnDelete` or a partition (`waits_for_person`),
-    // Kubernetes does not replace that pod, and without protection neither does the operator. The old pod is not
-    // watched, so `pod` is `None`. If the validator is `blocked`, that explains the missing pod instead.
+/// Reports that the user has to replace a pod from before the StatefulSet joined.
+///
+/// Such a pod has no sidecar and is not watched, so the node appears to have no pod although nothing blocks its start.
+/// With `OnDelete` or a partition, Kubernetes does not replace the pod. Without protection, neither does the operator.
+fn check_pod_from_before_joining(
+    validator: &Validator,
+    workload: &Workload,
+    node: &UserManagedNode,
+) -> Option<ConnectedCondition> {
     let is_updated_manually = workload.waits_for_person && !node.is_protected();
     if is_updated_manually && validator.pod.is_none() && validator.blocked().is_none() {
         let message = "the StatefulSet has no pod with the operator's sidecar, and its updateStrategy does not replace pods: \
