@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 use super::api_of;
 use super::known_nodes::KnownNodes;
 use super::namespaces::{PauseStates, follow_namespaces};
-use super::packed_store::SplitStore;
+use super::packed_store::{RoutedEvent, SplitStore};
 use super::triggers::{Digests, Triggers, digest_of};
 use super::trim::Cached;
 use crate::controller::model::scope::ScopePart;
@@ -107,9 +107,7 @@ impl Watches {
         let changed = Arc::clone(&self.changed);
         let triggers = self.triggers.clone();
         let task = async move {
-            // `change_filter` decides when to wake discovery, and `reconcile_digests` when to reconcile a node. The two
-            // are separate because discovery and a reconcile read different fields.
-            let mut change_filter = ChangeFilter::default();
+            let mut discovery_filter = ChangeFilter::default();
             let mut reconcile_digests = Digests::default();
             let mut outage = Outage::default();
 
@@ -123,37 +121,24 @@ impl Watches {
                     }
                 };
 
-                // A node needs a reconcile if the fields that a reconcile reads have changed, which shows as a new
-                // digest. Compute the digest first, because trimming may drop those fields.
+                // Compare the fields that a reconcile reads first, because trimming may drop them.
                 let nodes_to_reconcile = reconcile_digests.update(&event, K::reconcile_digest);
                 let event = trimmed(event, &known_nodes);
 
                 let previous = previous_version(&event, &task_cache);
-
-                // Update both halves of the cache under one lock, because the object may be moving between them.
-                // `route_event` updates the packed store, and returns the `store_event` for the reflector store. That
-                // is normally the original event. An update to a packed object becomes a `Delete`, which removes any
-                // earlier version from the reflector store.
-                let mut packed_store = task_cache.lock();
-                let routed = packed_store.route_event(event, K::placement);
+                let routed = update_cache(&task_cache, &mut writer, event);
                 let Some(store_event) = routed.store_event else {
-                    // The watch is listing all objects, and this object does not belong in the reflector store. No
-                    // reconcile is lost: `nodes_to_reconcile` is empty until the list is complete (`Digests::update`).
+                    // The watch is still listing all objects. Discovery and reconciles wait for the end of the list.
                     continue;
                 };
-                writer.apply_watcher_event(&store_event);
-                drop(packed_store);
 
                 triggers.send(nodes_to_reconcile);
-                // Wake discovery in three cases:
-                // - `is_relevant`: the event itself can affect discovery's plan.
-                // - `changed_requested_object`: a packed object changed, and the latest cycle requested that object's
-                //   name through `SplitStore::read`. An example is another program's ConfigMap with a peer list's name.
-                // - `previous`: the object concerned a node before this update, even if the new version does not.
-                if change_filter.is_relevant(&store_event, &known_nodes)
+                // A requested object is a packed object that discovery's latest cycle asked for by name, such as
+                // another program's ConfigMap with a peer list's name.
+                let affects_discovery = discovery_filter.is_relevant(&store_event, &known_nodes)
                     || routed.changed_requested_object
-                    || previous.is_some_and(|previous| previous.concerns(&known_nodes))
-                {
+                    || previous.is_some_and(|previous| previous.concerns(&known_nodes));
+                if affects_discovery {
                     changed.notify_one();
                 }
             }
@@ -194,6 +179,24 @@ fn previous_version<K: Cached + Clone + 'static>(event: &Event<K>, cache: &Split
         Event::Apply(object) if K::CAN_BECOME_IRRELEVANT => cache.store.get(&ObjectRef::from_obj(object)),
         _ => None,
     }
+}
+
+/// Applies `event` to both halves of the cache. One lock covers both, because the object may be moving between them.
+///
+/// The result's `store_event` is what the reflector store received, which is normally `event` itself. For an object
+/// that does not belong in that store, an update becomes a `Delete` of any earlier version, and a list item is omitted.
+fn update_cache<K: Cached + Clone + 'static>(
+    cache: &SplitStore<K>,
+    writer: &mut store::Writer<K>,
+    event: Event<K>,
+) -> RoutedEvent<K> {
+    let mut packed_store = cache.lock();
+    let routed = packed_store.route_event(event, K::placement);
+    if let Some(store_event) = &routed.store_event {
+        writer.apply_watcher_event(store_event);
+    }
+    drop(packed_store);
+    routed
 }
 
 /// Filters out the events that cannot affect peer discovery.

@@ -50,24 +50,25 @@ pub(super) fn is_rollout_spaced(validator: &Validator, org_members: &[OrgMember<
 ///
 /// The parent module stores the result in the status, from which the next cycle reads it as `already_waiting`.
 pub(super) fn waiting_spec<'a>(validator: &'a Validator, membership: &'a OrgMembership) -> Option<&'a str> {
-    // `spec_hash_part` strips the suffix that a restart request adds to the hash, so only specs are compared here.
     let already_waiting = membership.stored_status.waiting_spec.as_deref();
+    // `spec_hash_part` strips the suffix that a restart request adds to the hash, so only specs are compared here.
     let Some(desired) = validator.spec_hash.as_deref().map(spec_hash_part) else {
         // The spec is invalid, so it cannot be a repair. Keep the stored hash.
         return already_waiting;
     };
 
     let applied = validator.workload.as_ref()?.spec_hash.as_deref().map(spec_hash_part);
-    // Each of these shows that the spec is older than any stop, and so is not a repair:
-    // - The validator is still voting.
-    // - The same spec was already waiting in an earlier cycle.
-    // - The last write to the StellarNode came before the stop.
-    let spec_predates_stop =
-        validator.is_voting() || already_waiting == Some(desired) || last_write_predates_stop(validator);
-    if applied == Some(desired) || !spec_predates_stop {
+    if applied == Some(desired) || !spec_predates_stop(validator, desired, already_waiting) {
         return None;
     }
     Some(desired)
+}
+
+/// Returns `true` if the spec with the hash `desired` was written while the validator still voted, and so is no repair.
+///
+/// A label edit after the stop moves the time of the last write, but the spec then still matches `already_waiting`.
+fn spec_predates_stop(validator: &Validator, desired: &str, already_waiting: Option<&str>) -> bool {
+    validator.is_voting() || already_waiting == Some(desired) || last_write_predates_stop(validator)
 }
 
 /// Blocks the restart of a validator that is not voting, if its pending change was made before it stopped.

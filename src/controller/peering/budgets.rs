@@ -64,38 +64,22 @@ pub(crate) fn plan_with(
     let mut steps = Vec::new();
     let mut strict_lists = BTreeSet::new();
     for (&id, &max_unavailable) in &desired_limits {
-        let stored = snapshot.budgets.get(id);
-
-        // An organisation's budget is strict, provided that it requires at least one pod to stay available. If it
-        // requires none, as with a single validator, Kubernetes would never evict an unready pod under the strict
-        // policy, which would block a drain for ever.
-        let is_strict = organisation_lists.contains(id) && expected_pods.count(id) > max_unavailable;
+        let is_strict = organisation_lists.contains(id) && can_be_strict(expected_pods.count(id), max_unavailable);
         if is_strict {
             strict_lists.insert(id.clone());
         }
 
-        // `stored_strict_limits` has only the limits of strict budgets, and `budget.max_unavailable` is set only for
-        // ordinary budgets. A stored budget of the wrong kind therefore yields `None`, and is rewritten.
-        let stored_limit = if is_strict {
-            stored_strict_limits.get(id).copied()
-        } else {
-            stored.and_then(|budget| budget.max_unavailable)
-        };
-
-        if stored_limit != Some(max_unavailable) {
+        if !is_up_to_date(snapshot, stored_strict_limits, id, is_strict, max_unavailable) {
             steps.push(BudgetStep::Write {
                 id: id.clone(),
                 max_unavailable,
-                seen: stored.map(|budget| budget.resource_version.clone()),
+                seen: snapshot.budgets.get(id).map(|budget| budget.resource_version.clone()),
             });
         }
     }
 
-    // A budget that appears unused may belong to a StellarNode that cannot be parsed, so none is removed while such a
-    // node exists. If the user has disabled budgets, no group needs one, and the doubt does not arise.
-    let may_remove = snapshot.unreadable.is_empty() || options.no_disruption_budgets;
     for (id, budget) in &snapshot.budgets {
-        if may_remove && !desired_limits.contains_key(id) && !has_user_managed(id) {
+        if may_remove_unused_budgets(snapshot, options) && !desired_limits.contains_key(id) && !has_user_managed(id) {
             steps.push(BudgetStep::Remove {
                 id: id.clone(),
                 uid: budget.uid.clone(),
@@ -104,6 +88,37 @@ pub(crate) fn plan_with(
     }
 
     (steps, strict_lists)
+}
+
+/// Returns `true` if the budget requires at least one pod to stay available.
+///
+/// If a strict budget required no pod, as with a single validator, Kubernetes would never evict an unready pod, which
+/// would block a drain for ever.
+fn can_be_strict(expected_pods: u32, max_unavailable: u32) -> bool {
+    expected_pods > max_unavailable
+}
+
+/// Returns `true` if the budget exists, is of the desired kind (strict or ordinary), and has the desired limit.
+fn is_up_to_date(
+    snapshot: &Snapshot,
+    stored_strict_limits: &BTreeMap<ListId, u32>,
+    id: &ListId,
+    is_strict: bool,
+    max_unavailable: u32,
+) -> bool {
+    if is_strict {
+        return stored_strict_limits.get(id) == Some(&max_unavailable);
+    }
+
+    // The snapshot has a limit only for ordinary budgets.
+    let stored_ordinary_limit = snapshot.budgets.get(id).and_then(|budget| budget.max_unavailable);
+    stored_ordinary_limit == Some(max_unavailable)
+}
+
+/// Returns `false` while a budget that appears unused may belong to a StellarNode that cannot be parsed. If the user
+/// has disabled budgets, even that node needs no budget.
+fn may_remove_unused_budgets(snapshot: &Snapshot, options: &Options) -> bool {
+    snapshot.unreadable.is_empty() || options.no_disruption_budgets
 }
 
 /// Returns `true` if the group has StellarNodes, or if its budget selects the pod of a validator that refers to the

@@ -32,8 +32,10 @@ enum Stage {
     InTheSet,
     /// The validator has been removed from the newest set, but others may still be running with an older set.
     Removed,
-    /// Like `Removed`, but the validator holds a restart slot and does not vote. The others need that slot to load the
-    /// newest set, so a corrected spec must still reach this validator.
+    /// Like `Removed`, but the validator holds a restart slot and does not vote.
+    ///
+    /// Suppose that the validator restarted with a bad image and was then suspended. The others need its slot to load
+    /// the newest set. If the user corrects the image, the validator must restart again, to vote and free the slot.
     RemovedDuringRestart,
 }
 

@@ -86,13 +86,7 @@ fn are_linked(members: &[Member<'_>], reports: &Acquaintance, a: usize, b: usize
 /// Finds the members of a group that have too few links, or are cut off from the others.
 pub fn assess(group: &Group<'_>) -> Links {
     let members = &group.members;
-
-    // Skip the quadratic search if more than `MIN_LINKS` members have no report. Each of them counts as linked to all
-    // others, so every member has enough links. A large group always takes this shortcut, because its list of peers is
-    // too long for a pod to report.
-    let mut linked_to_all = members.iter().filter(|member| is_linked_to_all(member));
-    let all_have_enough_links = linked_to_all.nth(MIN_LINKS).is_some();
-    if all_have_enough_links {
+    if is_connected_by_unreported_members(members) {
         return Links::default();
     }
 
@@ -127,6 +121,15 @@ pub fn assess(group: &Group<'_>) -> Links {
 
     needy.sort_by_key(|&index| (link_counts[index], index));
     Links { needy }
+}
+
+/// Returns `true` if more than `MIN_LINKS` members have an address but no report. Each of them counts as linked to all
+/// others, so the group is connected and the quadratic search for links can be skipped.
+///
+/// A large group takes this shortcut, because its list of peers is too long for a pod to report.
+fn is_connected_by_unreported_members(members: &[Member<'_>]) -> bool {
+    let mut linked_to_all = members.iter().filter(|member| is_linked_to_all(member));
+    linked_to_all.nth(MIN_LINKS).is_some()
 }
 
 /// Moves every member in the component of `b` into the component of `a`.

@@ -268,13 +268,15 @@ fn was_edited(published: &SharedList, desired: &PeerList, network: &Network) -> 
         // The label names the right network, so the passphrase in the list was edited.
         return true;
     }
-    if published.derived(analyse).intact {
-        return false;
-    }
 
-    // A list from an older release names no network, and so never counts as intact. Repeat the comparison with the
-    // group's network.
-    data_of(previous, network) != published.data
+    !has_operator_written_data(published, previous, network)
+}
+
+/// Returns `true` if the ConfigMap's data is what the operator would write for `previous`, the list in that ConfigMap.
+///
+/// A list from an older release names no network, and so never counts as intact. The group's `network` stands in.
+fn has_operator_written_data(published: &SharedList, previous: &PeerList, network: &Network) -> bool {
+    published.derived(analyse).intact || data_of(previous, network) == published.data
 }
 
 /// Formats the `KNOWN_PEERS` setting as a TOML array, the only form that stellar-core accepts (`Config.cpp`).

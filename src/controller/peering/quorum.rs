@@ -166,8 +166,7 @@ impl<'a> Generator<'a> {
 
     /// Returns the set that follows `current`, or `None` if no change is needed.
     ///
-    /// A lost quorum is handled by [`Self::after_lost_quorum`]. Any other step waits, in this order, for the change
-    /// window (only if the set shrinks), for all validators to use `current`, and for [`find_step_blocker`].
+    /// The error says why a needed change has to wait.
     fn next_set(
         &self,
         group: &Group<'_>,
@@ -180,11 +179,7 @@ impl<'a> Generator<'a> {
         if staying.is_empty() {
             return Ok(None);
         }
-
-        // Too few members of the set remain, and the pods of those that are leaving no longer make up a quorum either.
-        let has_lost_quorum =
-            !is_quorum(nodes, current, is_staying) && !is_quorum(nodes, current, Validator::is_voting);
-        if has_lost_quorum {
+        if has_lost_quorum(nodes, current) {
             return self.after_lost_quorum(group, staying, current).map(Some);
         }
 
@@ -205,16 +200,10 @@ impl<'a> Generator<'a> {
             return Ok(None);
         };
 
-        // A command that suspends the whole network reaches the validators one by one, and should not shrink the set.
         let shrinks = next.validators.len() < current.validators.len();
-        if shrinks && change_window_end(self.snapshot, self.options, nodes).is_some() {
-            return Err(Blocker::Temporary(
-                "waiting for the operator's --change-window to end, in case more validators are suspended or \
-                 deleted; the quorum set does not shrink until then"
-                    .to_owned(),
-            ));
+        if shrinks {
+            self.check_change_window_ended(nodes)?;
         }
-
         for validator in nodes {
             self.check_uses_current_set(validator, current, shrinks, desired_keys.len())?;
         }
@@ -223,6 +212,20 @@ impl<'a> Generator<'a> {
             Some(message) => Err(Blocker::Temporary(message)),
             None => Ok(Some(next)),
         }
+    }
+
+    /// Checks that `--change-window` has passed since the latest edit of these validators.
+    ///
+    /// A command that suspends the whole network reaches the validators one by one, and should not shrink the set.
+    fn check_change_window_ended(&self, nodes: &[&Validator]) -> Result<(), Blocker> {
+        if change_window_end(self.snapshot, self.options, nodes).is_some() {
+            return Err(Blocker::Temporary(
+                "waiting for the operator's --change-window to end, in case more validators are suspended or \
+                 deleted; the quorum set does not shrink until then"
+                    .to_owned(),
+            ));
+        }
+        Ok(())
     }
 
     /// Checks that both the validator's pod and the template for its next pod have the `current` set.
@@ -257,16 +260,20 @@ impl<'a> Generator<'a> {
     }
 
     /// Returns `true` if the set may shrink to `size` validators while this validator's spec change keeps waiting.
+    ///
+    /// The smaller set must be able to spare a validator. Suppose that A's new version waits because D of A, B, C and D
+    /// was deleted. Shrinking the set to A, B and C ends that wait, because no member is absent any more. If that set
+    /// needs all three, A's restart with a bad version would halt the network.
     fn may_shrink_first(&self, validator: &Validator, size: usize, percent: u8) -> bool {
-        // The validator must be able to load the new set without the spec change. Telling the two apart requires
-        // `update.from`, the template's hash without its quorum set, which templates from older releases lack.
-        let update = self.roster.get(&validator.id).pending_update.as_ref();
-        let can_separate_changes = update.is_none_or(|update| update.from.is_some());
+        self.can_load_set_without_spec_change(validator) && QuorumSet::can_spare_one(size, percent)
+    }
 
-        // Suppose that A's new version waits because D of A, B, C and D was deleted. If the smaller set needs all of A,
-        // B and C, there is no absent validator left to wait for. A would restart, and a bad version would halt the
-        // network.
-        can_separate_changes && QuorumSet::can_spare_one(size, percent)
+    /// Returns `true` if the operator can tell a new quorum set apart from the validator's pending spec change.
+    ///
+    /// That takes `update.from`, the template's hash without its quorum set, which templates from older releases lack.
+    fn can_load_set_without_spec_change(&self, validator: &Validator) -> bool {
+        let update = self.roster.get(&validator.id).pending_update.as_ref();
+        update.is_none_or(|update| update.from.is_some())
     }
 
     /// Returns a set of the remaining validators, when they are too few for a quorum of the current set.
@@ -326,6 +333,11 @@ pub(crate) fn change_window_end(
 
     let end = later(last_change, options.change_window);
     if end > snapshot.now { Some(end) } else { None }
+}
+
+/// Returns `true` if too few members of `set` remain for a quorum, and too few vote even with those that are leaving.
+fn has_lost_quorum(nodes: &[&Validator], set: &QuorumStatus) -> bool {
+    !is_quorum(nodes, set, is_staying) && !is_quorum(nodes, set, Validator::is_voting)
 }
 
 /// Returns the public keys of the validators that match `predicate`, up to the maximum size of a generated set.

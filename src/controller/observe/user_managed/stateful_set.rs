@@ -12,7 +12,7 @@ use kube::ResourceExt as _;
 use super::{PodsByOrdinal, desired_replicas, is_true, user_setting};
 use crate::controller::model::user_managed::{Protection, UserManagedStatefulSet};
 use crate::controller::observe::convert::leaves_updates_to_a_person;
-use crate::kubernetes::join::{ordinal_of_record, partition, restart_digest};
+use crate::kubernetes::join::{AdmissionRecord, HoldRecord, ordinal_of_record, partition, restart_digest};
 use crate::kubernetes::names::is_subdomain;
 use crate::kubernetes::watched::{StatefulSet, extra_fields};
 use crate::labels;
@@ -27,28 +27,8 @@ pub(super) fn stateful_set_state(
     ordinals: &PodsByOrdinal,
     claiming_stellar_node: Option<String>,
 ) -> UserManagedStatefulSet {
-    // The admission record is normally in the template. Failing that, the hold record has a copy. Either counts only if
-    // it is well formed and was written for this peer list.
-    let admission = set
-        .admission_record()
-        .filter(|record| record.list == peer_list && is_subdomain(peer_list) && record.peer_port != 0);
-
-    let requests_protection = set.join_label().is_some() && is_true(user_setting(set, labels::PROTECT));
-    let strategy_blocks_pod_updates = leaves_updates_to_a_person(set);
-    // If the update strategy lets Kubernetes replace the pods, they are unprotected whatever the hold record says.
-    let hold_record = if strategy_blocks_pod_updates {
-        set.hold_record()
-    } else {
-        None
-    };
-
-    // An update that was stored while the webhook was down can fail each of three tests:
-    //
-    // - `admission`: the template was not prepared for this peer list.
-    // - `template_matches_join_label`: the label was added or removed, but the template did not follow.
-    // - `is_protected_if_requested`: the user asked for protection, but the update strategy was not replaced.
-    let is_protected_if_requested = hold_record.is_some() || !requests_protection;
-    let has_webhook_changes = admission.is_some() && template_matches_join_label(set) && is_protected_if_requested;
+    let admission = valid_admission_record(set, peer_list);
+    let hold_record = effective_hold_record(set);
 
     // The admission record says whether each pod is a separate node. Without it, `ordinals` may have only pod 0, and
     // the annotations of the other pods would be mistaken for stale ones (rule R5).
@@ -65,17 +45,12 @@ pub(super) fn stateful_set_state(
     UserManagedStatefulSet {
         uid: set.uid().unwrap_or_default(),
         replicas: desired_replicas(set),
-        has_webhook_changes,
+        has_webhook_changes: admission.is_some() && !was_updated_without_webhook(set, hold_record.as_ref()),
         claiming_stellar_node,
         partition: hold_record.as_ref().map_or(0, |record| partition(&record.strategy)),
         only_label_changed: hold_record.as_ref().is_some_and(|record| record.is_only_labelled),
         min_ready: extra_fields::min_ready(set),
-        protection: match hold_record {
-            Some(_) if requests_protection => Some(Protection::Active),
-            // The user has turned protection off. The saved strategy returns once the last pod has been replaced.
-            Some(hold_record) => Some(Protection::Ending(hold_record.strategy)),
-            None => None,
-        },
+        protection: hold_record.map(|record| protection_stage(set, record)),
         requested_restart: pending_restart_request(set),
         has_unseen_pods: usize::try_from(pods_in_status).is_ok_and(|existing| existing > observed_pods),
         is_up_to_date: status.observed_generation == set.metadata.generation
@@ -85,10 +60,43 @@ pub(super) fn stateful_set_state(
     }
 }
 
-/// Returns `true` if the join label and the template's admission record are both present or both absent, which is how
-/// the webhook leaves them.
-fn template_matches_join_label(set: &StatefulSet) -> bool {
-    set.join_label().is_some() == set.template_annotation(labels::ADDED).is_some()
+/// Returns the admission record, provided that it is well formed and was written for this peer list.
+fn valid_admission_record(set: &StatefulSet, peer_list: &str) -> Option<AdmissionRecord> {
+    set.admission_record()
+        .filter(|record| record.list == peer_list && is_subdomain(peer_list) && record.peer_port != 0)
+}
+
+/// Returns the hold record, unless the update strategy lets Kubernetes replace the pods. Such pods are unprotected
+/// whatever the record says.
+fn effective_hold_record(set: &StatefulSet) -> Option<HoldRecord> {
+    let strategy_blocks_pod_updates = leaves_updates_to_a_person(set);
+    if strategy_blocks_pod_updates {
+        set.hold_record()
+    } else {
+        None
+    }
+}
+
+/// Returns `true` if the user added or removed the join label, or requested protection, but the webhook's matching
+/// change is missing. This happens when an update is stored while the webhook is down.
+fn was_updated_without_webhook(set: &StatefulSet, hold_record: Option<&HoldRecord>) -> bool {
+    let template_matches_join_label = set.join_label().is_some() == set.template_annotation(labels::ADDED).is_some();
+    let lacks_requested_protection = requests_protection(set) && hold_record.is_none();
+    !template_matches_join_label || lacks_requested_protection
+}
+
+fn requests_protection(set: &StatefulSet) -> bool {
+    set.join_label().is_some() && is_true(user_setting(set, labels::PROTECT))
+}
+
+/// Tells whether protection is active or ending. After the user turns protection off, the saved update strategy returns
+/// only once the last pod has been replaced.
+fn protection_stage(set: &StatefulSet, hold_record: HoldRecord) -> Protection {
+    if requests_protection(set) {
+        Protection::Active
+    } else {
+        Protection::Ending(hold_record.strategy)
+    }
 }
 
 /// Returns the digest of the user's `stellar.org/restart` annotation, unless the operator has already acted on it.
