@@ -395,7 +395,7 @@ fn copy_relevant_fields(object: &Json<'_>) -> Result<Value, FieldError> {
     if !object["metadata"].is_object() || !object["spec"]["template"]["spec"].is_object() {
         return Err(FieldError::required(
             "spec.template.spec",
-            "the StatefulSet needs metadata and a pod template that runs stellar-core",
+            "the StatefulSet lacks metadata or spec.template.spec: add the missing section",
         ));
     }
 
