@@ -33,6 +33,7 @@ use super::plan::{PlannedSlots, RolloutPlan, SlotPlan, Step};
 use super::progress::{awaits_manual_restart, deadline, is_triggered, mark_as_voting, recently_served};
 use super::{early_hangs, record};
 use crate::controller::model::options::Options;
+use crate::controller::model::rollout::ChangedValidator;
 use crate::controller::model::snapshot::{Cause, ListId, Pod, Slot, SlotLease, Snapshot, Validator, Workload};
 use crate::controller::model::times::later;
 use crate::controller::model::user_managed::Availability;
@@ -192,17 +193,7 @@ impl<'a> Planner<'a, '_> {
     fn update_record(&mut self, slots: &[Slot]) -> bool {
         let next = record::next(self.gate, self.network, slots, self.needs);
         for changed in &next.changed {
-            if let record::Outcome::OnTrialUntil(time) = record::outcome(self.gate, changed) {
-                self.wake_at(time);
-            }
-            // A changed validator must show that its new pod has not hung (see `early_hangs`). A polled ledger shows
-            // that quickly. Without polls, the pod must stay Ready for longer, which is the *extended trial*. Any
-            // number of pods can claim the entry's key, so only the first that is on trial is polled.
-            let on_trial = record::nodes_of_entry(self.gate, changed)
-                .find(|validator| early_hangs::extended_trial_end(self.gate, validator).is_some());
-            if let Some(validator) = on_trial {
-                self.poll_ledger(validator);
-            }
+            self.watch_trial(changed);
         }
 
         let has_changed = match self.gate.observed.rollouts.get(self.network) {
@@ -214,6 +205,23 @@ impl<'a> Planner<'a, '_> {
         };
         self.rollout.records.insert(self.network.to_owned(), next);
         has_changed
+    }
+
+    /// Schedules a cycle for the end of a changed validator's trial, and polls its ledger to keep the trial short.
+    ///
+    /// The new pod must show that it has not hung, and an advancing ledger shows that quickly. Otherwise, the pod must
+    /// stay Ready until a hang would have made it unready, which is the *extended trial*.
+    fn watch_trial(&mut self, changed: &ChangedValidator) {
+        if let record::Outcome::OnTrialUntil(time) = record::outcome(self.gate, changed) {
+            self.wake_at(time);
+        }
+
+        // Any number of pods can claim the entry's key, so only the first that is on trial is polled.
+        let on_trial = record::nodes_of_entry(self.gate, changed)
+            .find(|validator| early_hangs::extended_trial_end(self.gate, validator).is_some());
+        if let Some(validator) = on_trial {
+            self.poll_ledger(validator);
+        }
     }
 
     /// Returns the next state of a stored slot, or `None` to release the slot.
@@ -360,18 +368,11 @@ impl<'a> Planner<'a, '_> {
             return false;
         }
 
-        // The network may have changed since the slot was granted, so the gate is normally checked again.
-        //
-        // The exception is a second restart, in the same slot, of a user-managed pod that is not up. For example, a bad
-        // template breaks A, and B loses its quorum. The gate would make A's revert wait for B, which needs A. A pod
-        // that votes with an unconfirmed key is not up either, but has a vote to lose, and so must pass the gate.
-        let was_renewed = slot.began.is_some();
-        let is_repair_of_down_pod = was_renewed
-            && self
-                .user_managed_pod(validator)
-                .is_some_and(|pod| !pod.availability.is_up() && !pod.votes_with_unconfirmed_key());
+        // The network may have changed since the slot was granted, so the gate is checked again.
         let others: Vec<&Slot> = all_slots.iter().filter(|other| other.uid != slot.uid).collect();
-        if !is_repair_of_down_pod && let Some(hold) = self.gate.check_restart(validator, need, self.network, &others) {
+        if !self.is_repair_of_down_pod(slot, validator)
+            && let Some(hold) = self.gate.check_restart(validator, need, self.network, &others)
+        {
             let keeps_slot = hold.remedy == Remedy::WaitBriefly;
             self.report_hold(validator, hold);
             return keeps_slot;
@@ -382,6 +383,20 @@ impl<'a> Planner<'a, '_> {
             Cause::PeersChanged | Cause::NotLinked => Step::Restart(slot.clone()),
         });
         true
+    }
+
+    /// Returns `true` if the slot was renewed for a user-managed pod that is not up. Such a restart skips the gate.
+    ///
+    /// Suppose that a bad template breaks A, and B loses its quorum as a result. The gate would make A's revert wait
+    /// until B votes, but B cannot vote without A.
+    ///
+    /// A pod that votes with an unconfirmed key is not up either, but has a vote to lose, and so must pass the gate.
+    fn is_repair_of_down_pod(&self, slot: &Slot, validator: &Validator) -> bool {
+        let was_renewed = slot.began.is_some();
+        was_renewed
+            && self
+                .user_managed_pod(validator)
+                .is_some_and(|pod| !pod.availability.is_up() && !pod.votes_with_unconfirmed_key())
     }
 
     fn report_hold(&mut self, validator: &Validator, hold: Hold) {

@@ -78,36 +78,44 @@ pub(crate) fn others_down_for_restart(
 
     for slot in other_slots {
         // A holder that was already down before its restart has cost no vote. The gate counts active slots separately.
-        let holder_was_voting = slot.voting;
-        if !holder_was_voting || deadline(slot, snapshot, options) > snapshot.now {
-            continue;
-        }
-        let is_down = match snapshot.validators.iter().find(|holder| holder.uid == slot.uid) {
-            Some(holder) => !holder.is_voting(),
-            // The holder's state is unknown, for example because its StellarNode cannot be parsed. Its own namespace
-            // assumes that it is down. Other namespaces do not, or a tenant could block them with a malformed object.
-            None => slot.node.namespace == validator.id.namespace,
-        };
-        if is_down {
+        let voted_before_restart = slot.voting;
+        if voted_before_restart
+            && deadline(slot, snapshot, options) <= snapshot.now
+            && holder_counts_as_down(snapshot, slot, validator)
+        {
             unavailable.push((slot.node.clone(), "whose restart has not ended within its deadline"));
         }
     }
 
-    // The operator takes a slot before it changes a template, so a replacement without a slot is normally a tenant's
-    // own edit. That blocks only the tenant's namespace.
-    //
-    // If the Lease was deleted, however, the replacement may be the operator's, and its slot was lost. Every namespace
-    // therefore waits until the new Lease is `rollout_deadline` old.
-    let slots_may_be_lost =
-        lease_created.is_none_or(|created| !is_past(created, options.rollout_deadline, snapshot.now));
+    let all_namespaces_wait = slots_may_be_lost(lease_created, options, snapshot.now);
     for other in &snapshot.validators {
         let is_relevant = other.uid != validator.uid
             && other.network == validator.network
-            && (slots_may_be_lost || other.id.namespace == validator.id.namespace);
+            && (all_namespaces_wait || other.id.namespace == validator.id.namespace);
         if is_relevant && other.is_about_to_go() && other_slots.iter().all(|slot| slot.uid != other.uid) {
             unavailable.push((other.id.clone(), "whose pod is about to be replaced"));
         }
     }
 
     unavailable
+}
+
+/// Returns `true` if `validator`, which wants to restart, must assume that the slot's holder is not voting.
+///
+/// The holder's state may be unknown, for example because its StellarNode cannot be parsed. The holder then counts as
+/// down only in its own namespace, so that a tenant cannot block other namespaces with a malformed object.
+fn holder_counts_as_down(snapshot: &Snapshot, slot: &Slot, validator: &Validator) -> bool {
+    match snapshot.validators.iter().find(|holder| holder.uid == slot.uid) {
+        Some(holder) => !holder.is_voting(),
+        None => slot.node.namespace == validator.id.namespace,
+    }
+}
+
+/// Returns `true` if the Lease is missing, or so new that a slot of a deleted Lease could still be active.
+///
+/// The operator takes a slot before it changes a template. A pod replacement without a slot is therefore normally a
+/// tenant's own edit, and blocks only the tenant's namespace. If slots may be lost, the replacement may instead be the
+/// operator's, so every namespace has to wait.
+fn slots_may_be_lost(lease_created: Option<Timestamp>, options: &Options, now: Timestamp) -> bool {
+    lease_created.is_none_or(|created| !is_past(created, options.rollout_deadline, now))
 }

@@ -278,19 +278,24 @@ impl World {
             self.tally.excused.insert(Excuse::Approved);
             return;
         }
-        // A restart that keeps the same `Program` can change only the peers or the quorum set. It may be the very
-        // restart that drops an absent validator from the set, so it need not wait for that validator. Only
-        // StellarNodes qualify, because the operator cannot read a user-managed node's next config.
-        let changes_only_peers_or_quorum_set = process.is_stellar_node && process.program == *next;
-        let keys_allowed_down = if changes_only_peers_or_quorum_set {
-            self.unawaited_keys(&process, slot.cause)
-        } else {
-            KeySet::default()
-        };
+        let unawaited = self.unawaited_by_restart(&process, next, slot.cause);
         let allowed_lag = 0;
-        self.check_spared(pod, &process, keys_allowed_down, allowed_lag);
+        self.check_spared(pod, &process, unawaited, allowed_lag);
 
         self.record_held_version(pod, &process, next.version);
+    }
+
+    /// Returns the keys of the validators that a restart need not wait for. Normally, there are none.
+    ///
+    /// A restart that keeps the same `Program` can change only the peers or the quorum set. It may be the very restart
+    /// that drops an absent validator from the set, so it need not wait for that validator. Only StellarNodes qualify,
+    /// because the operator cannot read a user-managed node's next config.
+    fn unawaited_by_restart(&self, process: &Process, next: &Program, cause: Cause) -> KeySet {
+        if process.is_stellar_node && process.program == *next {
+            self.unawaited_keys(process, cause)
+        } else {
+            KeySet::default()
+        }
     }
 
     /// R2: the operator deletes an up-to-date pod only once for each of the user's restart requests.
@@ -361,9 +366,9 @@ impl World {
         if was_leaderless_recently {
             self.tally.excused.insert(Excuse::NoLeader);
         } else if process.votes() {
-            let keys_allowed_down = KeySet::default();
+            let unawaited = KeySet::default();
             let allowed_lag = self.timing.step;
-            self.check_spared(pod, &process, keys_allowed_down, allowed_lag);
+            self.check_spared(pod, &process, unawaited, allowed_lag);
         }
     }
 }

@@ -167,30 +167,46 @@ impl Search<'_> {
 
     /// Returns `true` if the current sequence must finish its rollout without the user's help.
     fn must_finish_unaided(&self) -> bool {
-        let (layout, version) = self.rollout;
+        let (_, version) = self.rollout;
+        version.is_good() && !self.needs_key_approval() && self.survives_events() && !self.restart_halts_newcomer()
+    }
 
-        // A pod without the join label has no sidecar to report its key. If the label arrives together with another
-        // change, the operator cannot tell whether the key is still the same, and asks the user.
+    /// Returns `true` if pods that start without the join label also get a new version.
+    ///
+    /// Such a pod has no sidecar to report its key. If the label arrives together with another change, the operator
+    /// cannot tell whether the key is still the same, and asks the user.
+    fn needs_key_approval(&self) -> bool {
+        let (layout, version) = self.rollout;
         let changes_version =
             version != INITIAL_VERSION || self.path.iter().any(|event| matches!(event, Event::Upgrade(_)));
-        let needs_key_approval = layout == Layout::Unlabelled && changes_version;
+        layout == Layout::Unlabelled && changes_version
+    }
+
+    /// Returns `true` if the events so far are harmless, or the network can recover from them by itself.
+    fn survives_events(&self) -> bool {
+        let (layout, _) = self.rollout;
 
         // Five validators with a generated quorum set can lose one for good, provided that nothing else happens.
-        let can_shrink =
-            layout == Layout::Five && matches!(self.path[..], [Event::DeleteLastAndUpgrade | Event::StopLast]);
+        if layout == Layout::Five && matches!(self.path[..], [Event::DeleteLastAndUpgrade | Event::StopLast]) {
+            return true;
+        }
+
         // StellarNodes need no help after an outage either, even if their sidecars became unreachable meanwhile.
         let outage = [Event::LoseLastMachine, Event::BlockSidecars, Event::MachinesReturn];
         let remaining_events = match self.path.strip_prefix(&outage) {
             Some(later_events) if layout == Layout::Generated => later_events,
             _ => &self.path,
         };
-        let stays_healthy = can_shrink || remaining_events.iter().all(|event| event.is_harmless());
+        remaining_events.iter().all(|event| event.is_harmless())
+    }
 
-        // In `Alone`, one of the four trusted validators is already down. A newcomer copies that quorum set, so the
-        // first validator can no longer restart without halting the newcomer.
-        let is_needed_by_newcomer = layout == Layout::Alone && self.path.contains(&Event::AddValidator);
-
-        version.is_good() && !needs_key_approval && stays_healthy && !is_needed_by_newcomer
+    /// Returns `true` if a validator was added that cannot vote while the first validator restarts.
+    ///
+    /// In `Alone`, one of the four trusted validators is already down. A newcomer copies that quorum set, and so cannot
+    /// spare the first validator.
+    fn restart_halts_newcomer(&self) -> bool {
+        let (layout, _) = self.rollout;
+        layout == Layout::Alone && self.path.contains(&Event::AddValidator)
     }
 
     /// R14: each suggested annotation has an effect, and the rollout can finish once all faults are repaired.

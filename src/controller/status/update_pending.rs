@@ -22,6 +22,27 @@ pub(super) struct SlotState<'a> {
     pub(super) wait_reason: Option<&'a str>,
 }
 
+impl SlotState<'_> {
+    /// Returns `true` if the validator holds a slot for a new template, unless a later spec change is blocked.
+    ///
+    /// Suppose that the user edits the spec again during the restart, and the edit needs approval. Reporting a rollout
+    /// would hide that the user has to act.
+    fn is_rolling_out(&self, need: &Need) -> bool {
+        let is_latest_spec_blocked = self.is_for_older_spec && need.wait.is_some();
+        self.is_held && !self.is_for_peers && !is_latest_spec_blocked
+    }
+
+    fn describe_wait(&self, need: &Need, halt_suffix: &str) -> String {
+        match &need.wait {
+            Some(wait) => wait.reason().to_owned(),
+            None if self.is_for_peers => {
+                format!("the validator first restarts with its current template to reload its peers{halt_suffix}")
+            }
+            None => self.wait_reason.unwrap_or("waiting for a restart slot").to_owned(),
+        }
+    }
+}
+
 /// Returns the validator's `UpdatePending` condition.
 ///
 /// `needs` are the validator's reasons to restart, and `pause` is set if its restarts are paused. `halt_suffix` is
@@ -49,26 +70,16 @@ pub(super) fn condition(
         return Finding::new(UpdatePending::NotWritten, is_pending, message);
     }
 
-    // A template has drifted if someone other than the operator has edited it.
+    // A template has drifted if someone other than the operator has edited it. The user must be warned of the edit
+    // even during a rollout.
     let workload = validator.workload.as_ref();
     let has_drifted = workload.is_some_and(|workload| workload.drift.is_some());
-    // Holding a slot normally means that the update is rolling out. Three cases get a more specific message below:
-    // - `is_for_peers`: this restart keeps the old template.
-    // - `has_drifted`: the user must be warned of the edit.
-    // - `next_change_waits`: the slot was granted for an earlier spec, and the latest spec is blocked.
-    let next_change_waits = slot.is_for_older_spec && need.wait.is_some();
-    if slot.is_held && !slot.is_for_peers && !has_drifted && !next_change_waits {
+    if slot.is_rolling_out(need) && !has_drifted {
         let message = format!("the new pod template is being rolled out{halt_suffix}");
         return Finding::new(UpdatePending::Rolling, is_pending, message);
     }
 
-    let wait = match &need.wait {
-        Some(wait) => wait.reason().to_owned(),
-        None if slot.is_for_peers => {
-            format!("the validator first restarts with its current template to reload its peers{halt_suffix}")
-        }
-        None => slot.wait_reason.unwrap_or("waiting for a restart slot").to_owned(),
-    };
+    let wait = slot.describe_wait(need, halt_suffix);
     let cause_of_update = template::reason(validator);
     let message = format!("{cause_of_update}; {wait}");
     if has_drifted {

@@ -4,6 +4,8 @@
 //! according to the pod's [`Availability`], which is based on its sidecar's reports. A validator is *up* while it
 //! votes, and a watcher while it follows the ledger. The *holder* is the node that has the slot.
 
+use jiff::Timestamp;
+
 use super::Planner;
 use crate::controller::model::snapshot::{Cause, Slot, Validator};
 use crate::controller::model::times::{is_credible, is_past, later};
@@ -32,7 +34,6 @@ impl<'a> Planner<'a, '_> {
     /// holder had no vote to lose, or if another pod needs the slot for a repair.
     pub(super) fn advance_after_deletion(&mut self, slot: &Slot, holder: UserManagedPod<'_>) -> Option<Slot> {
         let validator = holder.validator;
-        let pod = validator.pod.as_ref();
 
         // The new pod may be broken if it is not up, or if no quorum observer receives its votes. A broken pod keeps
         // the slot occupied, so a template that the user has since reverted or corrected is applied in the same slot.
@@ -42,38 +43,39 @@ impl<'a> Planner<'a, '_> {
             return Some(self.renewed(slot, validator, need));
         }
 
-        if let Some(since) = holder.availability.up_since() {
-            // Two clocks must agree that `--min-ready` has passed, because the wall clock can jump. `voted_for` comes
-            // from this process's monotonic timer, and is ignored if there is no timer. `since` is a wall-clock time,
-            // and is ignored if it lies far in the future, where it would hold up the slot until then.
-            let now = self.snapshot.now;
-            let min_ready = self.options.min_ready;
-            let voted_for = pod.and_then(|pod| pod.voted_for).unwrap_or(min_ready);
-            let remaining = min_ready.saturating_sub(voted_for);
-            let has_passed_min_ready =
-                remaining.is_zero() && (is_past(since, min_ready, now) || !is_credible(since, now));
-            // For a holder that voted before its restart, the sidecars must also confirm that its votes arrive and
-            // that it still closes ledgers.
-            if has_passed_min_ready && self.is_confirmed_by_sidecars(slot, validator) {
-                return None;
-            }
-
-            self.wake_at(later(since, min_ready));
-            self.wake_at(later(now, remaining));
-        } else {
-            // Restarting a holder that was not voting cost no vote, so there is no vote to wait for. Its new pod only
-            // has to accept peers again, with the same network and key (its role).
-            let serves_peer_port = pod.is_some_and(|pod| pod.ready);
-            let serves_with_same_role = serves_peer_port && holder.node.changed_role(pod).is_none();
-            let voted_before_restart = slot.voting;
-            if (serves_with_same_role && !voted_before_restart) || self.yields_to_repair(holder) {
-                return None;
-            }
+        let should_release = match holder.availability.up_since() {
+            Some(up_since) => self.has_new_pod_passed_trial(slot, validator, up_since),
+            None => is_non_voter_back(slot, holder) || self.yields_to_repair(holder),
+        };
+        if should_release {
+            return None;
         }
 
         // The slot is kept even past its deadline, but is then reported as stalled.
         self.watch_deadline(slot);
         Some(slot.clone())
+    }
+
+    /// Returns `true` if the new pod has been up for `--min-ready`. Otherwise, schedules a cycle for that time.
+    ///
+    /// For a holder that voted before its restart, the sidecars must also confirm that its votes arrive and that it
+    /// still closes ledgers.
+    fn has_new_pod_passed_trial(&mut self, slot: &Slot, holder: &Validator, up_since: Timestamp) -> bool {
+        let now = self.snapshot.now;
+        let min_ready = self.options.min_ready;
+
+        // A timestamp far in the future is ignored, because it would hold up the slot until then.
+        let has_passed_on_wall_clock = is_past(up_since, min_ready, now) || !is_credible(up_since, now);
+        // The wall clock can jump, so if the operator has a monotonic timer for the pod, that timer must agree.
+        let elapsed_on_timer = holder.pod.as_ref().and_then(|pod| pod.voted_for).unwrap_or(min_ready);
+        let remaining_on_timer = min_ready.saturating_sub(elapsed_on_timer);
+        if remaining_on_timer.is_zero() && has_passed_on_wall_clock && self.is_confirmed_by_sidecars(slot, holder) {
+            return true;
+        }
+
+        self.wake_at(later(up_since, min_ready));
+        self.wake_at(later(now, remaining_on_timer));
+        false
     }
 
     /// Returns `true` if a holder that is not up should give its slot to a broken pod of the same peer list.
@@ -105,4 +107,15 @@ impl<'a> Planner<'a, '_> {
                 && (other.availability == Availability::Down || is_halted)
         })
     }
+}
+
+/// Returns `true` if the holder did not vote before its restart, and its new pod accepts peers again.
+///
+/// Such a restart cost no vote, so there is no vote to wait for. The pod must still have the same *role*, which is its
+/// network and key.
+fn is_non_voter_back(slot: &Slot, holder: UserManagedPod<'_>) -> bool {
+    let pod = holder.validator.pod.as_ref();
+    let serves_peer_port = pod.is_some_and(|pod| pod.ready);
+    let voted_before_restart = slot.voting;
+    serves_peer_port && holder.node.changed_role(pod).is_none() && !voted_before_restart
 }

@@ -48,14 +48,8 @@ impl<'a> Planner<'a, '_> {
     /// Returns `true` if the changed template may be a fix for the holder's pod, and so may be applied in the same
     /// slot.
     fn may_renew_for_template(&mut self, slot: &Slot, holder: &Validator, need: &Need) -> bool {
-        // No pod votes straight after a restart, so even a healthy holder looks broken for a while. If the holder voted
-        // before (`slot.voting`) and did not restart for a spec change, it is expected to vote again. It gets the
-        // `--propagation` period to do so. After a spec change there is no such delay, and the user can revert at once.
-        if slot.voting && slot.cause != Cause::SpecChanged {
-            self.wake_at(later(slot.since, self.options.propagation));
-            if !is_past(slot.since, self.options.propagation, self.snapshot.now) {
-                return false;
-            }
+        if self.is_expected_to_vote_soon(slot) {
+            return false;
         }
 
         // Two of the gate's checks still apply, because they identify changes that are not a fix. A *failed* change has
@@ -66,6 +60,21 @@ impl<'a> Planner<'a, '_> {
             return false;
         }
         true
+    }
+
+    /// Returns `true` during the `--propagation` period in which a voter that kept its spec should vote again.
+    ///
+    /// Suppose that a healthy voter restarts to reload its peers. No pod votes straight after a restart, so the voter
+    /// looks broken for a while, but needs no fix. A restart for a spec change gets no such period, so that the user
+    /// can revert a bad spec at once.
+    fn is_expected_to_vote_soon(&mut self, slot: &Slot) -> bool {
+        let voted_before_restart = slot.voting;
+        if !voted_before_restart || slot.cause == Cause::SpecChanged {
+            return false;
+        }
+
+        self.wake_at(later(slot.since, self.options.propagation));
+        !is_past(slot.since, self.options.propagation, self.snapshot.now)
     }
 
     /// Renews the slot for another need. The holder has been down throughout, so the original deadline still applies.

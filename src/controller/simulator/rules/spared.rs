@@ -84,16 +84,7 @@ impl World {
             return;
         }
 
-        // R15: no other validator of the organisation may be absent.
-        let mut excuses = Vec::new();
-        if process.is_stellar_node && process.program.network != PRIVATE {
-            let organisation = process.quorum_set.as_ref().unwrap().organisation;
-            for key in organisation.without(voters_before).iter() {
-                let excuse = self.excuse_for_overlooking(key, lag);
-                self.require(excuse.is_some(), "R15: its organisation loses a second vote", pod);
-                excuses.extend(excuse);
-            }
-        }
+        let mut excuses = self.check_organisation(pod, process, voters_before, lag);
 
         // R17: find the validators that stop voting because their own quorum set needs this pod. Others may stop voting
         // as a consequence, and need no separate excuse.
@@ -106,25 +97,56 @@ impl World {
         let replaced_keys: KeySet = in_sync.iter().filter_map(|other| other.earlier_key).collect();
 
         for set in broken_sets {
-            let other_keys = set.keys().without(stopping);
-            let absent = set.keys().without(voters_before);
-            let excuse = if !set.is_met_by(other_keys.without(replaced_keys)) {
-                // The set would need this pod even if all absent validators returned. The `replaced_keys` are left out,
-                // because a key from before a change of seed never returns.
-                Some(Excuse::WaitingCannotHelp)
-            } else if !set.is_met_by(other_keys.without(absent.intersection(unawaited))) {
-                // The set can spare this pod only if an unawaited validator returns. A restart that changes only the
-                // peers or the quorum set need not wait for that.
-                Some(Excuse::OnlyPeers)
-            } else {
-                // Waiting would have helped, so the stop is excused only if an absence was hidden from the operator.
-                absent.iter().find_map(|key| self.excuse_for_overlooking(key, lag))
-            };
+            let excuse = self.excuse_for_broken_set(set, stopping, voters_before, replaced_keys, unawaited, lag);
             self.require(excuse.is_some(), "R17: the network halts without it", pod);
             excuses.extend(excuse);
         }
 
         self.tally.excused.extend(excuses);
+    }
+
+    /// R15: a StellarNode on a public network stops only while the rest of its organisation votes.
+    ///
+    /// Returns the excuse for each absent member, and panics if a member has no excuse.
+    fn check_organisation(&self, pod: &NodeId, process: &Process, voters_before: KeySet, lag: Millis) -> Vec<Excuse> {
+        let mut excuses = Vec::new();
+        if process.is_stellar_node && process.program.network != PRIVATE {
+            let organisation = process.quorum_set.as_ref().unwrap().organisation;
+            for key in organisation.without(voters_before).iter() {
+                let excuse = self.excuse_for_overlooking(key, lag);
+                self.require(excuse.is_some(), "R15: its organisation loses a second vote", pod);
+                excuses.extend(excuse);
+            }
+        }
+        excuses
+    }
+
+    /// R17: returns the excuse, if any, for stopping a voter without which `set` is no longer met.
+    ///
+    /// `replaced_keys` are the keys from before a change of seed, which never return. If waiting for the absent
+    /// validators would have helped and was required, the only excuse is that the operator could not see an absence.
+    fn excuse_for_broken_set(
+        &self,
+        set: &QuorumModel,
+        stopping: KeySet,
+        voters_before: KeySet,
+        replaced_keys: KeySet,
+        unawaited: KeySet,
+        lag: Millis,
+    ) -> Option<Excuse> {
+        let other_keys = set.keys().without(stopping);
+        let is_met_if_all_return = set.is_met_by(other_keys.without(replaced_keys));
+        if !is_met_if_all_return {
+            return Some(Excuse::WaitingCannotHelp);
+        }
+
+        let absent = set.keys().without(voters_before);
+        let is_met_if_awaited_return = set.is_met_by(other_keys.without(absent.intersection(unawaited)));
+        if !is_met_if_awaited_return {
+            return Some(Excuse::OnlyPeers);
+        }
+
+        absent.iter().find_map(|key| self.excuse_for_overlooking(key, lag))
     }
 
     /// Returns why the operator could not have known that `key` is not voting, or `None` if it should have known.
@@ -164,13 +186,7 @@ impl World {
         };
 
         let is_tracked = if self.is_removed(key) {
-            // The operator must remember the removed validator, so the current leader must have seen it vote. The
-            // operator must also be able to read the quorum sets, so all releases must be StellarNodes.
-            //
-            // `away_until` is the end of the last period without a leader, or 0 if there has been no such period.
-            let leader_since = self.operator.away_until;
-            let leader_saw_it_vote = leader_since == 0 || self.has_voted_within(key, self.now - leader_since);
-            leader_saw_it_vote && self.releases.iter().all(|release| release.kind == Kind::StellarNode)
+            self.operator_remembers_removed(key)
         } else {
             // The operator sees a user's StatefulSet only if it has the join label.
             release.kind == Kind::StellarNode || release.joins
@@ -183,6 +199,17 @@ impl World {
         let looks_healthy = pod.is_some_and(|pod| pod.ends_at.is_none() && pod.reports_in_sync(self.now - lag));
 
         is_tracked && !looks_healthy && !self.has_voted_within(key, 2 * lag)
+    }
+
+    /// Returns `true` if the operator is expected to account for the removed validator with this key.
+    ///
+    /// The current leader must have seen the validator vote. The operator must also be able to read the quorum sets, so
+    /// all releases must be StellarNodes.
+    fn operator_remembers_removed(&self, key: Key) -> bool {
+        let leader_since = self.operator.away_until;
+        let was_never_leaderless = leader_since == 0;
+        let leader_saw_it_vote = was_never_leaderless || self.has_voted_within(key, self.now - leader_since);
+        leader_saw_it_vote && self.releases.iter().all(|release| release.kind == Kind::StellarNode)
     }
 
     fn has_voted_within(&self, key: Key, period: Millis) -> bool {
