@@ -116,6 +116,13 @@ impl VersionHistory {
         }
     }
 
+    /// Records a Lease from the watch as the minimum version that later direct responses must reach.
+    ///
+    /// Watch events can arrive late, so an old version does not mean that etcd was restored.
+    fn record_watched(&self, lease: &Lease) {
+        self.record(lease);
+    }
+
     /// Records a version, and returns `true` if a newer version is already known. Non-numeric versions are ignored.
     fn record(&self, lease: &Lease) -> bool {
         let Some(version) = stored::version(&lease.metadata) else {
@@ -184,10 +191,8 @@ impl Election {
         let interval = renew_interval(self.duration);
 
         loop {
-            // Watch events can arrive late, so an old version here does not mean that etcd was restored. The version
-            // only sets the minimum that later direct responses must reach.
             if let Some(lease) = watch.newest() {
-                self.history.record(lease);
+                self.history.record_watched(lease);
             }
 
             let acquired = self.try_acquire(&mut observed).await;

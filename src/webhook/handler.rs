@@ -150,14 +150,27 @@ impl App {
         // The body has arrived, so the budget must not close the connection while the review runs.
         reservation.mark_complete();
 
-        let reviewer = Arc::clone(&self.reviewer);
-        if reviewer.is_quick(&body) {
+        if self.reviewer.is_quick(&body) {
             // Catch a panic, so that it fails only this review.
-            let decided = catch_unwind(AssertUnwindSafe(|| decide(&*reviewer, &body)));
+            let decided = catch_unwind(AssertUnwindSafe(|| decide(&*self.reviewer, &body)));
             let answer = decided.map_err(|_| internal_error(path, &"an admission rule panicked"))?;
             return reserve_for_response(answer, reservation);
         }
 
+        self.review_on_blocking_thread(path, permits, reservation, body, decide)
+            .await
+    }
+
+    /// Waits for a permit and runs `decide` on a blocking thread, where a review of megabytes cannot stall the server
+    /// and a panic fails only this review.
+    async fn review_on_blocking_thread(
+        &self,
+        path: &'static str,
+        permits: &Arc<Semaphore>,
+        reservation: Reservation,
+        body: Vec<u8>,
+        decide: fn(&dyn Reviewer, &[u8]) -> Answer,
+    ) -> Result<(Answer, Reservation), Refusal> {
         let permit = tokio::time::timeout(self.limits.queue, Arc::clone(permits).acquire_owned()).await;
         let Ok(Ok(permit)) = permit else {
             return Err(Refusal::new(
@@ -166,7 +179,7 @@ impl App {
             ));
         };
 
-        // On a blocking thread, a review of megabytes delays no other request, and a panic fails only this review.
+        let reviewer = Arc::clone(&self.reviewer);
         // The task owns the reservation, so the memory stays accounted for even if the client disconnects meanwhile.
         let decided = tokio::task::spawn_blocking(move || {
             let answer = decide(&*reviewer, &body);

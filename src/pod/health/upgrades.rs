@@ -66,8 +66,7 @@ impl UpgradeVoter {
         // The kubelet leaves the file empty while the pod has no such annotation.
         let text = tokio::fs::read_to_string(&self.file).await;
         if text.as_deref().is_ok_and(str::is_empty) {
-            // The request is gone, so withdraw a vote for the same values, whatever time it is scheduled for.
-            self.withdraw(Parameters::has_values_of).await?;
+            self.withdraw_removed_request().await?;
         }
 
         let Some(desired) = text.ok().and_then(|text| from_text::<Parameters>(&text)) else {
@@ -81,10 +80,7 @@ impl UpgradeVoter {
 
         let has_expired = ledger_info.has_expired(&desired);
         let progress = if has_expired {
-            // The sidecar's vote is still armed if the request expired because the user moved its time into the past.
-            // Unlike above, the time must match as well as the values: the user may be retrying the expired upgrade by
-            // hand, with a new time, and that vote must stay armed.
-            self.withdraw(Parameters::eq).await?;
+            self.withdraw_expired_request().await?;
             match progress {
                 Progress::Applied => progress,
                 Progress::Armed | Progress::Refused(_) => Progress::Refused(EXPIRED_MESSAGE.to_owned()),
@@ -138,6 +134,20 @@ impl UpgradeVoter {
 
         info!(command, "changed the network upgrades that stellar-core votes for");
         Ok(None)
+    }
+
+    /// Clears a vote for the values that this sidecar armed, whatever time the vote is scheduled for.
+    async fn withdraw_removed_request(&mut self) -> Result<(), CommandError> {
+        self.withdraw(Parameters::has_values_of).await
+    }
+
+    /// Clears a vote only if both its values and its time are those that this sidecar armed.
+    ///
+    /// Suppose that the sidecar has armed an upgrade for tomorrow, and the user moves the request to last week. The
+    /// request has now expired, but stellar-core would still vote tomorrow. A vote for the same values at another time
+    /// stays armed, because the user may be retrying the expired upgrade by hand.
+    async fn withdraw_expired_request(&mut self) -> Result<(), CommandError> {
+        self.withdraw(Parameters::eq).await
     }
 
     /// Clears stellar-core's vote if, according to `is_same`, it is still the vote that this sidecar armed.

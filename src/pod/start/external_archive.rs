@@ -179,13 +179,8 @@ fn next_action(facts: &Facts, archive: &Archive, network: &Network) -> Result<Ac
         return Err(StartError::ForeignArchive { name, field });
     }
 
-    // Check that the archive is not ahead of the volume. A validator never publishes beyond its own last ledger, so a
-    // later checkpoint comes from another writer and would be overwritten. Three cases need no check:
-    // - A public network has a single history, so the validator would publish the same ledgers again.
-    // - For an unverified volume, the operator compares the two before it issues the start permit.
-    // - At checkpoint 0, the archive has no history to lose.
     let checkpoint = state.ledger;
-    if network.is_private() && !facts.volume_is_unverified && checkpoint > 0 {
+    if must_compare_with_volume(facts, network, checkpoint) {
         let Some(observation) = facts.volume_ledger.clone() else {
             return Ok(Action::ReadLedger);
         };
@@ -202,6 +197,18 @@ fn next_action(facts: &Facts, archive: &Archive, network: &Network) -> Result<Ac
     }
 
     Ok(Action::Accept { checkpoint })
+}
+
+/// Returns `true` if this pod has to check that the archive's newest `checkpoint` is not ahead of the volume.
+///
+/// A validator never publishes beyond its own last ledger, so a later checkpoint comes from another writer and would be
+/// overwritten. Three cases need no check:
+///
+/// - A public network has a single history, so the validator would publish the same ledgers again.
+/// - For an unverified volume, the operator makes the comparison before it issues the start permit.
+/// - At checkpoint 0, the archive has no history to lose.
+fn must_compare_with_volume(facts: &Facts, network: &Network, checkpoint: u32) -> bool {
+    network.is_private() && !facts.volume_is_unverified && checkpoint > 0
 }
 
 /// Runs `stellar-core new-hist`, and returns the archive's new root state, which is at ledger 0.

@@ -135,31 +135,38 @@ fn recheck_archive(host: &Host, archive: &Archive, handover: &Handover) -> Resul
 
 /// Returns `true` if the archive's newest checkpoint, which its `ROOT_STATE` file names, is later than the permit
 /// assumes.
-///
-/// Normally, the permit assumes the checkpoint that `new-db` reported. A permit to restore assumes that the archive
-/// ends no later than the ledger to restore.
 fn has_archive_advanced(host: &Host, archive: &Archive, handover: &Handover) -> Result<bool, StartError> {
-    // Resuming below the archive's end would fork the history, so a restore does not go ahead without this check.
-    if let Some(Task::Restore { ledger, .. }) = handover.tasks.front() {
-        let Some(state) = archive.state(host, ROOT_STATE).present() else {
-            return Err(StartError::RestoreArchiveUnreadable);
-        };
-        return Ok(state.ledger > ledger.number);
+    match handover.tasks.front() {
+        Some(Task::Restore { ledger, .. }) => is_ahead_of_restore(host, archive, *ledger),
+        _ => Ok(has_advanced_since_report(host, archive, handover)),
     }
+}
 
-    // There is nothing to compare with if `new-db` did not check the archive, or could not read it.
-    let Some(reported_checkpoint) = handover.checkpoints.get(&archive.name).copied().flatten() else {
-        return Ok(false);
-    };
-    // This check only repeats a successful read by `new-db`, so an outage of the archive does not block the start.
+/// Returns `true` if the archive ends after the `ledger` to restore.
+///
+/// Resuming below the archive's end would fork the history, so an unreadable archive is an error.
+fn is_ahead_of_restore(host: &Host, archive: &Archive, ledger: Ledger) -> Result<bool, StartError> {
     let Some(state) = archive.state(host, ROOT_STATE).present() else {
-        return Ok(false);
+        return Err(StartError::RestoreArchiveUnreadable);
+    };
+    Ok(state.ledger > ledger.number)
+}
+
+/// Returns `true` if the archive is known to end after both the checkpoint that `new-db` read and the volume's ledger.
+///
+/// This check only repeats a successful read by `new-db`, so an outage, then or now, does not block the start.
+fn has_advanced_since_report(host: &Host, archive: &Archive, handover: &Handover) -> bool {
+    let Some(reported_checkpoint) = handover.checkpoints.get(&archive.name).copied().flatten() else {
+        return false;
+    };
+    let Some(state) = archive.state(host, ROOT_STATE).present() else {
+        return false;
     };
 
     // Checkpoints up to the volume's ledger are harmless: they may be this validator's own uploads, which `new-db`
     // missed because a cache in front of the archive served an old root state.
     let volume_ledger = handover.ledger.map_or(0, |ledger| ledger.number);
-    Ok(state.ledger > reported_checkpoint.max(volume_ledger))
+    state.ledger > reported_checkpoint.max(volume_ledger)
 }
 
 /// Runs `stellar-core catchup` with the argument `target`, and fails unless the volume is then at exactly `ledger`.

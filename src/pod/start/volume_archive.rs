@@ -12,6 +12,7 @@ use super::stellar_core;
 use crate::core_config::VOLUME_ARCHIVE;
 use crate::core_config::pod_paths::{HISTORY_DIR, HISTORY_STATE, NEW_HIST_BEGUN};
 use crate::crd::Network;
+use crate::pod::history::layout::State;
 
 /// Runs `new-hist` if necessary, keeping any existing checkpoints. Fails if the archive belongs to another network.
 pub(super) fn prepare(host: &Host, network: &Network) -> Result<(), StartError> {
@@ -36,17 +37,7 @@ fn needs_initialisation(
         return Ok(true);
     };
     let state = parse_state(HISTORY_STATE, &bytes);
-
-    // Repeat an interrupted `new-hist`, unless the user has copied an archive here since. `new-hist` only writes ledger
-    // 0, so any later ledger reveals such a copy.
-    let may_have_history = match &state {
-        Observation::Present(state) => state.ledger > 0,
-        // The content does not resemble a state file.
-        Observation::Absent => false,
-        // The file is a damaged state, whose ledger cannot be read.
-        Observation::Unknown(_) => true,
-    };
-    if !may_have_history && begun_marker.exists()? {
+    if is_left_by_interrupted_attempt(&state, begun_marker)? {
         return Ok(true);
     }
 
@@ -57,4 +48,19 @@ fn needs_initialisation(
         // A damaged state is left alone. It does not keep the validator from voting.
         Observation::Present(_) | Observation::Absent | Observation::Unknown(_) => Ok(false),
     }
+}
+
+/// Returns `true` if an interrupted `new-hist` explains the root state, so that the command can be repeated.
+///
+/// The marker alone is no proof, because the user may have copied an archive here since the interruption. `new-hist`
+/// only writes ledger 0, so any later ledger reveals such a copy.
+fn is_left_by_interrupted_attempt(state: &Observation<State>, begun_marker: &Observation) -> Result<bool, StartError> {
+    let may_have_history = match state {
+        Observation::Present(state) => state.ledger > 0,
+        // The content does not resemble a state file.
+        Observation::Absent => false,
+        // The file is a damaged state, whose ledger cannot be read.
+        Observation::Unknown(_) => true,
+    };
+    Ok(!may_have_history && begun_marker.exists()?)
 }

@@ -143,11 +143,7 @@ impl TipUploader<'_> {
                 Ok(false) => return Ok(()),
                 Ok(true) => {
                     debug!(ledger = number, "checkpoint uploaded to the backup");
-                    // On a young network, a restore also needs all earlier checkpoints, which `make_safe` checks.
-                    let is_restorable_alone = headers.first_needed_checkpoint() == number;
-                    if is_restorable_alone {
-                        self.report_safe(&headers, volume_end);
-                    }
+                    self.report_safe_if_restorable_alone(&headers, number, volume_end);
                     *tip = headers;
                     holes.clear();
                     damaged_file = None;
@@ -181,6 +177,14 @@ impl TipUploader<'_> {
         let previous_result = self.backup.repair_if_present(ledger_before_required).await;
         self.report_safe(tip, volume_end);
         previous_result
+    }
+
+    /// Reports a newly uploaded checkpoint as safe, unless a restore also needs earlier checkpoints, as on a young
+    /// network. The upload proves nothing about the files of those checkpoints.
+    fn report_safe_if_restorable_alone(&self, checkpoint: &Headers, number: u32, volume_end: u32) {
+        if checkpoint.first_needed_checkpoint() == number {
+            self.report_safe(checkpoint, volume_end);
+        }
     }
 
     fn report_safe(&self, checkpoint: &Headers, volume_end: u32) {

@@ -58,12 +58,7 @@ fn create(host: &Host, database: &Database, uid: &str, is_confirmed: bool) -> Re
     let result = stellar_core::run(host, &["new-db"]);
 
     if matches!(database, Database::Postgres) {
-        // The owner record lets a later start drop the tables without asking the user. A failed `new-db` may have left
-        // someone else's tables in place. For example, the user lets validator A empty B's database, and `new-db` fails
-        // before it drops anything. After a failure, the record is therefore written only if this attempt needed no
-        // confirmation, and the database contains no ledger.
-        let owns_tables =
-            result.is_ok() || (!is_confirmed && postgres::last_ledger_buckets(host) == Observation::Absent);
+        let owns_tables = result.is_ok() || owns_tables_after_failure(host, is_confirmed);
         if owns_tables {
             postgres::write_owner_record(host, uid);
         }
@@ -74,6 +69,16 @@ fn create(host: &Host, database: &Database, uid: &str, is_confirmed: bool) -> Re
         host.remove(NEW_DB_BEGUN)?;
     }
     result
+}
+
+/// Returns `true` if the PostgreSQL tables that remain after a failed `new-db` may get this StellarNode's owner record.
+///
+/// The record lets a later start drop the tables without asking. Suppose that the user confirms that validator A may
+/// empty B's database, and `new-db` fails before it drops anything. The tables are still B's, and a record would make
+/// a confirmation for a single pod permanent. Without a confirmation, `new-db` runs only on a database that is empty
+/// or already A's, so tables that contain no ledger are A's own leftovers.
+fn owns_tables_after_failure(host: &Host, is_confirmed: bool) -> bool {
+    !is_confirmed && postgres::last_ledger_buckets(host) == Observation::Absent
 }
 
 /// Runs `upgrade-db` on an SQLite database that lacks its second (`misc`) file.

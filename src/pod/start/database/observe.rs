@@ -36,23 +36,11 @@ pub(super) fn facts(host: &Host, args: &Prepare, database: &Database) -> Facts {
     };
 
     let store = match database {
-        Database::Sqlite(files) => Store::Sqlite(SqliteFacts {
-            files: files.clone(),
-            main: host.nonzero_size(&files.main).map(drop),
-            misc: non_empty_sqlite_file(host, &files.misc),
-            // The newest protocol that a release supports equals its major version. An unrecognised version counts as
-            // recent.
-            needs_misc: supported_protocol(&args.core_version)
-                .is_none_or(|release| release >= FIRST_RELEASE_WITH_MISC_FILE),
-            logs_left_behind: ledger_files
-                .as_ref()
-                .and_then(|found| logs_left_behind(host, files, found)),
-            buckets_in_place: host.entry_in(BUCKET_DIR, is_bucket),
-        }),
+        Database::Sqlite(files) => Store::Sqlite(sqlite_facts(host, args, files, &ledger_files)),
         Database::Postgres => {
             let facts = postgres_facts(host, args);
-            // The volume has been used before, but its database is now empty, so `decide::use_postgres` refuses the
-            // start. Search after all, so that the error can list what is on the volume.
+            // An empty database blocks the start of a volume that has been used before. Search after all, so that the
+            // error can list what is on the volume.
             if !is_first_start && facts.tables == Observation::Absent {
                 ledger_files = host.search(is_ledger_file);
             }
@@ -68,6 +56,22 @@ pub(super) fn facts(host: &Host, args: &Prepare, database: &Database) -> Facts {
         // The caller fills this in if the decision depends on whether stellar-core can open the database.
         usable_database: None,
         store,
+    }
+}
+
+fn sqlite_facts(host: &Host, args: &Prepare, files: &Sqlite, ledger_files: &Observation<Vec<PathBuf>>) -> SqliteFacts {
+    SqliteFacts {
+        files: files.clone(),
+        main: host.nonzero_size(&files.main).map(drop),
+        misc: non_empty_sqlite_file(host, &files.misc),
+        // The newest protocol that a release supports equals its major version. An unrecognised version counts as
+        // recent.
+        needs_misc: supported_protocol(&args.core_version)
+            .is_none_or(|release| release >= FIRST_RELEASE_WITH_MISC_FILE),
+        logs_left_behind: ledger_files
+            .as_ref()
+            .and_then(|found| logs_left_behind(host, files, found)),
+        buckets_in_place: host.entry_in(BUCKET_DIR, is_bucket),
     }
 }
 
@@ -135,14 +139,7 @@ fn postgres_facts(host: &Host, args: &Prepare) -> PostgresFacts {
     let table_count = postgres::count_tables(host);
     let has_psql = table_count.is_some();
     let tables = table_count.unwrap_or_else(postgres::unreadable);
-
-    let buckets = match tables {
-        Observation::Present(_) => postgres::last_ledger_buckets(host),
-        // Without tables, the ledger counts as `Unknown` rather than `Absent`. Given `Absent`,
-        // `decide::first_start_with_postgres` may erase a lone bucket as the leftover of an interrupted `new-db`. But
-        // `new-db` creates the tables first, so a bucket without tables came from somewhere else.
-        Observation::Absent | Observation::Unknown(_) => postgres::unreadable(),
-    };
+    let buckets = postgres_ledger_buckets(host, &tables);
 
     // The user allows the database to be emptied by setting an annotation to the pod's UID. Such a confirmation never
     // applies to a later pod.
@@ -150,9 +147,7 @@ fn postgres_facts(host: &Host, args: &Prepare) -> PostgresFacts {
     PostgresFacts {
         has_psql,
         owner_record: tables.as_ref().and_then(|_| postgres::owner_record(host, &args.uid)),
-        // The database's last ledger counts as being on this volume if all its buckets (files of ledger entries) are
-        // there.
-        ledger: buckets.map(|hashes| !hashes.is_empty() && hashes.iter().all(|hash| has_bucket(host, hash))),
+        ledger: buckets.map(|hashes| is_ledger_on_volume(host, &hashes)),
         tables,
         is_confirmed: pod_uid.is_some() && pod_uid == host.pod_field(EMPTY_DATABASE_FILE).present(),
         confirmation_command: format!(
@@ -163,6 +158,22 @@ fn postgres_facts(host: &Host, args: &Prepare) -> PostgresFacts {
             pod_uid.as_deref().unwrap_or("POD-UID")
         ),
     }
+}
+
+/// Reads the hashes of the buckets that make up the database's last ledger.
+///
+/// `Absent` means tables without a ledger. An interrupted `new-db` leaves that state, so a lone bucket on the volume
+/// may then be discarded as a leftover. A database without tables yields `Unknown` instead: `new-db` creates the tables
+/// before its bucket, so any bucket came from somewhere else, such as an import whose database is not loaded yet.
+fn postgres_ledger_buckets(host: &Host, tables: &Observation<u32>) -> Observation<Vec<String>> {
+    match tables {
+        Observation::Present(_) => postgres::last_ledger_buckets(host),
+        Observation::Absent | Observation::Unknown(_) => postgres::unreadable(),
+    }
+}
+
+fn is_ledger_on_volume(host: &Host, bucket_hashes: &[String]) -> bool {
+    !bucket_hashes.is_empty() && bucket_hashes.iter().all(|hash| has_bucket(host, hash))
 }
 
 fn has_bucket(host: &Host, hash: &str) -> bool {
