@@ -124,7 +124,7 @@ pub fn assess(group: &Group<'_>) -> Links {
 }
 
 /// Returns `true` if more than `MIN_LINKS` members have an address but no report. Each of them counts as linked to all
-/// others, so the group is connected and the quadratic search for links can be skipped.
+/// others, so every member has enough links and the quadratic search can be skipped.
 ///
 /// A large group takes this shortcut, because its list of peers is too long for a pod to report.
 fn is_connected_by_unreported_members(members: &[Member<'_>]) -> bool {

@@ -50,8 +50,8 @@ pub(super) fn needs_reset(group: &RecoveryGroup<'_>, consumer: &Consumer, resume
 /// Returns `true` if the decision in `hold.needs_reset` is valid for a plan that resumes from `resume_ledger`.
 ///
 /// The hold stores the decision because a stopped consumer cannot report its ledger. A decision to reset is valid for
-/// any plan. A decision to keep the data is valid only for the same ledger: data that is fine for a plan from ledger
-/// 100 is too new for a plan from ledger 90.
+/// any plan, until the user has done the reset. A decision to keep the data is valid only for the same ledger: data
+/// that is fine for a plan from ledger 100 is too new for a plan from ledger 90.
 fn stored_decision_applies(hold: &ServerHold, resume_ledger: Ledger) -> bool {
     hold.needs_reset || hold.ledger == resume_ledger.into()
 }

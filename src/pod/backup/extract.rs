@@ -72,7 +72,7 @@ impl Archive {
         Ok(matches!(self.headers(number).await?, FileStatus::Missing))
     }
 
-    /// Copies the data for restoring checkpoint `number` onto an empty volume, which needs the most files.
+    /// Copies the files that an empty volume needs to restore checkpoint `number`, except the root state and headers.
     ///
     /// Below ledger 64, a restore replays from genesis. With accelerated time, that spans several short checkpoints.
     async fn copy_files_for_restore(

@@ -154,7 +154,8 @@ fn is_ahead_of_restore(host: &Host, archive: &Archive, ledger: Ledger) -> Result
 
 /// Returns `true` if the archive is known to end after both the checkpoint that `new-db` read and the volume's ledger.
 ///
-/// This check only repeats a successful read by `new-db`, so an outage, then or now, does not block the start.
+/// Returns `false` if `new-db` did not read the archive, or if the archive cannot be read now. An outage of the archive
+/// must not block an ordinary start.
 fn has_advanced_since_report(host: &Host, archive: &Archive, handover: &Handover) -> bool {
     let Some(reported_checkpoint) = handover.checkpoints.get(&archive.name).copied().flatten() else {
         return false;

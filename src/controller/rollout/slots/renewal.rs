@@ -62,7 +62,8 @@ impl<'a> Planner<'a, '_> {
         true
     }
 
-    /// Returns `true` during the `--propagation` period in which a voter that kept its spec should vote again.
+    /// Returns `true` during the `--propagation` period in which a voter that kept its spec should vote again, and
+    /// schedules a cycle for the end of that period.
     ///
     /// Suppose that a healthy voter restarts to reload its peers. No pod votes straight after a restart, so the voter
     /// looks broken for a while, but needs no fix. A restart for a spec change gets no such period, so that the user
