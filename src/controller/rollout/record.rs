@@ -235,10 +235,10 @@ fn settle_stored_slot(gate: &Gate<'_>, slot: &Slot, changed: &mut Vec<ChangedVal
 /// change to the peer list.
 fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
     let is_still_managed = nodes_of_entry(gate, entry).any(|validator| match gate.user_managed.get(validator) {
-        // A user-managed node that restarts by pod deletion is managed until the user turns its protection off.
+        // The operator replaces this user-managed pod, until the user turns its protection off.
         Some(pod) => !matches!(pod.node.stateful_set.protection, Some(Protection::Ending(_))),
-        // Any other user-managed node is managed while it should run, unless it has already left. For example, a node
-        // keeps running after its protection has ended, and must not count as managed again.
+        // The operator does not replace this user-managed pod. A pod moves here from the case above once its
+        // protection has fully ended, and that must not undo the result that was stored in the meantime.
         None if gate.details(validator).user_managed.is_some() => validator.is_wanted() && !entry.has_left,
         // A StellarNode, which is managed for as long as it should run.
         None => validator.is_wanted(),
@@ -253,7 +253,7 @@ fn has_left(gate: &Gate<'_>, entry: &ChangedValidator) -> bool {
 /// Returns `true` if the holder gave the slot back without ever having restarted in it.
 fn ended_unused(gate: &Gate<'_>, slot: &Slot) -> bool {
     // `given_back` is the `since` of a slot that was returned unused. If that slot had been renewed, the holder
-    // restarted before the renewal.
+    // restarted before the renewal. Only a renewal sets the field `began`, which preserves the first `since`.
     let returned_slot = gate
         .holder(slot)
         .and_then(|holder| holder.workload.as_ref()?.given_back);
@@ -284,7 +284,8 @@ fn update_entry(gate: &Gate<'_>, slot: &Slot, changed: &mut Vec<ChangedValidator
         changed[index].since = new.since;
         changed[index].key = new.key;
     } else if slot.deletes_pod() && was_changed_in(&changed[index], &[slot]) {
-        // The holder became a watcher during this slot, so it is no longer expected to vote.
+        // This slot produced an entry earlier and produces none now. That means that the holder has become a watcher,
+        // which is not expected to vote.
         changed.remove(index);
     }
 }

@@ -3,6 +3,9 @@
 //! Each check examines a `Stop`, a request to restart or evict one pod, and returns `None` if the pod may stop.
 //! For a restart, `stop.slots` has only the slots of other validators.
 //!
+//! `stop.list` is the pod's peer list, and `slot.group` is the ID of the holder's peer list. A group that spans
+//! namespaces has a list in each of them, and `stop.list.includes` matches any of those lists.
+//!
 //! A slot is *active* until its deadline and then *stalled*, or overdue. A stalled slot blocks its own group. If its
 //! holder was voting and is still down, the slot can also count towards `--max-unavailable` in other groups.
 //!
@@ -85,6 +88,7 @@ pub(super) fn one_pod_of_a_list(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return Some(wait_for_slot(stop, slot));
     }
 
+    // A pod that is already down need not wait, unless its pending update is the suspected cause of the outage.
     if !stop.risks_vote_or_bad_update() {
         return None;
     }
@@ -128,8 +132,8 @@ fn has_user_managed_holder(slot: &Slot) -> bool {
 
 /// Counts other groups' stalled restarts, and pods that Kubernetes is about to replace, towards `--max-unavailable`.
 pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
-    // Neither exemption takes away a known vote: either the validator is not voting, or no node of the peer list is
-    // known to be a validator.
+    // The limit protects votes. It does not apply to a non-voting validator that the restart may fix, or to a peer list
+    // in which no node is known to be a validator.
     let has_known_validators = stop.list.group.is_some();
     if stop.may_restore_voting() || !has_known_validators {
         return None;
