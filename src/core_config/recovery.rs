@@ -370,6 +370,32 @@ mod tests {
     }
 
     #[test]
+    fn no_catchup_reads_an_archive_of_the_validator_entries() {
+        let entries = "[[VALIDATORS]]\nNAME='a'\nHISTORY='stale'\n[[VALIDATORS]]\nNAME='b'\n";
+        let publisher = RenderedConfig::parse(&format!("{entries}[HISTORY.own]\nget='own'\nput='put'")).unwrap();
+        let without_own_archive = RenderedConfig::parse(entries).unwrap();
+        let source = Source {
+            node: NodeId::new("stellar", "d"),
+            key: String::new(),
+            ledger: Some(200),
+            history: Some(11629),
+            restored: false,
+        };
+
+        for (config, expected_source) in [
+            (publisher.restore_from_volume(127).1, "cp /data/history/"),
+            (publisher.restore_from_external("own", 1, 127).1, "own"),
+            (publisher.catching_up_with(&source, "local"), "http://d-0."),
+            (without_own_archive.catching_up_with(&source, "local"), "http://d-0."),
+        ] {
+            let entries = &config.0["VALIDATORS"];
+            let command = entries[0]["HISTORY"].as_str().unwrap();
+            assert!(command.contains(expected_source), "{command}");
+            assert_eq!(entries[1].get("HISTORY"), None);
+        }
+    }
+
+    #[test]
     fn only_a_follower_that_is_empty_or_far_behind_needs_an_archive() {
         for (own, newest, target) in [
             (1, 62, None),

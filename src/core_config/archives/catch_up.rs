@@ -1,8 +1,8 @@
 //! Chooses the history archive from which stellar-core catches up during a recovery.
 //!
 //! stellar-core picks a read-only archive (without a `put` command) at random, but not every archive has the newest
-//! ledgers. Each function therefore leaves a single read-only `[HISTORY.name]` table in `config`, a parsed
-//! `stellar-core.cfg`. Archives in `[[VALIDATORS]]` entries are left in place.
+//! ledgers. Each function therefore edits `config`, a parsed `stellar-core.cfg`, so that every read-only archive is
+//! the chosen source.
 
 use toml::{Table, Value};
 
@@ -47,8 +47,18 @@ pub(crate) fn catch_up_from_external(config: &mut Table, name: &str, keep_publis
     replace_read_only_archives(config, source);
 }
 
-/// Makes `source` the only read-only table. Writable archives can stay, as stellar-core prefers read-only archives.
+/// Makes `source` the only read-only archive. Writable archives can stay, as stellar-core prefers read-only archives.
 fn replace_read_only_archives(config: &mut Table, source: Value) {
+    // The `HISTORY` command of a `[[VALIDATORS]]` entry is a read-only archive too. The command cannot be removed,
+    // because stellar-core requires an archive for each validator of high quality.
+    if let Some(Value::Array(validators)) = config.get_mut("VALIDATORS")
+        && let Some(get) = source.get("get")
+    {
+        for command in validators.iter_mut().filter_map(|entry| entry.get_mut(HISTORY)) {
+            *command = get.clone();
+        }
+    }
+
     if let Some(Value::Table(archives)) = config.get_mut(HISTORY) {
         archives.retain(|_, archive| archive.get("put").is_some());
         archives.insert(CATCH_UP_SOURCE.to_owned(), source);
