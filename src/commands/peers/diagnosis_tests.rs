@@ -259,6 +259,17 @@ fn a_wipe_is_advised_only_while_the_ledger_is_safe_elsewhere() {
     }
 }
 
+/// A restore would lose the newest ledgers, although the other validators of a halted network still have them.
+#[test]
+fn a_halt_leads_to_the_runbook_and_not_to_a_restore() {
+    let mut observed = network(&[]);
+    crash(&mut observed, CORRUPT);
+
+    let why = row(&observed).why;
+    assert!(why.ends_with(r#"follow "Corrupt data" in docs/operations.md"#), "{why}");
+    assert!(!why.contains("restore"), "{why}");
+}
+
 #[test]
 fn peers_does_not_repeat_outdated_advice_to_wipe() {
     let mut observed = network(&["b"]);

@@ -18,9 +18,9 @@ use crate::labels;
 /// How long the others must have voted without the broken validator. Pods stay Ready for up to 45 s into a halt.
 const MIN_TIME_WITHOUT_VALIDATOR: Duration = Duration::from_secs(60);
 
-const KEEP_VOLUME: &str = "Keep the volume: it may hold the only copy of some ledgers. If the ledger is safe on another \
-                           validator, this message advises a wipe after about a minute. Otherwise, restore a snapshot \
-                           or the backup: see StellarStorageUnhealthy in docs/operations.md";
+const KEEP_VOLUME: &str = "Keep the volume for now: it may hold the only copy of some ledgers. If the ledger is safe on \
+                           another validator, this message advises a wipe after about a minute. If the network has \
+                           halted or no wipe is advised, follow \"Corrupt data\" in docs/operations.md";
 
 /// Appends the advice to the message of each `DataCorrupt` problem in the plan.
 pub(super) fn advise(observed: &Observed, plan: &mut Plan) {

@@ -1,4 +1,4 @@
-//! One of four validators breaks, and the user follows the advice in its status.
+//! A validator breaks, and the user follows the advice in its status.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -12,12 +12,12 @@ use crate::hashes::Hashes;
 use crate::network::{Network, signal};
 
 /// Runs the `kubectl` command that repairs a validator, and waits until the validator votes in a new pod.
-async fn repair(guests: &Guests, name: &str, command: &str) {
+async fn repair(guests: &Guests, name: &str, command: &str, network_size: usize) {
     let mut pods = guests.pods();
     pods.retain(|pod, _| *pod == format!("{name}-0"));
 
     guests.kubectl(command, "").ok(command);
-    at_rest(guests, 4, &pods).await;
+    at_rest(guests, network_size, &pods).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,7 +42,7 @@ async fn a_machine_is_lost() {
     assert_eq!(guests.pods(), pods);
 
     let taint = format!("taint node {machine} node.kubernetes.io/out-of-service");
-    repair(&guests, name, &format!("{taint}=nodeshutdown:NoExecute")).await;
+    repair(&guests, name, &format!("{taint}=nodeshutdown:NoExecute"), 4).await;
 
     assert!(Command::new("power-on").arg(number).status().unwrap().success());
     network.kubectl(&format!("wait node/{machine} --for=condition=Ready --timeout=3m"));
@@ -78,6 +78,16 @@ fn delete_buckets(volume: &Path) {
     }
 }
 
+/// Damages a validator's volume, and waits until its status reports the damage.
+async fn crash_with_corrupt_data(network: &Network, name: &str, corrupt: fn(&Path)) {
+    let volume = volume_path(network, name);
+    signal(name, "-STOP");
+    corrupt(&volume);
+    signal(name, "-KILL");
+
+    network.until_condition(name, "Voting", "is corrupt").await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_data_is_wiped() {
     if std::env::var_os("STELLAR_CORE_IMAGE").is_none() {
@@ -92,15 +102,32 @@ async fn corrupt_data_is_wiped() {
         ("validator-2", overwrite_database as fn(&Path)),
         ("validator-3", delete_buckets),
     ] {
-        let volume = volume_path(&network, name);
-        signal(name, "-STOP");
-        corrupt(&volume);
-        signal(name, "-KILL");
-
-        network.until_condition(name, "Voting", "is corrupt").await;
+        crash_with_corrupt_data(&network, name, corrupt).await;
         let wipe = guests.way_out(name, "you can wipe this volume").await;
-        repair(&guests, name, &wipe).await;
+        repair(&guests, name, &wipe, 4).await;
         hashes.agree_again(&network).await;
     }
     assert_eq!(guests.replaced(&pods), ["validator-2-0", "validator-3-0"]);
+}
+
+/// Three validators cannot spare one, so the status advises no wipe. The user follows "Corrupt data" in
+/// docs/operations.md.
+#[tokio::test(flavor = "multi_thread")]
+async fn corrupt_data_halts_three_validators() {
+    let names = ["validator-1", "validator-2", "validator-3"];
+    let broken = names[0];
+    let (network, guests) = generated("--throwaway --validators=3", names.len()).await;
+    // An empty volume can catch up only after the first checkpoint.
+    network.until_ledger(broken, 20).await;
+    let mut hashes = Hashes::default();
+    let ledger_before = hashes.agree_among(&network, names).await;
+
+    crash_with_corrupt_data(&network, broken, overwrite_database).await;
+    network.until_condition("validator-2", "Ledger", "Halted").await;
+    let advice = network.until_condition(broken, "Voting", "Keep the volume").await;
+    assert!(advice.contains(r#"follow "Corrupt data""#), "{advice}");
+
+    let wipe = format!("delete pvc/data-{broken}-0 pod/{broken}-0");
+    repair(&guests, broken, &wipe, names.len()).await;
+    assert!(hashes.agree_among(&network, names).await > ledger_before);
 }

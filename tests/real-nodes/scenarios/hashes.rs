@@ -1,4 +1,4 @@
-//! Checks that four validators share one history.
+//! Checks that validators share one history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +14,15 @@ pub(crate) struct Hashes(BTreeMap<u64, (Value, BTreeSet<&'static str>)>);
 impl Hashes {
     /// Waits for a new ledger that all four have. Its hash covers all earlier ones.
     pub(crate) async fn agree_again(&mut self, network: &Network) -> u64 {
+        self.agree_among(network, FOUR).await
+    }
+
+    /// Like [`Self::agree_again`], for a network with other validators.
+    pub(crate) async fn agree_among<const N: usize>(&mut self, network: &Network, names: [&'static str; N]) -> u64 {
         let mut first = None;
-        wait_for("a new ledger of all four", LONG, async || {
+        wait_for("a new ledger of all validators", LONG, async || {
             let ledgers = std::thread::scope(|threads| {
-                let asked = FOUR.map(|name| threads.spawn(move || (name, network.ledger(name))));
+                let asked = names.map(|name| threads.spawn(move || (name, network.ledger(name))));
                 asked.map(|thread| thread.join().unwrap())
             });
             for (name, ledger) in ledgers {
@@ -36,7 +41,7 @@ impl Hashes {
             let common = self
                 .0
                 .range(first + 5..)
-                .find(|(_, (_, holders))| holders.len() == FOUR.len());
+                .find(|(_, (_, holders))| holders.len() == names.len());
             common.map(|(number, _)| *number)
         })
         .await
