@@ -1806,7 +1806,7 @@ spec:
                     type: object
                 type: object
               version:
-                description: Tag of the container image, for example 27.1.0.
+                description: Tag of the container image, for example 27.1.0-3365.3589a696b.jammy.
                 minLength: 1
                 type: string
               volumeMounts:

@@ -83,7 +83,7 @@ pub struct StellarNodeSpec {
     /// The network: mainnet (also Public), testnet, futurenet, or the passphrase of a private network. Cannot be changed.
     #[schemars(length(min = 1))]
     pub network: String,
-    /// Tag of the container image, for example 27.1.0.
+    /// Tag of the container image, for example 27.1.0-3365.3589a696b.jammy.
     #[schemars(length(min = 1))]
     pub version: String,
     /// Container image without a tag. Default: stellar/stellar-core, stellar/stellar-horizon or stellar/stellar-rpc.

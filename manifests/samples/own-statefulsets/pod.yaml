@@ -16,7 +16,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: stellar-core
-          image: stellar/stellar-core:27.1.0
+          image: stellar/stellar-core:27.1.0-3365.3589a696b.jammy
           workingDir: /data
           command:
             - sh

@@ -6,7 +6,7 @@ metadata:
 spec:
   nodeType: Validator
   network: Sample Network ; 2026
-  version: 27.1.0
+  version: 27.1.0-3365.3589a696b.jammy
   validatorConfig: { seedSecretRef: sample-validator-1-seed }
 ---
 apiVersion: stellar.org/v1alpha1
@@ -16,7 +16,7 @@ metadata:
 spec:
   nodeType: Validator
   network: Sample Network ; 2026
-  version: 27.1.0
+  version: 27.1.0-3365.3589a696b.jammy
   validatorConfig: { seedSecretRef: sample-validator-2-seed }
 ---
 apiVersion: stellar.org/v1alpha1
@@ -26,7 +26,7 @@ metadata:
 spec:
   nodeType: Validator
   network: Sample Network ; 2026
-  version: 27.1.0
+  version: 27.1.0-3365.3589a696b.jammy
   validatorConfig: { seedSecretRef: sample-validator-3-seed }
 ---
 apiVersion: stellar.org/v1alpha1
@@ -36,5 +36,5 @@ metadata:
 spec:
   nodeType: Validator
   network: Sample Network ; 2026
-  version: 27.1.0
+  version: 27.1.0-3365.3589a696b.jammy
   validatorConfig: { seedSecretRef: sample-validator-4-seed }

@@ -17,7 +17,10 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     if !version.is_empty() && !is_image(&format!("stellar/image:{version}")) {
         verdict.error(FieldError::invalid(
             "spec.version",
-            format!("{version:?} is not a valid image tag: use a tag such as 27.1.0 or 27.1.0@sha256:DIGEST"),
+            format!(
+                "{version:?} is not a valid image tag: use a tag such as 27.1.0-3365.3589a696b.jammy, optionally \
+                 followed by @sha256:DIGEST"
+            ),
         ));
     }
 

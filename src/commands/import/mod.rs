@@ -81,7 +81,7 @@ pub(crate) struct ImportArgs {
     /// The StellarNode name for a stellar-core.cfg; repeat the flag in the order of the files
     #[arg(long)]
     name: Vec<String>,
-    /// The image tag of the stellar-core release that currently uses the stellar-core.cfg, such as 27.1.0
+    /// The image tag of the stellar-core release that currently uses the stellar-core.cfg, such as 27.1.0-3365.3589a696b.jammy
     #[arg(long, value_name = "TAG", value_parser = parse_tag)]
     core_version: Option<String>,
 }
@@ -322,7 +322,7 @@ fn depends_on_placeholder(node: &ImportedNode, field: &str) -> bool {
 
 fn parse_tag(text: &str) -> Result<String, &'static str> {
     if !is_image(&format!("stellar/image:{text}")) {
-        return Err("use an image tag, such as 27.1.0");
+        return Err("use an image tag, such as 27.1.0-3365.3589a696b.jammy");
     }
     Ok(text.to_owned())
 }

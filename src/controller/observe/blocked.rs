@@ -8,6 +8,7 @@
 //! A [`Blocked`] whose `passes` field is true is transient: it usually clears without any action from the user.
 
 mod events;
+mod image_tags;
 
 use std::net::Ipv6Addr;
 
@@ -176,7 +177,8 @@ fn container_failure(
     termination: Option<&ContainerStateTerminated>,
 ) -> Option<Blocked> {
     let kubelet_reason = waiting_reason(state).unwrap_or_default();
-    let detail = match state.waiting.as_ref().and_then(|waiting| waiting.message.as_deref()) {
+    let kubelet_message = state.waiting.as_ref().and_then(|waiting| waiting.message.as_deref());
+    let detail = match kubelet_message {
         None | Some("") => sanitise(kubelet_reason),
         Some(message) => sanitise(message),
     };
@@ -196,10 +198,11 @@ fn container_failure(
         | "ErrImageNeverPull"
         | "ImageInspectError"
         | "RegistryUnavailable"
-        | "SignatureValidationFailed" => (
-            PodBlocked::ImagePullBackOff,
-            format!("the image of container {name} cannot be pulled: {detail}"),
-        ),
+        | "SignatureValidationFailed" => {
+            let advice = kubelet_message.and_then(image_tags::advice).unwrap_or_default();
+            let message = format!("the image of container {name} cannot be pulled: {detail}{advice}");
+            (PodBlocked::ImagePullBackOff, message)
+        }
         _ => {
             let failed_run = termination?;
             (PodBlocked::CrashLoopBackOff, describe_failure(name, failed_run))
