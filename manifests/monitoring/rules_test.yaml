@@ -701,6 +701,7 @@ tests:
     input_series:
       - { series: 'stellar_operator_nodes{namespace="a", node_type="Validator", condition="StorageHealthy", status="False", reason="BytesLow"}', values: "2x10" }
       - { series: 'stellar_operator_nodes{namespace="b", node_type="Validator", condition="StorageHealthy", status="False", reason="DataCorrupt"}', values: "1 1 stale 1 1 stale 1x5" }
+      - { series: 'stellar_operator_nodes{namespace="f", node_type="StatefulSet", condition="Connected", status="False", reason="PvcDeleted"}', values: "1x10" }
       - { series: 'stellar_operator_nodes{namespace="c", node_type="Horizon", condition="ProtocolSupported", status="False", reason="ReleaseTooOld"}', values: "1x10" }
       - { series: 'stellar_operator_nodes{namespace="d", node_type="Validator", condition="BackupCurrent", status="False", reason="BackupStale"}', values: "4x10" }
       - { series: 'stellar_operator_nodes{namespace="e", node_type="Validator", condition="BackupCurrent", status="False", reason="BackupDamaged"}', values: "2x10" }
@@ -728,13 +729,18 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: a, reason: BytesLow }
             exp_annotations:
-              summary: "Validators in a whose volume needs attention (BytesLow): 2."
-              description: See each validator's StorageHealthy condition for the problem and its fix.
+              summary: "Nodes in a whose volume needs attention (BytesLow): 2."
+              description: See each node's StorageHealthy condition, or `stellar-operator peers`, for the problem and its fix.
+              runbook_url: docs/operations.md#stellarstorageunhealthy
+          - exp_labels: { severity: warning, namespace: f, reason: PvcDeleted }
+            exp_annotations:
+              summary: "Nodes in f whose volume needs attention (PvcDeleted): 1."
+              description: See each node's StorageHealthy condition, or `stellar-operator peers`, for the problem and its fix.
               runbook_url: docs/operations.md#stellarstorageunhealthy
           - exp_labels: { severity: warning, namespace: b, reason: DataCorrupt }
             exp_annotations:
-              summary: "Validators in b whose volume needs attention (DataCorrupt): 1."
-              description: See each validator's StorageHealthy condition for the problem and its fix.
+              summary: "Nodes in b whose volume needs attention (DataCorrupt): 1."
+              description: See each node's StorageHealthy condition, or `stellar-operator peers`, for the problem and its fix.
               runbook_url: docs/operations.md#stellarstorageunhealthy
       - eval_time: 6m
         alertname: StellarReleaseTooOld

@@ -55,6 +55,12 @@ pub(super) enum Storage<'a> {
 }
 
 impl Volume {
+    /// Returns the name of the volume's PVC, unless no PVC can have that name.
+    pub(super) fn pvc_name(&self) -> Option<&str> {
+        let name = &self.persistent_volume_claim.as_ref()?.claim_name;
+        is_subdomain(name).then_some(name)
+    }
+
     fn storage(&self) -> Storage<'_> {
         let read_only = [
             self.config_map,

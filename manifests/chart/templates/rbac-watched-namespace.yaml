@@ -28,7 +28,7 @@
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch]
-# The volume of a SorobanRpc. Never deleted by the operator: it is deleted with its StellarNode, or stays.
+# Created for a SorobanRpc, and watched in case one is being deleted. The operator never deletes a PVC.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch]

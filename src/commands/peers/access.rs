@@ -7,7 +7,7 @@ use std::fmt::Debug;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::{ConfigMap, Event, Namespace, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Event, Namespace, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::ListParams;
 use kube::core::NamespaceResourceScope;
@@ -95,6 +95,16 @@ pub(crate) async fn check_permissions(
     }
 
     Ok(forbidden_optional)
+}
+
+/// Returns `false` if the user may not list PVCs. A StellarNode's status then still shows a PVC that is being deleted.
+pub(crate) async fn may_list_pvcs(client: &Client, scope: &Scope) -> bool {
+    for part in scope.parts() {
+        if list_error_code::<PersistentVolumeClaim>(client, &part).await == Some(FORBIDDEN) {
+            return false;
+        }
+    }
+    true
 }
 
 fn describe_scope(scope: &Scope) -> String {

@@ -95,8 +95,11 @@ fn copy_reason_for_not_voting(planned: &mut [Finding], node: &StellarNode) {
 fn copy_problems(planned: &mut Vec<Problem>, stored: Vec<Problem>) {
     let is_corruption_confirmed = stored.iter().any(is_corruption);
     planned.retain(|problem| {
-        let is_lost_machine = problem.reason == ProblemReason::MachineUnreachable;
-        is_lost_machine || (is_corruption(problem) && is_corruption_confirmed)
+        let needs_no_poll = matches!(
+            problem.reason,
+            ProblemReason::MachineUnreachable | ProblemReason::PvcDeleted
+        );
+        needs_no_poll || (is_corruption(problem) && is_corruption_confirmed)
     });
     planned.extend(stored.into_iter().filter(|problem| !is_corruption(problem)));
 }

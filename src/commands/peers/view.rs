@@ -106,7 +106,10 @@ impl ViewArgs {
             }
         }
 
-        let caches = Caches::start_without(&client, &scope, &slots_namespace, &skipped_kinds);
+        let mut caches = Caches::start_without(&client, &scope, &slots_namespace, &skipped_kinds);
+        if access::may_list_pvcs(&client, &scope).await {
+            caches.watch_pvcs(&client);
+        }
         caches.wait_until_complete().await;
         // Also wait for the Events that explain why a pod is not running.
         caches.wait_until_explained().await;

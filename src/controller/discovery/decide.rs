@@ -41,7 +41,7 @@ use crate::controller::resources;
 use crate::controller::rollout::gate::Gate;
 use crate::controller::rollout::needs::{self, Need};
 use crate::controller::rollout::plan::{RolloutPlan, SlotPlan};
-use crate::controller::rollout::{generated_sets, older_sets};
+use crate::controller::rollout::{deleted_pvcs, generated_sets, older_sets};
 use crate::controller::status::peers::{self, PeersReport};
 use crate::controller::upgrades::{self, UpgradePlan};
 use crate::controller::user_managed::{self, GroupDecisions, UserManagedPlan};
@@ -66,7 +66,7 @@ pub struct Plan {
     pub removals: Vec<ListRemoval>,
     /// PodDisruptionBudgets to write or delete.
     pub budgets: Vec<BudgetStep>,
-    /// The budgets that also protect pods that are not Ready, because their groups have members of an organisation.
+    /// The budgets that also protect pods that are not Ready, as those of an organisation do.
     pub(crate) strict_budgets: BTreeSet<ListId>,
     /// The restart slots and the next steps for their holders, keyed by the network's short hash.
     pub slots: BTreeMap<String, SlotPlan>,
@@ -195,6 +195,7 @@ fn add_diagnoses(observed: &Observed, quorum_blockers: &QuorumBlockers, plan: &m
     plan.problems = problems::find(observed.nodes_to_diagnose(), diagnostics);
     super::hangs::report(plan);
     machines::report(lost_machines, plan);
+    super::deleted_pvcs::report(observed, plan);
     wipes::advise(observed, plan);
     causes::report(observed, quorum_blockers, &startup_messages, plan);
 }
@@ -259,6 +260,7 @@ fn plan_groups(observed: &Observed, options: &Options) -> PlannedGroups {
         }
     }
     restarts::adjust(input, &groups, &recovery, &mut needs);
+    deleted_pvcs::block_restarts(observed, &mut needs);
     recovery.hangs = recovery::hangs::plan(observed, options, &groups, &recovery, &mut needs);
     // A departing validator that has left the quorum set is about to stop, so restarting it would be pointless.
     needs.retain(|node, _| !departing.only_waits_to_stop(node));

@@ -298,7 +298,10 @@ impl Execution<'_> {
                 uid,
                 resource_version,
             } => {
-                let deleted = apply::delete_pod(client, &node.namespace, name, uid, resource_version);
+                let deleted = async {
+                    self.confirm_pvcs_remain(node, uid).await?;
+                    apply::delete_pod(client, &node.namespace, name, uid, resource_version).await
+                };
                 (node, deleted.await)
             }
         };

@@ -17,6 +17,7 @@ mod confine;
 pub mod decide;
 #[cfg(test)]
 mod decide_tests;
+mod deleted_pvcs;
 mod diagnostics;
 mod execute;
 pub mod group_metrics;

@@ -114,8 +114,8 @@ fn diagnose(target: &DiagnosticsTarget, polled: &DiagnosticsByPod, network_proto
 /// Returns `true` if a stored problem may still apply to a pod whose termination message shows no problem.
 fn may_persist(problem: &Problem, target: &DiagnosticsTarget) -> bool {
     match problem.reason {
-        // Only a termination message reveals these problems, so they are over.
-        ProblemReason::DataCorrupt | ProblemReason::DatabaseTooNew => false,
+        // Polling does not reveal these problems, so they are over.
+        ProblemReason::DataCorrupt | ProblemReason::DatabaseTooNew | ProblemReason::PvcDeleted => false,
         // A Ready pod disproves any problem that would prevent readiness.
         _ if target.is_ready => problem.reason.not_ready_cause().is_none(),
         _ => true,

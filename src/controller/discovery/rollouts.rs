@@ -19,8 +19,8 @@ use crate::controller::peering::groups::{self, Group};
 use crate::controller::recovery::{Recovery, restarts};
 use crate::controller::rollout::gate::{Gate, Remedy};
 use crate::controller::rollout::plan::{PlannedSlots, RolloutPlan, SlotPlan, VetoWrite};
-use crate::controller::rollout::slots;
 use crate::controller::rollout::wait::Need;
+use crate::controller::rollout::{deleted_pvcs, slots};
 use crate::controller::user_managed::drains::{self, DrainPlan};
 use crate::peers::NodeId;
 
@@ -163,11 +163,13 @@ impl RolloutPlanner<'_, '_> {
             &mut allowed_evictions,
         );
         let has_user_managed = |list: &ListId| drain_plan.budgets.contains_key(list);
+        let mut sensitive_lists = deleted_pvcs::affected_lists(self.observed);
+        sensitive_lists.extend(self.gate.organisation_plan.lists.iter().cloned());
         (plan.budgets, plan.strict_budgets) = budgets::plan_with(
             self.snapshot,
             self.options,
             self.groups,
-            &self.gate.organisation_plan.lists,
+            &sensitive_lists,
             &self.observed.strict_budgets,
             has_user_managed,
             &mut allowed_evictions,

@@ -22,6 +22,7 @@ type Check = fn(&Condition<'_>) -> bool;
 const CHECKS: &[Check] = &[
     // In these states, the usual repairs can do harm.
     |condition| condition.has_type(ConditionType::SeedInUse),
+    |condition| problem_reason(condition) == Some(ProblemReason::PvcDeleted),
     |condition| condition.r#type == problems::MACHINE,
     |condition| has_ledger_reason(condition, LedgerReason::Forked),
     // Why the node does not run.
@@ -147,6 +148,7 @@ mod tests {
         for [winner, loser] in [
             ["SeedInUse True SeedInUse", "MachineReachable False MachineUnreachable"],
             ["MachineReachable False MachineUnreachable", crash],
+            ["StorageHealthy False PvcDeleted", "CoreResponsive False CoreHung"],
             ["Ledger False Forked", "StorageHealthy False DataCorrupt"],
             ["Degraded True VolumeNotEnlarged", "StorageHealthy False VolumeFull"],
             ["StorageHealthy False DataCorrupt", crash],

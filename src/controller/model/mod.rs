@@ -18,6 +18,7 @@
 pub(crate) mod budget;
 pub mod conditions;
 pub(crate) mod consumer;
+pub(crate) mod deleted_pvc;
 pub(crate) mod diagnosis;
 pub(crate) mod hang;
 pub(crate) mod holder_ledger;

@@ -1,7 +1,7 @@
 //! The conditions for problems with a node's machine, process, volume, release or backup, and their inputs.
 //!
-//! Each condition is `False` while there is a problem, and absent otherwise. The conditions only inform the user. The
-//! restart of a hung stellar-core is decided separately, in `recovery::hangs`.
+//! Each condition is `False` while there is a problem, and absent otherwise. The conditions only inform the user. Their
+//! effect on restarts is decided separately, in `recovery::hangs` and `rollout::deleted_pvcs`.
 //!
 //! Their reasons are not part of [`super::conditions::Reason`], because adding a variant to that public enum would
 //! break programs that match on it exhaustively.
@@ -36,6 +36,7 @@ pub(crate) enum ProblemReason {
     InodesLow,
     VolumeFull,
     DataCorrupt,
+    PvcDeleted,
     ReleaseTooOld,
     DatabaseTooNew,
     PeersAreNewer,
@@ -54,7 +55,7 @@ impl ProblemReason {
     pub(crate) fn condition_type(self) -> &'static str {
         match self {
             Self::MachineUnreachable => MACHINE,
-            Self::BytesLow | Self::InodesLow | Self::VolumeFull | Self::DataCorrupt => STORAGE,
+            Self::BytesLow | Self::InodesLow | Self::VolumeFull | Self::DataCorrupt | Self::PvcDeleted => STORAGE,
             Self::ReleaseTooOld | Self::DatabaseTooNew | Self::PeersAreNewer => PROTOCOL,
             Self::CoreHung => CORE,
             Self::BackupStale | Self::ForeignBackup | Self::BackupMisconfigured | Self::BackupDamaged => BACKUP,
@@ -66,6 +67,7 @@ impl ProblemReason {
         match self {
             Self::BytesLow
             | Self::InodesLow
+            | Self::PvcDeleted
             | Self::BackupStale
             | Self::ForeignBackup
             | Self::BackupMisconfigured

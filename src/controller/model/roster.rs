@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use ahash::AHashMap;
 
+use super::deleted_pvc::DeletedPvc;
 use super::hang::HangRestart;
 use super::ledger_condition::LedgerCondition;
 use super::organisation::{MaintenancePoll, OrgMembership};
@@ -69,6 +70,8 @@ pub(crate) struct Details {
     pub(crate) home_domain: Option<Arc<str>>,
     /// The last restart of an unresponsive stellar-core, as recorded on the StatefulSet.
     pub(crate) hang_restart: Option<Arc<HangRestart>>,
+    /// Set if the pod must keep running, because it mounts a PVC that is being deleted.
+    pub(crate) deleted_pvc: Option<Arc<DeletedPvc>>,
     pub(crate) polled: PollResults,
 }
 
@@ -187,6 +190,11 @@ impl Roster {
         self.details
             .values()
             .filter_map(|details| details.diagnostics_target.as_deref())
+    }
+
+    /// Returns the details of each validator in the snapshot, in arbitrary order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&NodeId, &Details)> {
+        self.details.iter().map(|(id, details)| (&**id, &**details))
     }
 
     pub(crate) fn any(&self, predicate: impl Fn(&Details) -> bool) -> bool {

@@ -33,6 +33,7 @@ use super::assemble::Objects;
 use super::cached_node::{CachedNode, base_nodes};
 use super::catch_up::{Cache, IfForbidden};
 use super::conversions::Conversions;
+use super::deleted_pvcs::PvcMetadata;
 use super::known_nodes::KnownNodes;
 use super::namespaces::Namespaces;
 use super::observed::Observed;
@@ -48,7 +49,7 @@ use crate::crd::{GuardedNode, StellarNode, ValidatorConfig};
 use crate::kubernetes::api::{ApiError, watch_config};
 use crate::kubernetes::join::split_pod_name;
 use crate::kubernetes::list::list_in_parts;
-use crate::kubernetes::watched::{Pod, StatefulSet};
+use crate::kubernetes::watched::{Pod, StatefulSet, extra_fields};
 use crate::labels;
 use crate::peers::NodeId;
 
@@ -88,6 +89,8 @@ pub struct Caches {
     peer_lists: Vec<Store<ConfigMap>>,
     /// The metadata of all ConfigMaps, which shows whether the name of a peer list is already taken.
     config_map_metadata: Vec<SplitStore<PartialObjectMeta<ConfigMap>>>,
+    /// The PVCs that are being deleted. There are no stores until [`Self::watch_pvcs`] is called.
+    deleted_pvcs: Vec<SplitStore<PvcMetadata>>,
     budgets: Vec<Store<PodDisruptionBudget>>,
     /// Events only improve status messages, so no decision waits for these stores.
     pod_events: Vec<Store<Event>>,
@@ -104,10 +107,12 @@ pub struct Caches {
 impl Caches {
     /// Starts the watches. Call [`Self::wait_until_complete`] before relying on the caches.
     pub fn start(client: &Client, scope: &Scope, own_namespace: &str) -> Self {
-        Self::start_without(client, scope, own_namespace, &[])
+        let mut caches = Self::start_without(client, scope, own_namespace, &[]);
+        caches.watch_pvcs(client);
+        caches
     }
 
-    /// Like [`start`](Self::start), but does not watch the kinds in `without`, whose caches stay empty.
+    /// Like [`start`](Self::start), but watches neither PVCs nor the kinds in `without`, whose caches stay empty.
     pub fn start_without(client: &Client, scope: &Scope, own_namespace: &str, without: &[OptionalKind]) -> Self {
         let mut watches = Watches::default();
         let parts = scope.parts();
@@ -181,6 +186,7 @@ impl Caches {
             pods,
             peer_lists: reflector_stores(&peer_lists),
             config_map_metadata,
+            deleted_pvcs: Vec::new(),
             budgets: reflector_stores(&budgets),
             pod_events: reflector_stores(&pod_events),
             lease_scope,
@@ -192,6 +198,13 @@ impl Caches {
         }
     }
 
+    /// Starts watching for PVCs that are being deleted.
+    pub(crate) fn watch_pvcs(&mut self, client: &Client) {
+        self.deleted_pvcs = self
+            .watches
+            .start_in(client, &self.parts, &KnownNodes::default(), &watch_config());
+    }
+
     /// Waits until every cache that decisions depend on is complete.
     pub async fn wait_until_complete(&self) {
         wait_for_stores(&self.nodes).await;
@@ -199,6 +212,7 @@ impl Caches {
         wait_for_stores(&reflector_stores(&self.pods.concat())).await;
         wait_for_stores(&self.peer_lists).await;
         wait_for_stores(&reflector_stores(&self.config_map_metadata)).await;
+        wait_for_stores(&reflector_stores(&self.deleted_pvcs)).await;
         wait_for_stores(&self.budgets).await;
         wait_for_stores(&self.leases).await;
         let all_namespaces = None;
@@ -222,6 +236,7 @@ impl Caches {
         }
         wait_for_stores(for_part(&self.peer_lists, index)).await;
         wait_for_stores(&reflector_stores(for_part(&self.config_map_metadata, index))).await;
+        wait_for_stores(&reflector_stores(for_part(&self.deleted_pvcs, index))).await;
         wait_for_stores(for_part(&self.budgets, index)).await;
         self.namespaces.wait_for(part.name()).await;
 
@@ -254,6 +269,7 @@ impl Caches {
         let parts = &self.parts;
         let lease_scope = std::slice::from_ref(&self.lease_scope);
         let config_maps = reflector_stores(&self.config_map_metadata);
+        let pvcs = reflector_stores(&self.deleted_pvcs);
 
         // Each part has two pod stores, but should be mentioned only once.
         let mut pods = BTreeSet::new();
@@ -270,6 +286,7 @@ impl Caches {
         names.extend(pods);
         names.extend(describe_incomplete("peer list configmaps", &self.peer_lists, parts));
         names.extend(describe_incomplete("metadata of the configmaps", &config_maps, parts));
+        names.extend(describe_incomplete("persistentvolumeclaims", &pvcs, parts));
         names.extend(describe_incomplete("poddisruptionbudgets", &self.budgets, parts));
         names.extend(describe_incomplete("leases", &self.leases, lease_scope));
         names.extend(self.namespaces.incomplete());
@@ -439,6 +456,8 @@ impl Caches {
         };
 
         let mut observed = Observed::from_objects(&objects, &nodes, now);
+        let deleted_pvcs = relevant_objects(&self.deleted_pvcs, &names_of_pvcs(&objects.pods));
+        observed.record_deleted_pvcs(&objects.pods, &deleted_pvcs);
         observed.snapshot.paused_namespaces = self.namespaces.paused();
         // A rollout needs to know how long the validators that it has already changed have been voting.
         let records = observed.rollouts.values().flatten();
@@ -485,6 +504,12 @@ fn names_of_nodes(nodes: &[Arc<CachedNode>]) -> HashSet<NameDigest> {
     nodes
         .iter()
         .filter_map(|node| Some(NameDigest::in_namespace_of(&**node, node.meta().name.as_ref()?)))
+        .collect()
+}
+
+fn names_of_pvcs(pods: &[Arc<Pod>]) -> HashSet<NameDigest> {
+    pods.iter()
+        .flat_map(|pod| extra_fields::pvc_names(pod).map(|name| NameDigest::in_namespace_of(&**pod, name)))
         .collect()
 }
 

@@ -13,6 +13,7 @@ use kube::ResourceExt as _;
 use super::blocked::{find_blocker, last_events, mount_failure};
 use super::starts::{awaits_checkpoint, init_container_statuses};
 use crate::controller::model::conditions::{ConditionType, Owner, PodBlocked};
+use crate::controller::model::deleted_pvc::DeletedPvc;
 use crate::controller::model::diagnosis;
 use crate::controller::model::severity::{Condition, Severity};
 use crate::controller::model::snapshot::Blocked;
@@ -30,6 +31,7 @@ pub(crate) struct ConsumerPods {
     pub(crate) blocked: Option<(String, Blocked)>,
     /// Whether a pod is waiting for the network to publish its first checkpoint.
     pub(crate) awaits_checkpoint: bool,
+    pub(crate) deleted_pvc: Option<Arc<DeletedPvc>>,
 }
 
 /// Returns a summary for every consumer, including those that have no pods.

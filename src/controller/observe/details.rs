@@ -49,6 +49,7 @@ pub(super) fn for_validator(
         software_hash: None,
         home_domain: config.and_then(|config| config.home_domain.as_deref()).map(Arc::from),
         hang_restart: None,
+        deleted_pvc: None,
         polled: PollResults::default(),
     }
 }

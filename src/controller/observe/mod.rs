@@ -27,6 +27,7 @@
 //! | `consumers`, `consumer_pods` | summarise Horizon and RPC nodes and their pods |
 //! | `blocked` | explains why a pod is not running |
 //! | `machines` | infers from a pod that its machine has stopped reporting |
+//! | `deleted_pvcs` | finds the pods that mount a PVC that is being deleted |
 //! | `problems` | selects the nodes to check for a full volume, corrupt data or an outdated release |
 //! | `starts` | reads what a starting pod reports about the ledger on its volume |
 //! | `votes` | reads the state of network upgrades |
@@ -47,6 +48,7 @@ pub(crate) mod consumer_pods;
 mod consumers;
 mod conversions;
 pub mod convert;
+pub(crate) mod deleted_pvcs;
 mod details;
 mod instances;
 mod known_nodes;

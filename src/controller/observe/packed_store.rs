@@ -52,8 +52,10 @@ pub(crate) enum Placement {
     Store,
     /// In the packed store, where a decision sees the object only if it requests this name.
     Packed(NameDigest, Packed),
-    /// Nowhere. Only the resource version is kept, so that a new leader can tell when the cache has caught up.
+    /// Only the resource version is kept, so that a new leader can tell when the cache has caught up.
     VersionOnly,
+    /// Nothing is kept.
+    Nowhere,
 }
 
 impl Placement {
@@ -230,9 +232,13 @@ impl<K> Contents<K> {
     /// Adds an object and returns the name under which it is filed.
     fn insert(&mut self, metadata: &ObjectMeta, placement: Placement) -> Option<NameDigest> {
         let (id, version) = id_and_version(metadata);
-        let Placement::Packed(name, mut packed) = placement else {
-            self.index.insert(id, IndexEntry { version, name: None });
-            return None;
+        let (name, mut packed) = match placement {
+            Placement::Packed(name, packed) => (name, packed),
+            Placement::VersionOnly => {
+                self.index.insert(id, IndexEntry { version, name: None });
+                return None;
+            }
+            Placement::Store | Placement::Nowhere => return None,
         };
 
         if let Some(shared) = self.skeletons.get(&packed.skeleton) {

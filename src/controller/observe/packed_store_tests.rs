@@ -12,6 +12,7 @@ use tokio::sync::broadcast;
 use tokio::time::{sleep, timeout};
 
 use super::*;
+use crate::controller::observe::deleted_pvcs::PvcMetadata;
 use crate::controller::observe::trim::Cached;
 use crate::controller::{Caches, Scope};
 use crate::kubernetes::watched::{Pod, StatefulSet};
@@ -197,4 +198,42 @@ proptest! {
             prop_assert_eq!(packed.current.skeletons.len(), packed.current.entries.len().min(1));
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pvc_is_cached_only_while_it_is_being_deleted() {
+    const PVCS: &str = "/persistentvolumeclaims";
+    let cluster = Cluster::start().await;
+    let spec = json!({ "nodeType": "SorobanRpc", "network": "testnet", "version": "27" });
+    let pod = json!({
+        "metadata": { "labels": { labels::NAME: labels::STELLAR_NODE, labels::COMPONENT: labels::SOROBAN_RPC } },
+        "spec": { "volumes": [{ "name": "data", "persistentVolumeClaim": { "claimName": "rpc-data" } }] },
+    });
+    let node = object("rpc", "rpc", &json!({ "spec": spec }));
+    cluster.sends("/stellarnodes", "ADDED", &node).await;
+    cluster.sends(PODS, "ADDED", &object("rpc-x", "rpc", &pod)).await;
+    let reported_pvcs = || {
+        let observed = cluster.0.observe(clock::now());
+        let deleted = observed.consumer_pods.into_values().filter_map(|pods| pods.deleted_pvc);
+        deleted.flat_map(|deleted| deleted.pvcs.clone()).collect::<Vec<_>>()
+    };
+    assert!(reported_pvcs().is_empty());
+
+    let in_use = object("rpc-data", "", &json!({}));
+    let terminating = json!({ "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" } });
+    let cached: PvcMetadata = serde_json::from_value(in_use.clone()).unwrap();
+    assert!(matches!(cached.placement(), Placement::Nowhere));
+    assert!(!cluster.sends(PVCS, "ADDED", &in_use).await);
+    assert!(
+        !cluster
+            .sends(PVCS, "MODIFIED", &object("other", "", &terminating))
+            .await
+    );
+
+    let deleted = object("rpc-data", "", &terminating);
+    assert!(cluster.sends(PVCS, "MODIFIED", &deleted).await);
+    assert_eq!(reported_pvcs(), ["rpc-data"]);
+
+    assert!(cluster.sends(PVCS, "DELETED", &deleted).await);
+    assert!(reported_pvcs().is_empty());
 }

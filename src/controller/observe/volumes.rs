@@ -1,20 +1,19 @@
 //! Polls the PVCs of the namespaces in which a decision currently needs them.
 //!
-//! PVCs matter only while a quorum set is being generated or changed, or while a pod waits for its start permit. That
-//! is too rare to justify a watch. Each namespace is polled by its own background task, so that one with many PVCs, or
-//! without permission to list them, does not delay the others.
+//! Their records matter only while a quorum set is being generated or changed, or while a pod waits for its start
+//! permit. That is too rare to justify a cache. Each namespace is polled by its own background task, so that one with
+//! many PVCs, or without permission to list them, does not delay the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::ListParams;
-use kube::core::PartialObjectMeta;
 use kube::{Api, Client};
 use tokio::task::JoinSet;
 
 use super::caches::Caches;
+use super::deleted_pvcs::PvcMetadata;
 use crate::controller::model::volumes::{Volume, Volumes};
 use crate::kubernetes::api::ApiError;
 use crate::kubernetes::list::list_in_parts;
@@ -23,8 +22,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The maximum number of volumes to keep for a namespace. If there are more, its volumes count as unknown.
 const MAX_VOLUMES: usize = 1_000;
-
-type PvcMetadata = PartialObjectMeta<PersistentVolumeClaim>;
 
 /// The result of a namespace's latest poll. It is `None` before the first poll, after a failure or with too many PVCs.
 type LatestVolumes = Arc<Mutex<Option<Vec<Volume>>>>;

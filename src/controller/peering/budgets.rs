@@ -1,8 +1,8 @@
 //! Plans a PodDisruptionBudget for each group, so that draining a machine takes down no more validators than a rollout
 //! would.
 //!
-//! A budget is named after the group's peer list, and selects pods by the label that names this list. An organisation
-//! gets a *strict* budget, which also limits the eviction of pods that are not Ready. Other budgets are *ordinary*.
+//! A budget is named after the group's peer list, and selects pods by the label that names this list. A *strict*
+//! budget also limits the eviction of pods that are not Ready. Other budgets are *ordinary*.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,7 @@ pub enum BudgetStep {
 
 /// Returns the changes to all budgets, and the peer lists whose budgets should be strict.
 ///
-/// - `organisation_lists` are the peer lists that contain validators of an organisation.
+/// - `sensitive_lists` are the peer lists with validators of an organisation, or with a PVC that is being deleted.
 /// - `stored_strict_limits` has the number of evictions that each existing strict budget allows.
 /// - `has_user_managed` selects the peer lists with user-managed nodes, whose budgets are not planned here.
 /// - `allowed_evictions` takes a peer list and its usual limit, and returns how many evictions are safe right now.
@@ -40,7 +40,7 @@ pub(crate) fn plan_with(
     snapshot: &Snapshot,
     options: &Options,
     groups: &[Group<'_>],
-    organisation_lists: &BTreeSet<ListId>,
+    sensitive_lists: &BTreeSet<ListId>,
     stored_strict_limits: &BTreeMap<ListId, u32>,
     has_user_managed: impl Fn(&ListId) -> bool,
     mut allowed_evictions: impl FnMut(&ListId, u32) -> u32,
@@ -52,7 +52,7 @@ pub(crate) fn plan_with(
         }
 
         // An organisation typically needs two of its three validators, whatever `--max-unavailable` allows.
-        let usual_limit = if organisation_lists.contains(&group.id) {
+        let usual_limit = if sensitive_lists.contains(&group.id) {
             1
         } else {
             options.max_unavailable
@@ -64,7 +64,7 @@ pub(crate) fn plan_with(
     let mut steps = Vec::new();
     let mut strict_lists = BTreeSet::new();
     for (&id, &max_unavailable) in &desired_limits {
-        let is_strict = organisation_lists.contains(id) && can_be_strict(expected_pods.count(id), max_unavailable);
+        let is_strict = sensitive_lists.contains(id) && can_be_strict(expected_pods.count(id), max_unavailable);
         if is_strict {
             strict_lists.insert(id.clone());
         }

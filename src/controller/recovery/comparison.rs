@@ -31,6 +31,16 @@ pub(super) fn plan(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {
         return;
     };
 
+    // That validator cannot be stopped for its report, and suspending it would delete its data.
+    if let Some(participant) = group.active().find(|other| other.details.deleted_pvc.is_some()) {
+        let message = format!(
+            "recovery is waiting, because a PVC of {} is being deleted: see that validator's StorageHealthy condition",
+            participant.id()
+        );
+        show_status(group, LedgerReason::Comparing, &message, recovery);
+        return;
+    }
+
     // Step 1 must not stop a pod that step 5 started in an earlier cycle. To recognise such pods, derive the plan from
     // the reports that have arrived so far. The plan is `None` until the first report arrives.
     let plan = Plan::new(group, &volumes);

@@ -387,8 +387,13 @@ impl<'a> Participant<'a> {
         self.is_outdated() || workload.is_some_and(|workload| !workload.observed)
     }
 
+    /// Returns `true` if the operator can replace the pod without completing the deletion of a PVC (rule R12).
+    pub(super) fn can_be_replaced(&self) -> bool {
+        self.can_update_template() && self.details.deleted_pvc.is_none()
+    }
+
     /// Returns `true` if the operator can update the StatefulSet's pod template to the current spec.
-    pub(super) fn can_update_template(&self) -> bool {
+    fn can_update_template(&self) -> bool {
         let validator = self.validator;
         let workload = validator.workload.as_ref();
         // `convertible` means that no immutable field of the StatefulSet stands in the way.

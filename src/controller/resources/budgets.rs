@@ -4,7 +4,7 @@
 //! differ in the pods that they protect:
 //!
 //! - The ordinary budget protects Ready pods only. Any other pod can always be evicted.
-//! - The strict budget, which organisations get, also protects pods that are not Ready.
+//! - The strict budget also protects pods that are not Ready.
 //! - The user-managed budget selects the user's own pods too, and is normally strict.
 
 use serde_json::{Value, json};
@@ -31,6 +31,7 @@ pub(crate) fn disruption_budget_for_pods(list: &str, max_unavailable: u32, pods:
 /// Like [`disruption_budget_for_pods`], but also protects pods that are not Ready.
 ///
 /// Such a pod may still be voting, because a kubelet can mark a pod as not Ready while stellar-core is closing ledgers.
+/// The pod may also be all that keeps a deleted PVC.
 pub(crate) fn strict_disruption_budget(list: &str, max_unavailable: u32, pods: u32) -> Value {
     let mut budget = disruption_budget_for_pods(list, max_unavailable, pods);
     budget["spec"]["unhealthyPodEvictionPolicy"] = json!(labels::STRICT_EVICTION);

@@ -27,6 +27,8 @@ pub(crate) struct UserManagedPod<'a> {
     pub(crate) validator: &'a Validator,
     pub(crate) node: &'a UserManagedNode,
     pub(crate) availability: Availability,
+    /// Whether the pod mounts a PVC that is being deleted.
+    pub(crate) has_deleted_pvc: bool,
 }
 
 impl UserManagedPod<'_> {
@@ -220,7 +222,7 @@ impl<'a> UserManagedPods<'a> {
         let mut lists = BTreeMap::new();
         let mut by_uid = BTreeMap::new();
 
-        for (validator, _, node) in observed.user_managed_nodes() {
+        for (validator, details, node) in observed.user_managed_nodes() {
             if !validator.is_wanted() {
                 continue;
             }
@@ -229,6 +231,7 @@ impl<'a> UserManagedPods<'a> {
                 validator,
                 node,
                 availability: node.availability(validator.pod.as_ref()),
+                has_deleted_pvc: details.deleted_pvc.is_some(),
             };
             by_uid.insert(validator.uid.as_str(), pod);
             if node.restarts_by_pod_deletion() {

@@ -20,6 +20,8 @@ use super::restart_status::RestartStatus;
 use super::{GroupDecisions, peer_list_on_same_network, restart_status, restarts};
 use crate::controller::model::conditions::{ConditionType, Finding, PeersReady, PodBlocked};
 use crate::controller::model::options::Options;
+use crate::controller::model::problems::Problem;
+use crate::controller::model::roster::Details;
 use crate::controller::model::severity::Condition;
 use crate::controller::model::severity::Severity::{self, Healthy, NeedsUser, Waiting};
 use crate::controller::model::snapshot::{Snapshot, Validator};
@@ -70,7 +72,7 @@ impl ConnectedCondition {
 ///
 /// The first of these that applies is reported:
 ///
-/// 1. An unreachable machine, or the node's shared key if the node has both problems.
+/// 1. A PVC that is being deleted, or an unreachable machine. If the node also has a shared key, that is reported.
 /// 2. A StatefulSet that is leaving, misconfigured or not running the node.
 /// 3. An imminent restart of a pod that is not up.
 /// 4. The most severe of: a shared key, a blocked pod, a restart by pod deletion, an unusable peer list, stellar-core's
@@ -81,15 +83,16 @@ pub(super) fn evaluate(
     observed: &Observed,
     options: &Options,
     validator: &Validator,
+    details: &Details,
     node: &UserManagedNode,
     report: Option<&PeersReport>,
     decisions: &GroupDecisions,
 ) -> (ConnectedCondition, Option<Timestamp>) {
     let snapshot = &observed.snapshot;
 
-    if let Some(lost_machine) = check_lost_machine(observed, validator) {
+    if let Some(danger) = check_deleted_pvc(details).or_else(|| check_lost_machine(observed, validator)) {
         // A shared key is more urgent, because it harms consensus.
-        return (check_shared_key(observed, validator).unwrap_or(lost_machine), None);
+        return (check_shared_key(observed, validator).unwrap_or(danger), None);
     }
     if let Some(condition) = check_stateful_set(validator, node) {
         return (condition, None);
@@ -138,17 +141,21 @@ pub(super) fn evaluate(
     (most_severe, escalates_at)
 }
 
+/// Reports a PVC that is being deleted. The advice for most other problems would replace the pod.
+fn check_deleted_pvc(details: &Details) -> Option<ConnectedCondition> {
+    Some(from_problem(&details.deleted_pvc.as_ref()?.problem()))
+}
+
 /// Reports a pod on an unreachable machine.
 ///
 /// This outranks the pod's status, which is stale. It also outranks the StatefulSet's state, because stopping or
 /// changing the node does not free the stuck pod.
 fn check_lost_machine(observed: &Observed, validator: &Validator) -> Option<ConnectedCondition> {
-    let problem = observed.lost_machines.problems.get(&validator.id)?;
-    Some(ConnectedCondition::new(
-        NeedsUser,
-        problem.reason.as_str(),
-        &problem.message,
-    ))
+    observed.lost_machines.problems.get(&validator.id).map(from_problem)
+}
+
+fn from_problem(problem: &Problem) -> ConnectedCondition {
+    ConnectedCondition::new(NeedsUser, problem.reason.as_str(), &problem.message)
 }
 
 fn find_restart_for_peers<'a>(findings: &[&'a Finding]) -> Option<&'a Finding> {

@@ -115,6 +115,10 @@ fn find_awaited_validator(list: &UserManagedList<'_>) -> Option<NodeId> {
 }
 
 fn needs_budget_label(pod: &UserManagedPod<'_>, list: &UserManagedList<'_>) -> bool {
+    if pod.has_deleted_pvc {
+        return true;
+    }
+
     let has_label = pod.node.budget_label.is_some();
     match pod.availability {
         Availability::Up(_) => true,

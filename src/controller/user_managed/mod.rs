@@ -125,6 +125,8 @@ impl UserManagedWrite {
 struct StatefulSetChanges<'a> {
     nodes: Vec<(&'a Validator, &'a UserManagedNode)>,
     annotations: Edits,
+    /// Whether a pod mounts a PVC that is being deleted, and so must not be replaced.
+    has_deleted_pvc: bool,
 }
 
 /// Plans the writes and statuses of all user-managed nodes.
@@ -146,6 +148,7 @@ pub(crate) fn plan(
 
         let changes = stateful_sets.entry(&node.stateful_set.uid).or_default();
         changes.nodes.push((validator, node));
+        changes.has_deleted_pvc |= details.deleted_pvc.is_some();
         records::update(snapshot, validator, node, identity_report, &mut changes.annotations);
         if node.is_validator()
             && let Some(member) = decisions.members.get(id)
@@ -169,8 +172,15 @@ pub(crate) fn plan(
         plan.writes.extend(pod_write);
 
         let peers_report = if node.is_validator() { reports.remove(id) } else { None };
-        let (condition, escalates_at) =
-            condition::evaluate(observed, options, validator, node, peers_report.as_ref(), &decisions);
+        let (condition, escalates_at) = condition::evaluate(
+            observed,
+            options,
+            validator,
+            details,
+            node,
+            peers_report.as_ref(),
+            &decisions,
+        );
         let peers = peers_report.map(|report| report.peers).unwrap_or_default();
         plan.statuses.insert(id.clone(), (condition, peers));
 
@@ -192,7 +202,11 @@ fn plan_stateful_set_write(
     options: &Options,
     changes: &StatefulSetChanges<'_>,
 ) -> Option<UserManagedWrite> {
-    let StatefulSetChanges { nodes, annotations } = changes;
+    let StatefulSetChanges {
+        nodes,
+        annotations,
+        has_deleted_pvc,
+    } = changes;
     // All nodes share the StatefulSet's state, so the first node can stand for the others.
     let &(validator, node) = nodes.first()?;
 
@@ -201,6 +215,9 @@ fn plan_stateful_set_write(
         return UserManagedWrite::for_stateful_set(validator, Change::Records, patch);
     }
 
+    if *has_deleted_pvc {
+        return None;
+    }
     plan_end_of_protection(snapshot, nodes).or_else(|| plan_watcher_restart(snapshot, options, validator, node))
 }
 

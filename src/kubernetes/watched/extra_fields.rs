@@ -1,4 +1,4 @@
-//! Carries extra fields in the cached [`Pod`] and [`StatefulSet`]: mounted PVCs, `minReadySeconds` and `nodeName`.
+//! Carries extra fields in the cached [`Pod`] and [`StatefulSet`]: their PVCs, `minReadySeconds` and `nodeName`.
 //!
 //! Those structs are public, so adding a field would break the released API. Instead, objects are deserialised into
 //! the `Wide*` types below, and the conversion stores the extra fields in *synthetic annotations*. These exist only in
@@ -22,11 +22,21 @@ use crate::kubernetes::ledger_volume::{self, MountedPvcs};
 use crate::labels;
 
 const PVCS_ANNOTATION: &str = "(claims)";
+const PVC_NAMES_ANNOTATION: &str = "(claimNames)";
 const MIN_READY_ANNOTATION: &str = "(minReadySeconds)";
 const MACHINE_ANNOTATION: &str = "(nodeName)";
 
+/// Limits the requests that one pod can cause. Kubernetes lists the PVCs of a StatefulSet's claim templates first.
+const MAX_PVCS: usize = 16;
+
 pub(crate) fn is_synthetic_annotation(annotation: &str) -> bool {
-    [PVCS_ANNOTATION, MIN_READY_ANNOTATION, MACHINE_ANNOTATION].contains(&annotation)
+    [
+        PVCS_ANNOTATION,
+        PVC_NAMES_ANNOTATION,
+        MIN_READY_ANNOTATION,
+        MACHINE_ANNOTATION,
+    ]
+    .contains(&annotation)
 }
 
 /// Returns the PVCs that a container can write to, or `None` if it has none or the object is not user-managed.
@@ -34,6 +44,12 @@ pub(crate) fn mounted_pvcs(object: &impl Resource, container: &str) -> Option<Mo
     let mut by_container: BTreeMap<String, MountedPvcs> =
         serde_json::from_str(object.annotations().get(PVCS_ANNOTATION)?).ok()?;
     by_container.remove(container)
+}
+
+/// Returns the names of all PVCs that the pod of a StellarNode or of a user-managed node uses.
+pub(crate) fn pvc_names(pod: &Pod) -> impl Iterator<Item = &str> {
+    let names = pod.annotations().get(PVC_NAMES_ANNOTATION);
+    names.into_iter().flat_map(|names| names.split(' '))
 }
 
 /// Returns the machine that runs the pod, if the pod is unready or terminating.
@@ -125,6 +141,17 @@ impl From<WidePod> for Pod {
                 .insert(PVCS_ANNOTATION.to_owned(), spec.pvcs_annotation(&claim_templates));
         }
 
+        let is_of_stellar_node = pod
+            .labels()
+            .get(labels::NAME)
+            .is_some_and(|name| name == labels::STELLAR_NODE);
+        if let Some(spec) = &spec
+            && (is_user_managed || is_of_stellar_node)
+            && let Some(names) = spec.pvc_names_annotation()
+        {
+            pod.annotations_mut().insert(PVC_NAMES_ANNOTATION.to_owned(), names);
+        }
+
         if let Some(machine) = spec.as_ref().and_then(|spec| spec.node_name.as_ref())
             && (pod.metadata.deletion_timestamp.is_some() || pod.condition("Ready", "False").is_some())
         {
@@ -193,6 +220,16 @@ impl WidePodSpec {
             .collect();
 
         json!(by_container).to_string()
+    }
+
+    /// Joins the names of the pod's PVCs. Returns `None` if the pod has none.
+    fn pvc_names_annotation(&self) -> Option<String> {
+        let volumes = self.volumes.iter().flatten();
+        let names: Vec<&str> = volumes
+            .filter_map(ledger_volume::Volume::pvc_name)
+            .take(MAX_PVCS)
+            .collect();
+        (!names.is_empty()).then(|| names.join(" "))
     }
 
     /// Converts to the public type, dropping the extra fields.

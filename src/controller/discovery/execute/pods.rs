@@ -95,13 +95,12 @@ impl Execution<'_> {
         };
 
         let settings = &executor.config.settings;
-        let result = Box::pin(apply::stop_for_inspection(
-            &executor.client,
-            validator,
-            node,
-            &stop.volume,
-            settings,
-        ))
+        let result = Box::pin(async {
+            if let Some(pod) = &validator.pod {
+                self.confirm_pvcs_remain(&stop.node, &pod.uid).await?;
+            }
+            apply::stop_for_inspection(&executor.client, validator, node, &stop.volume, settings).await
+        })
         .await;
 
         let wrote_template = self.ok_or_log(result, &stop.node, &lines::STOP_FOR_INSPECTION);

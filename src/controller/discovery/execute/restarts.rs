@@ -1,7 +1,7 @@
 //! Restarts the holder of a restart slot, after checking once more that this is safe.
 //!
 //! The cycle's plan was made from caches, in which a validator that went down may still appear to vote. The operator
-//! therefore lists the group's pods again, and asks their `health` sidecars for three kinds of report:
+//! therefore reads the group's pods and the holder's PVCs again, and asks the `health` sidecars for three kinds of report:
 //!
 //! - A *quorum report* says whose votes a node receives.
 //! - An *identity report* gives the network, key and sync state of a user-managed node.
@@ -19,15 +19,20 @@ use crate::controller::discovery::apply::quorum_set_restart;
 use crate::controller::discovery::decide::make_plan;
 use crate::controller::discovery::{apply, diagnostics, identity_reports, maintenance, quorum_reports};
 use crate::controller::model::snapshot::{Cause, Slot};
+use crate::controller::observe::deleted_pvcs::mounts_deleted_pvc;
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups;
 use crate::controller::rollout::plan::Step;
 use crate::controller::user_managed::UserManagedWrite;
+use crate::peers::NodeId;
 
 impl Execution<'_> {
     /// Restarts the holder of `slot`, provided that a plan made from fresh pods and reports still contains `step`.
     pub(super) async fn confirm_and_restart(&self, step: &Step, slot: &Slot) -> Result<(), ApplyError> {
         let mut fresh = self.observe_group_again(slot).await?;
+        if let Some(pod_uid) = &slot.pod_uid {
+            self.confirm_pvcs_remain(&slot.node, pod_uid).await?;
+        }
 
         let requested_at = Instant::now();
         let has_maintenance_report = maintenance::refresh_report(&mut fresh, &slot.uid).await;
@@ -49,6 +54,19 @@ impl Execution<'_> {
         }
 
         Box::pin(self.restart(slot)).await
+    }
+
+    /// Fails if the API server says that the node's pod mounts a PVC that is being deleted (rule R12).
+    pub(super) async fn confirm_pvcs_remain(&self, node: &NodeId, pod_uid: &str) -> Result<(), ApplyError> {
+        let Executor { client, caches, .. } = self.executor;
+
+        let pods = caches.pods(&node.namespace);
+        if let Some(pod) = pods.iter().find(|pod| pod.metadata.uid.as_deref() == Some(pod_uid))
+            && mounts_deleted_pvc(client, pod).await?
+        {
+            return Err(ApplyError::Outdated);
+        }
+        Ok(())
     }
 
     /// Restarts the holder of `slot`, but gives up once its maintenance report is too old.

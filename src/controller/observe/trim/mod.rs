@@ -102,6 +102,7 @@ pub(crate) trait Cached: Resource<DynamicType = ()> {
     /// - `Packed`: the object is compactly encoded until it matters. For example, another application's pod with the
     ///   instance label `db` is decoded only if its namespace has a StellarNode called `db`.
     /// - `VersionOnly`: no cycle needs the object, so only its resource version is kept.
+    /// - `Nowhere`: not even that is needed.
     fn placement(&self) -> Placement {
         Placement::Store
     }

@@ -31,7 +31,7 @@ impl RecoveryGroup<'_> {
         recovery: &mut Recovery,
     ) {
         let is_remote = participant.validator.list != *self.list;
-        if is_remote || !participant.can_update_template() {
+        if is_remote || !participant.can_be_replaced() {
             return;
         }
         let (Some(pod), Some(start)) = (participant.pod, participant.start) else {
@@ -61,14 +61,14 @@ impl RecoveryGroup<'_> {
     /// A pod that runs stellar-core is replaced. A pod that has not been allowed to start is normally kept, unless its
     /// template is outdated.
     ///
-    /// Does nothing if the operator cannot update the pod template, for example because the spec is invalid.
+    /// Does nothing if the operator cannot replace the pod, for example because the spec is invalid.
     pub(in crate::controller::recovery) fn stop_for_inspection(
         &self,
         participant: &Participant<'_>,
         recovery: &mut Recovery,
     ) {
         let Some(pod) = participant.pod else { return };
-        if !participant.can_update_template() || !self.can_stop_promptly(participant, recovery) {
+        if !participant.can_be_replaced() || !self.can_stop_promptly(participant, recovery) {
             return;
         }
 

@@ -171,6 +171,20 @@ fn one_volume_of_four_continues_its_ledger_once_a_person_agrees() {
 }
 
 #[test]
+fn comparison_does_not_stop_a_validator_whose_pvc_is_being_deleted() {
+    let mut world = Running(4, Generated).world();
+    world.instances[3].is_pvc_terminating = true;
+
+    let world = world.after(&[Wipe(AllButLast)]);
+
+    assert!(world.instances[3].pod().unwrap().core.is_some(), "{}", world.describe());
+    for node in world.active_nodes() {
+        let message = &node.condition.as_ref().unwrap().message;
+        assert!(message.contains("a PVC of stellar/v3 is being deleted"), "{message}");
+    }
+}
+
+#[test]
 fn uneven_snapshots_go_on_from_the_newest_with_eight_pods_and_name_what_is_lost() {
     for sets in [Generated, Written] {
         let world = Running(4, sets).world();

@@ -181,6 +181,8 @@ pub(super) struct Instance {
     pub(super) is_lagging: bool,
     /// Whether a network partition separates this validator from those without the flag.
     pub(super) is_cut_off: bool,
+    /// Whether the operator sees the PVC as being deleted. The search never sets this flag.
+    pub(super) is_pvc_terminating: bool,
 }
 
 /// The kind of quorum set that the validators have.
@@ -260,6 +262,7 @@ impl Instance {
             has_backup: false,
             is_lagging: false,
             is_cut_off: false,
+            is_pvc_terminating: false,
         }
     }
 

@@ -4,6 +4,7 @@
 
 pub(crate) mod actions;
 mod changed_by_hand;
+mod deleted_pvc;
 mod evicted;
 mod foreign_stateful_sets;
 mod foreign_webhook;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::network;
 use crate::controller::model::conditions::PodBlocked;
+use crate::controller::model::deleted_pvc::DeletedPvc;
 use crate::controller::model::quorum::MadeQuorum;
 use crate::controller::model::roster::{Roster, VolumeState};
 use crate::controller::model::snapshot::{self, Blocked, Snapshot, Validator, Workload};
@@ -19,6 +20,7 @@ use crate::controller::recovery::simulator::world::{
 };
 use crate::controller::samples::{self, at, list_id};
 use crate::crd::PeerGroup;
+use crate::labels;
 use crate::peers::NodeId;
 
 fn name(index: usize) -> String {
@@ -181,6 +183,13 @@ impl World {
             let Some(node) = &instance.node else { continue };
             let details = roster.get_mut(&NodeId::new(instance.namespace, name(index)));
             details.has_sidecar = true;
+            details.deleted_pvc = instance.is_pvc_terminating.then(|| {
+                Arc::new(DeletedPvc {
+                    namespace: instance.namespace.to_owned(),
+                    pvcs: vec![labels::pod_claim_name(&name(index))],
+                    pod: labels::pod_name(&name(index)),
+                })
+            });
             *details.volume = VolumeState {
                 is_ephemeral: self.is_ephemeral,
                 has_external_archive: instance.archive.is_some(),
