@@ -84,6 +84,21 @@ impl Details {
         }
     }
 
+    /// Returns `true` if a StellarNode has a pending change to more than its peers and quorum set.
+    pub(crate) fn awaits_software_change(&self) -> bool {
+        self.pending_update
+            .as_ref()
+            .is_some_and(|update| update.changes_software())
+    }
+
+    /// Returns the keys that the validator used before its seed was replaced, as its pod reported at startup.
+    pub(crate) fn earlier_keys(&self) -> &[String] {
+        match self.volume.start.as_ref().and_then(|start| start.started.as_ref()) {
+            Some((started, _)) => &started.earlier_keys,
+            None => &[],
+        }
+    }
+
     /// Returns `true` if both a new generated quorum set and a spec change are waiting. The validator then loads the
     /// set first, in a restart that keeps its images and the rest of its config.
     pub(crate) fn loads_quorum_set_first(&self) -> bool {

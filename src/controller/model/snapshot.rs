@@ -141,6 +141,18 @@ impl Validator {
             .is_some_and(|pod| !pod.deleting && pod.voting_since.is_some())
     }
 
+    /// Returns when the validator stopped voting, or `None` if it is voting or no such time has been recorded yet.
+    pub(crate) fn stopped_at(&self) -> Option<Timestamp> {
+        let not_voting_since = self.pod.as_ref().and_then(|pod| pod.silent_since);
+        let pod_lost_at = self.workload.as_ref()?.member.as_ref()?.lost;
+        not_voting_since.into_iter().chain(pod_lost_at).min()
+    }
+
+    /// Returns `true` if stellar-core accepts connections on its peer port, and its pod is not terminating.
+    pub(crate) fn serves_peer_port(&self) -> bool {
+        self.pod.as_ref().is_some_and(|pod| pod.ready && !pod.deleting)
+    }
+
     /// Returns `true` if another program built the pod: its StatefulSet has neither the operator's label nor the
     /// operator's containers.
     pub(crate) fn has_foreign_pod(&self) -> bool {

@@ -2,8 +2,8 @@
 //!
 //! The explanation quotes the API server, the scheduler, the kubelet or the failed container. It is taken from the
 //! pod's conditions and container statuses (Kubernetes docs, "Pod Lifecycle"), and from Events about the pod and its
-//! StatefulSet. Anyone in the namespace can write such an Event, so Events are used for messages but never for
-//! decisions.
+//! StatefulSet. Anyone in the namespace can write such an Event, so an Event decides only one thing: that a
+//! validator which is not running may get its own pending change.
 //!
 //! A [`Blocked`] whose `passes` field is true is transient: it usually clears without any action from the user.
 

@@ -188,6 +188,11 @@ impl<'a> Observers<'a> {
         !self.down.is_empty() || reports.any(|report| !report.missing.is_empty())
     }
 
+    /// Returns `true` if `key` is down, or no observer receives its votes.
+    pub(super) fn is_absent(&self, key: &str) -> bool {
+        self.down.contains_key(key) || self.vote_status(key) == VoteStatus::Missing
+    }
+
     /// Returns `true` if `key` will not vote again without the user's help.
     pub(super) fn is_gone(&self, key: &str) -> bool {
         matches!(self.down.get(key), Some(Down::Gone(_) | Down::Deleted))
@@ -430,12 +435,7 @@ fn down_keys<'a>(
 fn replaced_keys<'a>(observed: &'a Observed, group: &Group<'_>) -> BTreeSet<&'a str> {
     let mut keys = BTreeSet::new();
     for voter in group.validators.iter().filter(|validator| validator.is_voting()) {
-        // When a pod starts, it reports the keys that its validator used earlier.
-        if let Some(start) = &observed.roster.get(&voter.id).volume.start
-            && let Some((started, _)) = &start.started
-        {
-            keys.extend(started.earlier_keys.iter().map(String::as_str));
-        }
+        keys.extend(observed.roster.get(&voter.id).earlier_keys().iter().map(String::as_str));
     }
 
     let all = group.validators.iter().chain(&group.remote_members);

@@ -18,8 +18,10 @@ use serde_json::{Value, json};
 
 use crate::controller::observe::assemble::Objects;
 use crate::controller::observe::cached_node::{CachedNode, base_nodes};
+use crate::controller::observe::deleted_pvcs::PvcMetadata;
 use crate::controller::observe::observed::Observed;
 use crate::controller::observe::trim::Cached;
+use crate::controller::rollout::gate::disabled_checks::is_disabled;
 use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::peers::NodeId;
@@ -221,6 +223,8 @@ pub(super) struct Api {
     /// The base configs of StellarNodes.
     pub(super) configs: Store<ConfigMap>,
     pub(super) services: Store<Service>,
+    /// The PVCs that are being deleted. Other PVCs are not simulated.
+    pub(super) deleted_pvcs: Store<PvcMetadata>,
 }
 
 impl Api {
@@ -232,6 +236,7 @@ impl Api {
             + self.lists.version
             + self.budgets.version
             + self.leases.version
+            + self.deleted_pvcs.version
     }
 
     /// Returns what the operator would observe if its caches were up to date with this state.
@@ -254,6 +259,10 @@ impl Api {
             known: CACHE_OWNER.with(|shared| Arc::clone(&shared.known)),
             ..Objects::default()
         };
-        Observed::from_objects(&objects, &nodes, now)
+        let mut observed = Observed::from_objects(&objects, &nodes, now);
+        if !is_disabled("deleted PVC") {
+            observed.record_deleted_pvcs(&objects.pods, &self.deleted_pvcs.cached());
+        }
+        observed
     }
 }

@@ -22,6 +22,7 @@ fn a_test_fails_without_each_check_of_the_gate() {
         ("ledger",            "a_claim_that_comes_with_the_template"),
         ("failed change",     "a_revert_ends_no_hold"),
         ("held change",       "a_held_version_stays_out_of_a_slow_restart"),
+        ("old template",      "released_change_that_is_bad_reaches_one"),
         ("quorum set first",  "a_set_shrinks_with_the_running_version"),
         ("quorum sets",       "others_wait_for_a_member_that_voted_once"),
         ("labelled pods",     "labelled_pods_go_one_at_a_time"),

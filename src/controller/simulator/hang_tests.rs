@@ -1,12 +1,13 @@
 //! Tests: a hung stellar-core is restarted, unless that could hide a bad version.
 
 use super::command::Command;
-use super::events::Layout;
+use super::damage::StartFault;
+use super::events::{Event, Layout};
 use super::groups::minutes;
 use super::world::Version::Good;
 use super::world::World;
 use crate::controller::model::conditions::ConditionType;
-use crate::controller::model::options::RestartMode;
+use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::recovery::hangs::CAUSE;
 
 /// Returns the message of the release's `Voting` condition, and asserts that it reports a hang.
@@ -145,4 +146,28 @@ fn a_validator_that_hangs_in_its_slot_for_peers_reuses_that_slot() {
 
     world.freeze(0);
     assert_heals(&mut world, &[2, 1, 1, 1, 0]);
+}
+
+#[test]
+fn hung_validator_restarts_with_its_old_template_beside_a_holder_that_cannot_start() {
+    for damage in [
+        Event::Block(StartFault::MissingConfig),
+        Event::Block(StartFault::Unschedulable),
+        Event::Block(StartFault::SlowPull),
+        Event::StuckTerminating,
+        Event::LoseLastMachine,
+    ] {
+        let mut world = Layout::Generated.world();
+        world.operator.options.rollout_deadline = Options::default().rollout_deadline;
+        world.apply_event(damage);
+        world.run(15);
+        world.set_version(Good(1));
+        world.run(30);
+
+        world.freeze(1);
+        world.run(minutes(6));
+
+        assert_eq!(world.voting(), 3, "{damage:?}\n{}", world.describe());
+        assert_eq!(world.versions()[1], Good(0), "{damage:?}");
+    }
 }

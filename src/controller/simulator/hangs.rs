@@ -19,7 +19,9 @@ impl World {
     /// Makes the stellar-core in the release's first pod hang.
     pub(super) fn freeze(&mut self, release: usize) {
         let pod = self.pod(release);
-        self.processes.get_mut(&pod).unwrap().hung_since = Some(self.now);
+        let process = self.processes.get_mut(&pod).unwrap();
+        process.hung_since = Some(self.now);
+        self.tally.hung_pods.insert(process.uid.clone());
     }
 
     /// Returns the UID of each pod that reports a hang to the operator, and the hang's duration in seconds.

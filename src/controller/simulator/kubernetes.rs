@@ -109,6 +109,7 @@ impl World {
             .processes
             .iter()
             .filter(|(_, process)| process.ends_at.is_some_and(|end| end <= self.now))
+            .filter(|(id, _)| !self.hosts[*id].never_terminates)
             .map(|(id, _)| id.clone())
             .collect();
 

@@ -161,3 +161,13 @@ fn a_config_edit_does_not_pass_as_a_new_quorum_set_on_pods_of_an_earlier_release
         assert_eq!(world.count(Good(3)), 0);
     }
 }
+
+#[test]
+fn replacement_of_a_validator_goes_ahead_of_a_change_in_the_same_commit() {
+    let mut world = Layout::Generated.world();
+
+    world.apply_event(Event::ReplaceLastAndUpgrade);
+
+    world.assert_finishes();
+    assert!(world.evict(&world.pod(0)));
+}

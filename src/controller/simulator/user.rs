@@ -102,6 +102,11 @@ impl Values {
         self.seed..self.seed + self.replicas
     }
 
+    /// Returns `true` if `key`, or the key that it replaced, is among the seven that are reserved for the release's pods.
+    pub(super) fn owns(&self, key: Key) -> bool {
+        (self.seed..self.seed + 7).contains(&KeySet::original(key))
+    }
+
     /// Returns the settings that the simulated kubelet reads from an annotation on the pod template.
     fn program(&self) -> Program {
         Program {

@@ -39,10 +39,10 @@ fn a_bad_version_reaches_one_pod_and_a_rollback_heals_it_past_the_deadline() {
             world.set_version(bad);
             world.run(150);
             assert_eq!((world.count(bad), world.count(Good(0))), (1, 3), "{bad:?}");
-            world.with_reason(if [Mute, Crashing, Silent].contains(&bad) {
-                "DeadlineExceeded"
-            } else {
-                "IdentityChanged"
+            world.with_reason(match bad {
+                Crashing => "CrashLoopBackOff",
+                Mute | Silent => "DeadlineExceeded",
+                _ => "IdentityChanged",
             });
             world.set_version(Good(0));
             world.ends_with(2);

@@ -14,11 +14,12 @@ use serde::{Deserialize, Serialize};
 
 use super::api::Api;
 use super::consensus::{Consensus, KeySet};
+use super::damage::StartFault;
 use super::kubelet::{Crash, Process};
 use super::kubernetes::Controllers;
 use super::operator::Operator;
 use super::reconciler::Reconciler;
-use super::rules::Tally;
+use super::rules::{LastRun, Tally};
 use super::user::{Kind, Quorum, Values};
 use crate::controller::model::options::Options;
 use crate::controller::samples::at;
@@ -29,6 +30,9 @@ pub(super) type Millis = i64;
 
 /// The passphrase of the default, private network.
 pub(super) const PRIVATE: &str = "Ours ; 2026";
+
+/// The version that every network runs at first.
+pub(super) const INITIAL_VERSION: Version = Version::Good(0);
 
 /// The namespace of an unrelated tenant, whose problems the simulated user neither sees nor repairs.
 pub(super) const NEIGHBOUR: &str = "neighbour";
@@ -95,13 +99,20 @@ pub(super) struct Host {
     pub(super) lags_since: Option<Millis>,
     pub(super) crash: Option<Crash>,
     pub(super) unready_until: Millis,
-    /// Whether the next pod cannot be scheduled.
+    /// Whether stellar-core exits at once, whatever its template.
+    pub(super) crashes: bool,
+    /// Whether the next pod never appears.
     pub(super) no_machine: bool,
+    /// What keeps the next pod from starting, whatever its template.
+    pub(super) start_fault: Option<StartFault>,
+    /// Whether a deleted pod stays terminating.
+    pub(super) never_terminates: bool,
     /// Whether an admission policy refuses every change to the pod template.
     pub(super) refused: bool,
     /// stellar-core's peer database: the last known address of each other pod.
     pub(super) database: BTreeMap<NodeId, String>,
     pub(super) has_voted: bool,
+    pub(super) last_run: Option<LastRun>,
     /// Whether the seed in the validator's Secret has been replaced.
     pub(super) has_new_seed: bool,
     /// The times at which the operator restarted the pod.
@@ -236,11 +247,12 @@ impl World {
         self.now += millis;
         self.reconcile_changed();
         self.run_controllers();
+        self.release_deleted_pvcs();
+        self.delay_blocked_pods();
         self.start_containers();
         self.close_ledgers();
         self.report_pods();
-        // Tell the invariant checks which stopped validators are healthy again.
-        self.record_returns();
+        self.record_history();
     }
 
     /// Runs the whole simulation for `seconds`.

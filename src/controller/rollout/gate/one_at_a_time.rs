@@ -44,7 +44,15 @@ pub(super) fn free_slot(stop: &Stop<'_, '_>) -> Option<Refusal> {
         return Some(wait_for_slot(stop, slot));
     }
 
-    let active = stop.active_slots();
+    let mut active = stop.active_slots();
+
+    // A holder whose pod does not start keeps its slot, which confines a bad change. Ending a hang costs no vote and
+    // spreads no change, so that restart need not wait.
+    if stop.ends_hang() {
+        active.retain(|slot| {
+            slot.cause == Cause::NotLinked || stop.gate.holder(slot).is_none_or(Validator::serves_peer_port)
+        });
+    }
 
     // Restarts that reconnect a group run in sequence, because each pod must read the previous pod's new address.
     let is_for_reconnection = stop.cause() == Some(Cause::NotLinked);
@@ -155,12 +163,7 @@ pub(super) fn other_restarts(stop: &Stop<'_, '_>) -> Option<Refusal> {
 pub(super) fn another_voter(stop: &Stop<'_, '_>) -> Option<Refusal> {
     // If this validator is voting, the group is not halted. If the restart may restore voting, as a new spec or a
     // reconnection may, it could end the halt and must not wait for another voter.
-    if stop.validator.is_voting() || stop.may_restore_voting() {
-        return None;
-    }
-
-    let group = stop.validator_group()?;
-    if group.members.iter().any(|member| member.validator.is_voting()) {
+    if stop.validator.is_voting() || stop.may_restore_voting() || !stop.is_group_halted() {
         return None;
     }
 

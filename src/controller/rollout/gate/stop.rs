@@ -164,6 +164,13 @@ impl<'s, 'a> Stop<'s, 'a> {
         self.cause() == Some(Cause::NotLinked) && !self.validator.is_voting()
     }
 
+    /// Returns `true` if the restart replaces a pod whose stellar-core hangs, and keeps its template.
+    pub(super) fn ends_hang(&self) -> bool {
+        let pod = self.validator.pod.as_ref();
+        let diagnostics = pod.and_then(|pod| self.gate.observed.diagnostics.get(&pod.uid)?.as_ref());
+        self.is_reconnecting() && diagnostics.is_some_and(|diagnostics| diagnostics.hung_seconds.is_some())
+    }
+
     /// Returns `true` if the restart replaces a broken user-managed pod whose template has been reverted or corrected.
     pub(super) fn is_repair(&self) -> bool {
         !self.is_eviction()
@@ -205,6 +212,12 @@ impl<'s, 'a> Stop<'s, 'a> {
     /// Returns the peer list's group, unless the validator is configured for a different network.
     pub(super) fn validator_group(&self) -> Option<&'a Group<'a>> {
         self.list.group.filter(|group| group.network == self.validator.network)
+    }
+
+    /// Returns `true` if no member of the validator's group is voting.
+    pub(super) fn is_group_halted(&self) -> bool {
+        self.validator_group()
+            .is_some_and(|group| !group.members.iter().any(|member| member.validator.is_voting()))
     }
 
     pub(super) fn is_overdue(&self, slot: &Slot) -> bool {

@@ -1,12 +1,10 @@
-//! Remembers the spec changes that must keep waiting even if their validator stops voting.
+//! Remembers the spec changes that were waiting while their validator voted.
 //!
 //! A change to a validator that is not voting normally goes ahead at once, because it may be a repair. But suppose that
-//! A's change is waiting, and B's restart briefly halts the network. A stops voting, so its change now looks like a
+//! A's change is waiting, and B's failure halts the network. A stops voting, so its change now looks like a
 //! repair. If the change went ahead and were bad, the halt would last.
 //!
 //! This module therefore records the change while A still votes, and the gate's `keep_holding` check reads the entry.
-//! [`held_change::must_outlast_outage`] selects the changes at risk: those that wait while the group adapts to a new
-//! generated quorum set or a removed validator.
 //!
 //! An entry names the change by the hash of the new spec (`update.to`). An edit during the outage has a different hash,
 //! and so still counts as a repair.
@@ -16,9 +14,9 @@
 
 use super::{MAX_ENTRIES, may_be_incomplete, stored_record};
 use crate::controller::model::rollout::HeldChange;
-use crate::controller::model::snapshot::Validator;
+use crate::controller::model::snapshot::{Cause, Validator};
 use crate::controller::peering::groups::Group;
-use crate::controller::rollout::gate::{Gate, held_change};
+use crate::controller::rollout::gate::{Change, Gate};
 
 /// Returns `true` if the validator's pending spec change was already being held back while the validator voted.
 pub(crate) fn was_held_while_voting(gate: &Gate<'_>, validator: &Validator) -> bool {
@@ -66,7 +64,7 @@ pub(super) fn next_held(gate: &Gate<'_>, lease: &str) -> Vec<HeldChange> {
 fn held_entry(gate: &Gate<'_>, group: &Group<'_>, validator: &Validator) -> Option<HeldChange> {
     let update = gate.observed.roster.get(&validator.id).pending_update.as_ref()?;
     let was_pending_while_voting = validator.is_voting() || was_held_while_voting(gate, validator);
-    if !was_pending_while_voting || !held_change::must_outlast_outage(gate, group, validator) {
+    if !was_pending_while_voting || gate.classify_change(validator, Cause::SpecChanged) != Change::Template {
         return None;
     }
 

@@ -17,6 +17,7 @@ impl World {
         process.has_sidecar
             && !self.consensus.is_port_blocked
             && process.program.version != Version::Silent
+            && process.start_fault.is_none()
             && process.ends_at.is_none()
     }
 

@@ -170,6 +170,7 @@ impl World {
                 if let Some(pod) = self.api.pods.get(&id)
                     && pod["metadata"]["resourceVersion"] == *resource_version
                 {
+                    self.check_ledger_survives(&id);
                     self.delete(&id);
                 }
             }

@@ -40,16 +40,9 @@ impl World {
             .collect()
     }
 
-    /// Returns `true` if the validator's StatefulSet has no membership record, or the record says that it never voted.
     fn has_never_voted(&self, key: Key) -> bool {
-        let Some(stateful_set) = self
-            .find_release(key)
-            .and_then(|release| self.api.sets.get(&release.id))
-        else {
-            return false;
-        };
-        let record = stateful_set["metadata"]["annotations"][labels::MEMBER].as_str();
-        record.is_none_or(|json| json.contains("neverVoted"))
+        self.find_release(key)
+            .is_some_and(|release| self.hosts.get(&release.pod(0)).is_none_or(|host| !host.has_voted))
     }
 
     /// Checks that the pod's organisation (R15) and its network (R17) can both spare the pod.
@@ -125,7 +118,7 @@ impl World {
     ///
     /// `replaced_keys` are the keys from before a change of seed, which never return. If waiting for the absent
     /// validators would have helped and was required, the only excuse is that the operator could not see an absence.
-    fn excuse_for_broken_set(
+    pub(super) fn excuse_for_broken_set(
         &self,
         set: &QuorumModel,
         stopping: KeySet,

@@ -1,0 +1,103 @@
+//! Simulates deleted PVCs and the faults that keep a new pod from starting, as Kubernetes reports them.
+
+use serde_json::{Value, json};
+
+use super::world::{Host, Version, World, whole_second};
+use crate::labels;
+use crate::peers::NodeId;
+
+/// The reason why a pod exists, but none of its containers has started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StartFault {
+    Unschedulable,
+    /// A Secret or ConfigMap that the pod needs does not exist.
+    MissingConfig,
+    /// An image is still being pulled, so Kubernetes reports no error.
+    SlowPull,
+}
+
+impl StartFault {
+    /// Edits the `status` of a pending pod to show this fault.
+    pub(super) fn report(self, status: &mut Value) {
+        let reason = match self {
+            Self::Unschedulable => {
+                *status = json!({ "phase": "Pending", "conditions": [{ "type": "PodScheduled", "status": "False" }] });
+                return;
+            }
+            Self::MissingConfig => "CreateContainerConfigError",
+            Self::SlowPull => "PodInitializing",
+        };
+        status["containerStatuses"][0]["state"] = json!({ "waiting": { "reason": reason } });
+    }
+}
+
+impl Host {
+    /// Returns `true` if a new pod could not vote here, whatever its template.
+    pub(super) fn is_faulty(&self) -> bool {
+        let blocks_new_pods = self.no_machine || self.never_terminates || self.start_fault.is_some();
+        blocks_new_pods || self.broken || self.lags_since.is_some() || self.crashes
+    }
+}
+
+impl World {
+    /// Keeps each new pod that has a [`StartFault`] from ageing, and so from starting.
+    pub(super) fn delay_blocked_pods(&mut self) {
+        for (name, process) in &mut self.processes {
+            let is_new = process.created_at == self.now;
+            if !is_new && process.start_fault.is_none() {
+                continue;
+            }
+
+            let is_pruned = self.consensus.pruned.contains(&process.program.version);
+            let template_fault = is_pruned.then_some(StartFault::MissingConfig);
+            process.start_fault = self.hosts[name].start_fault.or(template_fault);
+            process.created_at = self.now;
+        }
+    }
+
+    /// Deletes the release's pod, and keeps its replacements from starting.
+    pub(super) fn block_pod(&mut self, release: usize, fault: StartFault) {
+        self.host(release).start_fault = Some(fault);
+        self.kill_pod(release);
+    }
+
+    /// Deletes a ConfigMap that the templates of all existing pods need.
+    pub(super) fn prune_config(&mut self) {
+        let versions = self.processes.values().map(|process| process.program.version);
+        self.consensus.pruned.extend(versions);
+    }
+
+    /// Deletes the PVC of the release's first pod. Kubernetes keeps the PVC until that pod is gone.
+    pub(super) fn delete_pvc(&mut self, release: usize) {
+        let pod = self.pod(release);
+        let volumes = self.api.pods.all[&pod]["spec"]["volumes"].as_array().unwrap();
+        let name = volumes
+            .iter()
+            .find_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str());
+        let pvc = NodeId::new(&pod.namespace, name.unwrap());
+
+        let now = whole_second(self.now);
+        let object = json!({ "metadata": { "deletionTimestamp": now, "labels": { labels::INSTANCE: pod.name } } });
+        self.api.deleted_pvcs.create(&pvc, object, now);
+        self.processes.get_mut(&pod).unwrap().pvc_deleted_at = Some(self.now);
+    }
+
+    /// Completes the deletion of each PVC whose pod is gone.
+    pub(super) fn release_deleted_pvcs(&mut self) {
+        for (id, pvc) in self.api.deleted_pvcs.all.clone() {
+            let pod = NodeId::new(&id.namespace, pvc.label(labels::INSTANCE).unwrap());
+            if self.processes.get(&pod).is_none_or(|pod| pod.pvc_deleted_at.is_none()) {
+                self.api.deleted_pvcs.remove(&id);
+            }
+        }
+    }
+
+    /// Returns `true` if a new pod with this version can vote on a sound host.
+    pub(super) fn works(&self, version: Version) -> bool {
+        let faults = &self.consensus;
+        version.is_good()
+            && !faults.pruned.contains(&version)
+            && faults.hung != Some(version)
+            && faults.crashing != Some(version)
+    }
+}

@@ -1,0 +1,81 @@
+//! Checks that the operator ends every halt that a restart can end (R14), and does not repeat a failed restart (R17).
+//!
+//! A validator is *curable* if it cannot vote now, but could with a new pod that has the desired version.
+
+use super::{Excuse, LastRun};
+use crate::controller::simulator::consensus::KeySet;
+use crate::controller::simulator::kubelet::Process;
+use crate::controller::simulator::world::{INITIAL_VERSION, NEIGHBOUR, Version, World};
+use crate::peers::NodeId;
+
+impl World {
+    /// R14: a settled network is halted only if restarting its curable validators would not give it a quorum.
+    pub(crate) fn check_halt(&mut self) {
+        if self.processes.values().any(Process::votes) {
+            return;
+        }
+
+        let mut possible_voters = Vec::new();
+        let mut excuses = Vec::new();
+        for (pod, process) in self.processes.iter().filter(|(pod, _)| pod.namespace != NEIGHBOUR) {
+            let Some(run) = &self.hosts[pod].last_run else { continue };
+            let desired_version = self.find_release(run.key).unwrap().version;
+
+            if process.can_vote() {
+                possible_voters.push((pod, run));
+            } else if self.works(desired_version) && !self.hosts[pod].is_faulty() {
+                match self.excuse_for_withheld_cure(process, run, desired_version) {
+                    Some(excuse) => excuses.push(excuse),
+                    None => possible_voters.push((pod, run)),
+                }
+            } else if self.tally.down.contains_key(pod) && process.start_fault.is_some() {
+                excuses.push(Excuse::NoTemplateStarts);
+            }
+        }
+
+        let keys: KeySet = possible_voters.iter().map(|(_, run)| run.key).collect();
+        let keys = keys.union(self.consensus.outside);
+        if let Some((pod, _)) = possible_voters.first() {
+            let could_resume = possible_voters.iter().all(|(_, run)| run.quorum_set.is_met_by(keys));
+            self.require(!could_resume, "R14: a restart would end the halt", pod);
+        }
+        self.tally.excused.extend(excuses);
+    }
+
+    /// Returns why a curable validator may have to wait for the user.
+    fn excuse_for_withheld_cure(&self, process: &Process, run: &LastRun, desired_version: Version) -> Option<Excuse> {
+        let version = process.program.version;
+
+        if process.pvc_deleted_at.is_some() {
+            return Some(Excuse::PvcDeleted);
+        }
+        if process.hung_since.is_some() {
+            let reports_hang = self.sidecar_responds(process) && !process.has_old_sidecar;
+            if !reports_hang {
+                return Some(Excuse::NoObserver);
+            }
+            return (version != INITIAL_VERSION).then_some(Excuse::EarlierChange);
+        }
+
+        let cannot_start = self.consensus.pruned.contains(&version) && process.start_fault.is_some();
+        if run.waiting_version == Some(desired_version) && !cannot_start {
+            return Some(Excuse::WaitedBeforeOutage);
+        }
+        None
+    }
+
+    /// R17: once a voter has failed to start with its old template, no other voter restarts with that template.
+    pub(super) fn check_old_template(&mut self, pod: &NodeId, process: &Process, next: Version) {
+        let is_outdated = self
+            .find_release(process.key)
+            .is_some_and(|release| release.version != next);
+        if is_outdated && self.consensus.pruned.contains(&next) {
+            let is_first_attempt = self.tally.failed_templates.insert(next);
+            self.require(
+                is_first_attempt,
+                "R17: a second voter restarts with a template that cannot start",
+                pod,
+            );
+        }
+    }
+}
