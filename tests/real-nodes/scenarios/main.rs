@@ -12,6 +12,7 @@ mod backup;
 mod broken_nodes;
 mod client;
 mod external_archives;
+mod firewall;
 mod gate;
 mod hashes;
 mod import;

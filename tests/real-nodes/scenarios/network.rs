@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use test_kit::{Cluster, Output, operator_binary, wait_for};
+use test_kit::{Cluster, Output, operator_binary, root, wait_for};
 
 use crate::{NAMESPACE, install};
 
@@ -208,6 +208,20 @@ impl Network {
         let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         println!("$ {command} ({:.0?})\n{said}", began.elapsed());
         (output.status.success(), said)
+    }
+
+    /// Runs the code blocks under a heading of the manual, in one shell.
+    pub(crate) fn follow_runbook(&self, page: &str, heading: &str) {
+        let text = fs::read_to_string(root().join("docs").join(page)).unwrap();
+        let (_, rest) = text.split_once(heading).unwrap();
+        let section = rest.split("\n#").next().unwrap();
+        let script: String = section.split("```").skip(1).step_by(2).collect();
+
+        let status = Command::new("bash")
+            .args(["-euxc", &script])
+            .env("KUBECONFIG", self.cluster.kubeconfig())
+            .status();
+        assert!(status.unwrap().success(), "{script}");
     }
 
     pub(crate) fn kubectl(&self, command: &str) -> String {

@@ -1,5 +1,6 @@
 //! Rules R17 and R18: what the gate holds while ledgers go on, the way out that it names, and what it lets pass.
 
+mod damage;
 mod hangs;
 mod membership;
 mod neighbours;
