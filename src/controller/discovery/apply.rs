@@ -25,7 +25,7 @@ use kube::{Api, Client};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
+use super::plan::{ListRemoval, ListWrite, Plan, RecordWrite};
 use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object_with, ensure_config_map};
 use crate::controller::model::node::Node;
 use crate::controller::model::rollout::RolloutRecord;

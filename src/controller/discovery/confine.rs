@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use super::decide::Plan;
+use super::plan::Plan;
 use crate::controller::model::snapshot::Snapshot;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::rollout::plan::SlotPlan;

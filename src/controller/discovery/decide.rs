@@ -13,115 +13,39 @@ mod quorum_status;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use super::causes::{self, QuorumBlockers};
+use super::diagnosis::{QuorumBlockers, add_diagnoses};
 use super::rollouts::RolloutPlanner;
-use super::{confine, group_metrics, horizon_rpc, machines, probing, problems, shared_seeds, starting, wipes};
-use crate::controller::model::budget::ExpectedPods;
+use super::{confine, group_metrics};
 use crate::controller::model::conditions::PeersReady;
 use crate::controller::model::ledger_condition::LedgerReason;
 use crate::controller::model::options::Options;
-use crate::controller::model::problems::Problem;
 use crate::controller::model::roster::Roster;
-use crate::controller::model::snapshot::{AssumedLoad, ListId, MemberRecord, Snapshot, Validator};
+use crate::controller::model::snapshot::{MemberRecord, Snapshot};
 use crate::controller::model::times;
 use crate::controller::observe::observed::Observed;
-use crate::controller::organisation::OrganisationPlan;
-use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::peering::departing::DepartingValidators;
 use crate::controller::peering::first_quorum;
 use crate::controller::peering::groups::{self, Group};
 use crate::controller::peering::lists::ListAction;
 use crate::controller::peering::quorum::{Generator, change_window_end};
 use crate::controller::recovery::{self, Input, Recovery, restarts};
-use crate::controller::resources;
 use crate::controller::rollout::gate::Gate;
 use crate::controller::rollout::needs::{self, Need};
-use crate::controller::rollout::plan::{RolloutPlan, SlotPlan};
 use crate::controller::rollout::{deleted_pvcs, generated_sets, older_sets};
 use crate::controller::status::peers::{self, PeersReport};
-use crate::controller::upgrades::{self, UpgradePlan};
-use crate::controller::user_managed::{self, GroupDecisions, UserManagedPlan};
-use crate::crd::Network;
-use crate::metrics::GroupMetrics;
-use crate::peers::{NodeId, View, Views};
+use crate::controller::upgrades;
+use crate::controller::user_managed::{self, GroupDecisions};
+use crate::peers::NodeId;
 use crate::util::retry::INITIAL_RETRY_DELAY;
 use membership::record_update;
 use quorum_status::report_quorum;
 pub(super) use settings::lists_with_outdated_settings;
 
+pub use super::plan::{ListRemoval, ListWrite, Plan, RecordWrite};
 pub use crate::released::decide;
-
-/// Everything that one discovery cycle writes or reports.
-#[derive(Debug, Default, PartialEq)]
-pub struct Plan {
-    /// Membership annotations to update.
-    pub records: Vec<RecordWrite>,
-    /// Peer lists to create or update.
-    pub lists: Vec<ListWrite>,
-    /// Peer lists to delete.
-    pub removals: Vec<ListRemoval>,
-    /// PodDisruptionBudgets to write or delete.
-    pub budgets: Vec<BudgetStep>,
-    /// The budgets that also protect pods that are not Ready, as those of an organisation do.
-    pub(crate) strict_budgets: BTreeSet<ListId>,
-    /// The restart slots and the next steps for their holders, keyed by the network's short hash.
-    pub slots: BTreeMap<String, SlotPlan>,
-    /// The rest of the restart plan, such as the gate's holds and the pods to poll.
-    pub(crate) rollout: RolloutPlan,
-    /// For each peer list, the peers that each member would load if it started now.
-    pub(super) views: BTreeMap<ListId, Arc<Views>>,
-    pub(crate) recovery: Recovery,
-    pub(crate) user_managed: UserManagedPlan,
-    pub(crate) upgrades: UpgradePlan,
-    pub(crate) organisations: OrganisationPlan,
-    /// Problems such as a full volume or a hung stellar-core, which are written to the status along with `reports`.
-    pub(crate) problems: BTreeMap<NodeId, Vec<Problem>>,
-    /// Discovery's part of each node's status.
-    pub reports: BTreeMap<NodeId, PeersReport>,
-    pub group_metrics: Vec<GroupMetrics>,
-    /// When to plan again even if no watched object changes, because a timer expires.
-    pub wake: Option<Timestamp>,
-}
-
-/// An update to the membership annotations on a validator's StatefulSet.
-#[derive(Clone, Debug, PartialEq)]
-pub struct RecordWrite {
-    pub node: NodeId,
-    /// The name of the StatefulSet.
-    pub workload: String,
-    pub resource_version: String,
-    /// The validator's membership. `None` removes the annotation.
-    pub member: Option<MemberRecord>,
-    /// The peers that the pod is assumed to have loaded, if it does not report them. `None` removes the annotation.
-    pub assumed: Option<AssumedLoad>,
-}
-
-/// A peer list ConfigMap to create or update.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ListWrite {
-    pub id: ListId,
-    pub network: Network,
-    /// The complete data of the ConfigMap.
-    pub data: BTreeMap<String, String>,
-    /// The number of peers in the list.
-    pub peers: usize,
-    /// Whether this write reverts a change by another program.
-    pub repair: bool,
-    /// The validators that get an Event if this write is a repair.
-    pub members: Vec<NodeId>,
-}
-
-/// A peer list ConfigMap to delete.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ListRemoval {
-    pub id: ListId,
-    /// The UID of the ConfigMap, used as a precondition.
-    pub uid: String,
-}
 
 /// Builds the plan for one discovery cycle.
 ///
@@ -172,32 +96,6 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
     }
 
     plan
-}
-
-/// Adds each node's problems to its status. `causes` goes last, because it picks the root cause from the others.
-fn add_diagnoses(observed: &Observed, quorum_blockers: &QuorumBlockers, plan: &mut Plan) {
-    let Observed {
-        snapshot,
-        probes,
-        shared_keys,
-        lost_machines,
-        diagnostics,
-        ..
-    } = observed;
-
-    shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
-    let startup_messages = starting::find(observed.nodes_to_diagnose(), diagnostics);
-    starting::report(&startup_messages, &mut plan.reports);
-    if let Some(probes) = probes {
-        probing::report(probes, snapshot, plan);
-    }
-    horizon_rpc::report(observed, plan);
-    plan.problems = problems::find(observed.nodes_to_diagnose(), diagnostics);
-    super::hangs::report(plan);
-    machines::report(lost_machines, plan);
-    super::deleted_pvcs::report(observed, plan);
-    wipes::advise(observed, plan);
-    causes::report(observed, quorum_blockers, &startup_messages, plan);
 }
 
 /// Returns the namespaces whose PVCs [`make_plan`] needs.
@@ -404,30 +302,6 @@ impl Plan {
 
         // The reports are nearly sorted, so building the map at once is faster than inserting them one by one.
         self.reports = reports.into_iter().collect();
-    }
-
-    /// Builds the PodDisruptionBudget for an entry of `budgets` that lets `evictions` pods be unavailable. A budget
-    /// that covers user-managed nodes takes its limit from `self.user_managed` instead.
-    pub(crate) fn build_budget(&self, snapshot: &Snapshot, list: &ListId, evictions: u32) -> serde_json::Value {
-        let pods = ExpectedPods::new(&snapshot.validators).count(list);
-        match self.user_managed.drains.budgets.get(list) {
-            Some(budget) => resources::user_managed_disruption_budget(&list.name, budget.min_available()),
-            None if self.strict_budgets.contains(list) => {
-                resources::strict_disruption_budget(&list.name, evictions, pods)
-            }
-            None => resources::disruption_budget_for_pods(&list.name, evictions, pods),
-        }
-    }
-
-    /// Returns the peers that the validator would load after a restart, or `None` if it is not a member.
-    pub fn view(&self, validator: &Validator) -> Option<&View> {
-        self.views.get(&validator.list)?.get(&validator.id)
-    }
-
-    pub(super) fn wake_no_later_than(&mut self, time: Timestamp) {
-        if self.wake.is_none_or(|wake| time < wake) {
-            self.wake = Some(time);
-        }
     }
 }
 

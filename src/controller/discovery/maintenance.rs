@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::decide::Plan;
+use super::plan::Plan;
 use super::sidecars::{self, Poller, SidecarAddress};
 use crate::controller::model::organisation::MaintenanceReports;
 use crate::controller::model::snapshot::Validator;

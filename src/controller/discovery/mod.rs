@@ -12,34 +12,27 @@
 
 pub mod apply;
 mod backup;
-mod causes;
 mod confine;
 pub mod decide;
 #[cfg(test)]
 mod decide_tests;
-mod deleted_pvcs;
+pub(crate) mod diagnosis;
 mod diagnostics;
 mod execute;
 pub mod group_metrics;
-mod hangs;
 mod holder_ledgers;
-mod horizon_rpc;
 mod identity_reports;
 mod ledger_progress;
 mod ledger_reports;
-mod machines;
 mod maintenance;
 mod node_metrics;
 #[doc(hidden)]
 pub mod order;
+mod plan;
 mod probing;
-mod problems;
 mod quorum_reports;
 mod rollouts;
-pub(crate) mod shared_seeds;
 mod sidecars;
-mod starting;
-mod wipes;
 mod write_failures;
 
 use std::collections::{BTreeMap, BTreeSet};

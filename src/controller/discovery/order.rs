@@ -14,7 +14,7 @@ use std::future::ready;
 use futures::future::{self, BoxFuture, Either};
 use futures::{FutureExt as _, StreamExt as _, stream};
 
-use super::decide::{ListRemoval, ListWrite, Plan, RecordWrite};
+use super::plan::{ListRemoval, ListWrite, Plan, RecordWrite};
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::recovery::{IssuedPermit, StopForInspection};
 use crate::controller::rollout::plan::{PlannedSlots, SlotPlan, Step, VetoWrite};

@@ -12,7 +12,7 @@ use futures::{StreamExt as _, stream};
 use strum::VariantArray as _;
 use tokio::sync::watch;
 
-use super::decide::Plan;
+use super::plan::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, Joined, Reachable, Reason};
 use crate::controller::model::snapshot::{Pod, Snapshot, Validator};
 use crate::crd::{GuardedNode, Network};

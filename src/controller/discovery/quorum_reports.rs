@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use axum::http::Method;
 
-use super::decide::Plan;
+use super::plan::Plan;
 use super::sidecars::{self, Poller};
 use crate::controller::model::quorum_report::{QuorumReports, TrackedQuorumReport};
 use crate::controller::model::snapshot::{ListId, Slot};

@@ -9,7 +9,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::decide::Plan;
+use super::plan::Plan;
 use crate::controller::model::conditions::ConditionType;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Slot, SlotLease, Snapshot};

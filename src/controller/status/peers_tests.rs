@@ -7,7 +7,7 @@ use serde_json::json;
 use stellar_strkey::ed25519::PublicKey;
 
 use crate::controller::discovery::decide::decide;
-use crate::controller::discovery::shared_seeds;
+use crate::controller::discovery::diagnosis::shared_seeds;
 use crate::controller::exclusivity::shared_keys::SharedKey;
 use crate::controller::model::conditions::{ConditionType, Finding, SeedInUse};
 use crate::controller::model::options::{AddressMode, Options, RestartMode};

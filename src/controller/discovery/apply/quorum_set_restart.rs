@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{restart_patch, slot_holder};
 use crate::controller::apply::ApplyError;
-use crate::controller::discovery::decide::Plan;
+use crate::controller::discovery::plan::Plan;
 use crate::controller::model::snapshot::{Slot, Snapshot};
 use crate::controller::peering::tally::recorded_set;
 use crate::controller::resources::{self, BuildError, generated_set};

@@ -2,7 +2,7 @@
 //!
 //! The operator publishes its options and its own namespace on the valid peer lists that it manages (`ours`).
 
-use super::Plan;
+use crate::controller::discovery::plan::Plan;
 use crate::controller::model::published_settings::PublishedSettings;
 use crate::controller::model::snapshot::{ListId, PublishedList, Snapshot};
 

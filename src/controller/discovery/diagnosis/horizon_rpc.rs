@@ -2,8 +2,8 @@
 //!
 //! The StellarNode controller writes most of that status, but only discovery watches pods.
 
-use super::decide::Plan;
 use super::starting::describe_step;
+use crate::controller::discovery::plan::Plan;
 use crate::controller::model::conditions::Finding;
 use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::controller::model::problems::DiagnosticsTarget;

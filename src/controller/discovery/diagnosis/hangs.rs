@@ -1,6 +1,6 @@
 //! Reports each hung stellar-core in its node's status, together with the next step.
 
-use super::decide::Plan;
+use crate::controller::discovery::plan::Plan;
 use crate::controller::model::conditions::{PeersReady, Reason, Reconciling, Stalled};
 use crate::controller::model::problems::{Problem, ProblemReason};
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::backup;
+use crate::controller::discovery::backup;
 use crate::controller::model::problems::{
     DiagnosticsByPod, DiagnosticsTarget, PROTOCOL, Problem, ProblemReason, STORAGE,
 };

@@ -1,6 +1,6 @@
 //! Reports the StellarNodes whose pod mounts a PVC that is being deleted.
 
-use super::decide::Plan;
+use crate::controller::discovery::plan::Plan;
 use crate::controller::model::problems::STORAGE;
 use crate::controller::observe::observed::Observed;
 

@@ -3,7 +3,7 @@
 //! The operator does nothing else about such a pod. In particular, it never forces the deletion: the machine may only
 //! be cut off from the API server, and a replacement pod would then run with the same seed (rule R11).
 
-use super::decide::Plan;
+use crate::controller::discovery::plan::Plan;
 use crate::controller::observe::machines::LostMachines;
 
 /// Makes the lost machine each affected node's only problem.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::decide::Plan;
+use crate::controller::discovery::plan::Plan;
 use crate::controller::model::ledger_condition::LedgerReason;
 use crate::controller::model::problems::{Problem, ProblemReason};
 use crate::controller::model::snapshot::Validator;

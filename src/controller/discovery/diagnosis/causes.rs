@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use super::decide::Plan;
 use super::starting::StartupMessages;
+use crate::controller::discovery::plan::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, Voting};
 use crate::controller::model::diagnosis;
 use crate::controller::model::ledger_condition::LedgerReason;
@@ -20,7 +20,7 @@ use crate::controller::status::peers::ONLY_PORT_IS_OPEN;
 use crate::peers::NodeId;
 
 /// A message for each validator whose generated quorum set is blocked until the user acts.
-pub(super) type QuorumBlockers = BTreeMap<NodeId, String>;
+pub(crate) type QuorumBlockers = BTreeMap<NodeId, String>;
 
 /// The first broken validator of each peer list and network, and a description of its failure.
 type BrokenValidators<'a> = BTreeMap<(&'a ListId, &'a str), (&'a NodeId, String)>;

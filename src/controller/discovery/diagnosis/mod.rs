@@ -1,0 +1,45 @@
+//! Explains in each node's status what is wrong with the node, and what the user can do.
+//!
+//! Diagnosis runs once the groups have been planned, and affects no restart. `model::diagnosis` ranks the resulting
+//! conditions.
+
+mod causes;
+mod deleted_pvcs;
+mod hangs;
+mod horizon_rpc;
+mod machines;
+mod problems;
+pub(crate) mod shared_seeds;
+mod starting;
+mod wipes;
+
+use super::plan::Plan;
+use super::probing;
+use crate::controller::observe::observed::Observed;
+pub(super) use causes::QuorumBlockers;
+
+/// Adds each node's problems to its status. `causes` goes last, because it picks the root cause from the others.
+pub(super) fn add_diagnoses(observed: &Observed, quorum_blockers: &QuorumBlockers, plan: &mut Plan) {
+    let Observed {
+        snapshot,
+        probes,
+        shared_keys,
+        lost_machines,
+        diagnostics,
+        ..
+    } = observed;
+
+    shared_seeds::report(shared_keys, snapshot, &mut plan.reports, &mut plan.group_metrics);
+    let startup_messages = starting::find(observed.nodes_to_diagnose(), diagnostics);
+    starting::report(&startup_messages, &mut plan.reports);
+    if let Some(probes) = probes {
+        probing::report(probes, snapshot, plan);
+    }
+    horizon_rpc::report(observed, plan);
+    plan.problems = problems::find(observed.nodes_to_diagnose(), diagnostics);
+    hangs::report(plan);
+    machines::report(lost_machines, plan);
+    deleted_pvcs::report(observed, plan);
+    wipes::advise(observed, plan);
+    causes::report(observed, quorum_blockers, &startup_messages, plan);
+}
