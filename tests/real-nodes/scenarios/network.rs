@@ -93,7 +93,7 @@ impl Network {
         // The old version becomes a comment.
         edit(patch, &format!("{patch} '{rpc}' }} #"));
         match version("friendbot") {
-            Some(tag) => edit("friendbot, newTag:", &format!("friendbot, newTag: '{tag}' }} #")),
+            Some(tag) => edit("quickstart, newTag:", &format!("quickstart, newTag: '{tag}' }} #")),
             None => edit("  - friendbot.yaml\n", ""),
         }
         network

@@ -45,6 +45,8 @@ spec:
       containers:
         - name: friendbot
           image: {private.friendbot.image}
+          # The image holds all of Stellar's programs, and would start them all.
+          command: [/usr/local/bin/friendbot]
           args: [--conf, /etc/friendbot/friendbot.cfg]
           ports: [{ name: http, containerPort: 8004 }]
           # It has no health path, and listens only once it can pay.
