@@ -38,6 +38,7 @@ use super::known_nodes::KnownNodes;
 use super::namespaces::Namespaces;
 use super::observed::Observed;
 use super::packed_store::{NameDigest, SplitStore};
+use super::past_failures;
 use super::stores::{for_part, is_complete, wait_for_stores};
 use super::trim::Cached as _;
 use super::voting_timer::VotingTimer;
@@ -439,6 +440,9 @@ impl Caches {
         let mut pods = relevant_objects(&self.pods.concat(), &node_names);
         pods.retain(|pod| !fresh_namespaces.contains(pod.metadata.namespace.as_deref().unwrap_or_default()));
         pods.extend(fresh_pods);
+        for pod in &mut pods {
+            past_failures::forget(pod, now);
+        }
 
         let stateful_sets = relevant_objects(&self.stateful_sets, &node_names);
         let peer_list_names = names_of_peer_lists(&nodes, &stateful_sets, &pods);

@@ -25,7 +25,7 @@
 //! | `user_managed` | builds the records of user-managed nodes |
 //! | `instances`, `conversions` | avoid converting unchanged objects again |
 //! | `consumers`, `consumer_pods` | summarise Horizon and RPC nodes and their pods |
-//! | `blocked` | explains why a pod is not running |
+//! | `blocked`, `past_failures` | explain why a pod is not running |
 //! | `machines` | infers from a pod that its machine has stopped reporting |
 //! | `deleted_pvcs` | finds the pods that mount a PVC that is being deleted |
 //! | `problems` | selects the nodes to check for a full volume, corrupt data or an outdated release |
@@ -60,6 +60,7 @@ pub mod observed;
 mod organisations;
 mod packed;
 mod packed_store;
+mod past_failures;
 mod problems;
 pub(crate) mod starts;
 pub(crate) mod stores;
