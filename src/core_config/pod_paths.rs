@@ -117,6 +117,8 @@ pub(crate) const CATCHUP_CONFIG: &str = "catchup.cfg";
 pub(crate) const PEERS_ARCHIVE_PATH: &str = "/peers";
 /// Path on the `history` sidecar that returns 200 once a member has published a checkpoint.
 pub(crate) const CHECKPOINT_PATH: &str = "/checkpoint";
+/// Path on both sidecars that always returns 200, whatever the state of stellar-core. No archive uses this name.
+pub(crate) const ALIVE_PATH: &str = "/alive";
 /// Path on the `health` sidecar that returns 200 while the validator votes.
 pub const VOTING_PATH: &str = "/voting";
 /// Path on the `health` sidecar that returns 200 while stellar-core accepts its peers.

@@ -15,7 +15,7 @@
 use serde_json::{Value, json};
 
 use super::downward::{annotation_path, field_env};
-use super::{ValidatorInput, compute, container_security, pod_settings, without_empty};
+use super::{ValidatorInput, compute, container_security, liveness, pod_settings, without_empty};
 use crate::core_config::pod_paths::{self, CONFIG_DIR, CONFIG_FILE, DATA_DIR, PEERS_DIR, PROGRAM_DIR, START_DIR};
 use crate::core_config::{self, GroupArchives, remembered_ledgers};
 use crate::crd::{BackupConfig, KeySource, PeersAs, Publish};
@@ -261,6 +261,7 @@ fn health(validator: &ValidatorInput<'_>) -> Value {
             "periodSeconds": 5,
             "failureThreshold": 2,
         },
+        "livenessProbe": liveness::for_sidecar(labels::HEALTH_PORT),
         "resources": helper_resources(validator),
         "securityContext": container_security(),
     }))
@@ -274,7 +275,7 @@ pub(super) fn org_member_keys(validator: &ValidatorInput<'_>) -> Option<String> 
 /// Builds the `history` sidecar, which serves the archive on the validator's volume to the rest of the group.
 ///
 /// The sidecar mounts only the archive's directory, and may write there only if it has to prune or refill the archive.
-/// It has no probe, because an unreadable archive says nothing about whether the validator is voting.
+/// It has no readiness probe, because an unreadable archive says nothing about whether the validator is voting.
 fn history(validator: &ValidatorInput<'_>) -> Value {
     let keep_ledgers = validator.added.validator_config.history.keep_ledgers;
     let backup = backup(validator);
@@ -305,6 +306,7 @@ fn history(validator: &ValidatorInput<'_>) -> Value {
             },
             read_only(PEERS_VOLUME, PEERS_DIR),
         ],
+        "livenessProbe": liveness::for_sidecar(labels::HISTORY_PORT),
         "resources": helper_resources(validator),
         "securityContext": container_security(),
     }))

@@ -16,6 +16,7 @@ mod downward;
 pub(crate) mod generated_set;
 mod hash;
 pub mod horizon_rpc;
+mod liveness;
 mod ownership;
 mod pod_settings;
 mod pvc;

@@ -22,7 +22,7 @@ use super::organisation::OrganisationReporter;
 use super::peer_port::PeerPort;
 use super::poll::LatestPoll;
 use super::quorum_report::QuorumReporter;
-use crate::core_config::pod_paths::{LISTENING_PATH, VOTING_PATH};
+use crate::core_config::pod_paths::{ALIVE_PATH, LISTENING_PATH, VOTING_PATH};
 use crate::ledger::backup::Progress;
 use crate::ledger::diagnostics::{self, Diagnostics};
 use crate::ledger::upgrade::Vote;
@@ -54,7 +54,7 @@ impl Sidecar {
 
 pub(super) fn router(sidecar: Arc<Sidecar>) -> Router {
     Router::new()
-        .route("/alive", get(|| async { "alive\n" }))
+        .route(ALIVE_PATH, get(|| async { "alive\n" }))
         .route(LISTENING_PATH, get(get_listening))
         .route(VOTING_PATH, get(get_voting))
         .route(live::PATH, get(get_ledger_report))

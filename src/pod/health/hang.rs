@@ -1,16 +1,23 @@
-//! Measures for how long a stellar-core that was voting has not responded, so that the operator can restart it.
+//! Measures for how long a stellar-core that was voting has hung, so that the operator can restart it.
 //!
 //! A hung process keeps its ports open, so Kubernetes never restarts it. But stellar-core may also be unresponsive for
 //! a long time while it starts or catches up, and a restart would only repeat that work. Failed polls therefore count
 //! only if the same process has voted, and has not begun a catch-up since.
+//!
+//! With `PARALLEL_LEDGER_APPLY`, stellar-core can also hang while it applies a ledger, and still respond. It then keeps
+//! saying `Synced!`. In a halt, that state ends after 35 s (`HerderImpl::trackingHeartBeat`).
 
 use std::time::Duration;
 
+use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{LatestPoll, Verdict};
 use crate::ledger::diagnostics::Diagnostics;
+
+/// How long stellar-core may say `Synced!` at one ledger during a halt, with a margin.
+const MAX_SYNCED_IN_HALT: Duration = Duration::from_secs(50);
 
 /// Updates `diagnostics.hung_seconds` after each poll of `/info`.
 pub(super) async fn monitor(mut latest: watch::Receiver<LatestPoll>, diagnostics: &watch::Sender<Diagnostics>) {
@@ -27,6 +34,8 @@ struct HangTimer {
     voter_started_on: Option<String>,
     /// The time of the first of the current series of unanswered polls.
     unanswered_since: Option<Instant>,
+    /// The ledger at which stellar-core says `Synced!`, and when it first did.
+    synced_at: Option<(u64, Instant)>,
 }
 
 impl HangTimer {
@@ -49,7 +58,21 @@ impl HangTimer {
             self.voter_started_on = None;
         }
 
-        None
+        let stuck_for = self.record_ledger(&info, now)?;
+        (self.voter_started_on.is_some() && stuck_for > MAX_SYNCED_IN_HALT).then_some(stuck_for)
+    }
+
+    /// Returns for how long stellar-core has said `Synced!` at its current ledger.
+    fn record_ledger(&mut self, info: &Value, now: Instant) -> Option<Duration> {
+        let previous = self.synced_at.take();
+        let ledger = info["ledger"]["num"].as_u64().filter(|_| info["state"] == "Synced!")?;
+
+        let since = match previous {
+            Some((previous_ledger, since)) if previous_ledger == ledger => since,
+            _ => now,
+        };
+        self.synced_at = Some((ledger, since));
+        Some(now.duration_since(since))
     }
 }
 
@@ -124,6 +147,44 @@ mod tests {
                 assert_eq!((&mut monitoring).now_or_never(), None);
             }
             assert_eq!(diagnostics.borrow().hung_seconds, expected, "{polls:?}");
+        }
+    }
+
+    #[test]
+    fn staying_synced_at_one_ledger_is_a_hang() {
+        const SYNCED: &str = "Synced!";
+
+        // The polls are 30 seconds apart, and follow a vote at ledger 9.
+        for (case, polls, expected) in [
+            ("stuck", &[(SYNCED, 9), (SYNCED, 9), (SYNCED, 9)][..], Some(90)),
+            ("start of a halt", &[(SYNCED, 9)], None),
+            ("halt", &[(SYNCED, 9), ("Joining SCP", 9), ("Joining SCP", 9)], None),
+            (
+                "end of a halt",
+                &[("Joining SCP", 9), ("Joining SCP", 9), (SYNCED, 9)],
+                None,
+            ),
+            ("slow", &[(SYNCED, 9), (SYNCED, 10), (SYNCED, 10)], None),
+            (
+                "catch-up",
+                &[("Catching up", 9), (SYNCED, 9), (SYNCED, 9), (SYNCED, 9)],
+                None,
+            ),
+        ] {
+            let response = |verdict: Verdict, state: &str, ledger: u64| {
+                let body = json!({ "info": { "state": state, "startedOn": "first", "ledger": { "num": ledger } } });
+                LatestPoll::new(verdict, Some(&body.to_string()))
+            };
+            let mut now = Instant::now();
+            let mut timer = HangTimer::default();
+            let mut hung_for = timer.record(&response(poll(Core::Votes).verdict, SYNCED, 9), now);
+
+            for &(state, ledger) in polls {
+                now += Duration::from_secs(30);
+                hung_for = timer.record(&response(Verdict::NotVoting(String::new()), state, ledger), now);
+            }
+
+            assert_eq!(hung_for, expected.map(Duration::from_secs), "{case}");
         }
     }
 }

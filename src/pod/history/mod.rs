@@ -30,6 +30,7 @@ use tracing::{debug, info};
 
 use super::backup::{LazyBackup, upload};
 use super::group_args::GroupArgs;
+use crate::core_config::pod_paths::ALIVE_PATH;
 use crate::crd::{BackupUrl, MIN_KEPT_LEDGERS};
 use crate::ledger::{backup, to_text};
 use crate::util::http::{self, PlainLimits, serve_within};
@@ -140,14 +141,14 @@ fn spawn_uploader(shared_backup: Arc<LazyBackup>, kept_ledgers: Option<u32>) -> 
     get(move || std::future::ready(to_text(&*progress.borrow())))
 }
 
-/// Returns the routes for the archive's files and for `/alive`, a name that no archive uses.
+/// Returns the routes for the archive's files and for the liveness probe.
 fn router(dir: PathBuf) -> Router {
     let files: ServeDir<_, _> = ServeDir::with_backend("", ConfinedDir::new(dir))
         .append_index_html_on_directories(false)
         .ignore_multi_range_requests(true)
         .with_buf_chunk_size(READ_CHUNK_BYTES);
     Router::new()
-        .route("/alive", get(|| async { "alive\n" }))
+        .route(ALIVE_PATH, get(|| async { "alive\n" }))
         .fallback_service(files)
         .layer(from_fn(set_content_type))
 }
@@ -159,7 +160,7 @@ async fn set_content_type(request: Request, next: Next) -> Response {
     let mut response = next.run(request).await;
     debug!(%method, path, status = response.status().as_u16(), "answered a request for the history archive");
 
-    if response.status().is_success() && path != "/alive" {
+    if response.status().is_success() && path != ALIVE_PATH {
         let content_type = if path.ends_with(".json") {
             "application/json"
         } else {

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::{CONFIG_DIR, HorizonRpcObjects};
 use crate::controller::model::node::Node;
 use crate::controller::model::upstream::{CaptiveQuorumSet, Upstream};
-use crate::controller::resources::{BuildError, BuildSettings, check_admission, compute, container_security};
+use crate::controller::resources::{BuildError, BuildSettings, check_admission, compute, container_security, liveness};
 use crate::core_config::pod_paths::{CHECKPOINT_PATH, VOTING_PATH};
 use crate::core_config::{self, UpstreamSettings};
 use crate::crd::StellarNode;
@@ -215,6 +215,7 @@ fn sidecar(name: &str, port: u16, node: Node<'_>, settings: &BuildSettings) -> V
         ],
         "ports": [{ "name": name, "containerPort": port, "protocol": "TCP" }],
         "volumeMounts": [{ "name": CONFIG_VOLUME, "mountPath": CONFIG_DIR, "readOnly": true }],
+        "livenessProbe": liveness::for_sidecar(port),
         "resources": compute::helper_resources(resources.as_ref()),
         "securityContext": container_security(),
     })

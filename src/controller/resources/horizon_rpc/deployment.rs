@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::{CONFIG_DIR, ConsumerInput, DATA_DIR, Kind, horizon, rpc};
 use crate::controller::model::options::PodSecurity;
+use crate::controller::resources::liveness::{self, Server};
 use crate::controller::resources::{
     BuildError, container_security, hash_spec, pod_settings, pvc, selector, without_empty,
 };
@@ -21,10 +22,6 @@ const HORIZON_STARTUP_SECONDS: i64 = 3600;
 /// Stellar RPC listens only after its migrations and its backfill, which can take one and three hours.
 const RPC_STARTUP_SECONDS: i64 = 6 * 3600;
 const STARTUP_PERIOD_SECONDS: i64 = 2;
-
-/// The container is restarted once its API port has been closed for about two minutes.
-const LIVENESS_PERIOD_SECONDS: i64 = 20;
-const LIVENESS_FAILURE_THRESHOLD: i64 = 6;
 
 /// How much longer than the slowest start a rollout may go without progress before it counts as stuck.
 const PROGRESS_MARGIN_SECONDS: i64 = 3600;
@@ -139,11 +136,9 @@ fn container(consumer: &ConsumerInput<'_>) -> Result<Value, BuildError> {
     mounts.extend(consumer.added.volume_mounts.iter().map(|mount| json!(mount)));
 
     let user_probes = pod_settings::user_probes(&consumer.spec.pod);
-    let default_startup = listening_probe(
-        STARTUP_PERIOD_SECONDS,
-        startup_seconds(consumer) / STARTUP_PERIOD_SECONDS,
-    );
-    let default_liveness = || listening_probe(LIVENESS_PERIOD_SECONDS, LIVENESS_FAILURE_THRESHOLD);
+    // The official images have a shell, and so must any image that runs the default readiness script.
+    let has_shell =
+        image == default_image || (user_probes.readiness.is_none() && default_readiness["exec"].is_object());
 
     Ok(without_empty(json!({
         "name": name,
@@ -152,8 +147,8 @@ fn container(consumer: &ConsumerInput<'_>) -> Result<Value, BuildError> {
         "env": env,
         "ports": ports,
         "readinessProbe": user_probes.readiness.unwrap_or(default_readiness),
-        "livenessProbe": user_probes.liveness.unwrap_or_else(default_liveness),
-        "startupProbe": user_probes.startup.unwrap_or(default_startup),
+        "livenessProbe": user_probes.liveness.unwrap_or_else(|| default_liveness(consumer, has_shell)),
+        "startupProbe": user_probes.startup.unwrap_or_else(|| default_startup(consumer)),
         "volumeMounts": mounts,
         "resources": consumer.spec.resources,
         "securityContext": container_security(),
@@ -164,14 +159,24 @@ fn tcp_port(name: &str, number: u16) -> Value {
     json!({ "name": name, "containerPort": number, "protocol": "TCP" })
 }
 
-/// Returns a probe that only checks that the API port is open.
-///
-/// A stricter probe would restart the container when the network halts or the database is down, which fixes neither.
-fn listening_probe(period_seconds: i64, failure_threshold: i64) -> Value {
+/// Returns a probe that waits for the API port to open.
+fn default_startup(consumer: &ConsumerInput<'_>) -> Value {
     json!({
         "tcpSocket": { "port": labels::API_PORT_NAME },
-        "periodSeconds": period_seconds,
-        "failureThreshold": failure_threshold,
+        "periodSeconds": STARTUP_PERIOD_SECONDS,
+        "failureThreshold": startup_seconds(consumer) / STARTUP_PERIOD_SECONDS,
+    })
+}
+
+fn default_liveness(consumer: &ConsumerInput<'_>, has_shell: bool) -> Value {
+    if !has_shell {
+        return liveness::for_open_port();
+    }
+
+    liveness::for_server(match consumer.kind {
+        Kind::SorobanRpc(_) => Server::Rpc,
+        Kind::Horizon(config) if config.enable_ingest => Server::IngestingHorizon,
+        Kind::Horizon(_) => Server::HorizonWithoutCore,
     })
 }
 

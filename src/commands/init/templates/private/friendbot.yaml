@@ -50,7 +50,14 @@ spec:
           args: [--conf, /etc/friendbot/friendbot.cfg]
           ports: [{ name: http, containerPort: 8004 }]
           # It has no health path, and listens only once it can pay.
+          startupProbe: { tcpSocket: { port: http }, periodSeconds: 1, failureThreshold: 2147483647 }
           readinessProbe: { tcpSocket: { port: http }, periodSeconds: 1 }
+          # Any response counts, and this path needs no other service.
+          livenessProbe:
+            exec: { command: [curl, --silent, --max-time, "5", --output, /dev/null, "http://127.0.0.1:8004/alive"] }
+            timeoutSeconds: 10
+            failureThreshold: 24
+            terminationGracePeriodSeconds: 20
           resources:
             requests: { cpu: 10m, memory: 32Mi }
           volumeMounts: [{ name: config, mountPath: /etc/friendbot, readOnly: true }]

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
+	"strings"
 	"time"
 )
 
@@ -66,13 +68,28 @@ const info = `{
 }
 `
 
+// captiveMode returns "catching-up" or "silent" if a test has asked for that. The file is in the working directory, which
+// outlives the container.
+func captiveMode() string {
+	if mode, err := os.ReadFile("captive-mode"); err == nil {
+		return strings.TrimSpace(string(mode))
+	}
+	return os.Getenv("STAND_IN_CAPTIVE_MODE")
+}
+
 // captiveCore answers `/info` in stellar-core's layout, with what the container `health` reads: a ledger each second,
 // and a peer.
 func captiveCore(ready func() bool) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /info", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /info", func(w http.ResponseWriter, r *http.Request) {
+		mode := captiveMode()
+		if mode == "silent" {
+			<-r.Context().Done()
+			return
+		}
+
 		state := "Catching up"
-		if ready() {
+		if ready() && mode != "catching-up" {
 			state = "Synced!"
 		}
 		fmt.Fprintf(w, info, time.Now().Unix(), state)

@@ -1,0 +1,109 @@
+//! Builds the liveness probes, which restart a container that hangs.
+//!
+//! The kernel accepts connections for a hung process, so each probe needs a response. No probe fails for a reason that
+//! a restart would not fix, such as a halted network. A validator's stellar-core has no probe, because its restart needs
+//! a slot (`recovery::hangs`).
+
+use serde_json::{Value, json};
+
+use crate::core_config::pod_paths::ALIVE_PATH;
+use crate::labels::{API_PORT, HTTP_PORT};
+
+const PERIOD_SECONDS: u32 = 10;
+/// A container is restarted after four minutes of failed probes.
+const FAILURE_THRESHOLD: u32 = 24;
+/// A hung process ignores SIGTERM, so the pod's longer grace period would only delay the restart.
+const GRACE_SECONDS: u32 = 20;
+
+/// What runs in the container of a Horizon or RPC node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Server {
+    Rpc,
+    IngestingHorizon,
+    HorizonWithoutCore,
+}
+
+/// Returns the probe for one of the operator's sidecars, which listens on `port`.
+pub(super) fn for_sidecar(port: u16) -> Value {
+    probe("httpGet", &json!({ "path": ALIVE_PATH, "port": port }))
+}
+
+pub(super) fn for_server(server: Server) -> Value {
+    let paths = ScriptPaths {
+        api_port: API_PORT,
+        core_port: HTTP_PORT,
+        marker: "/tmp/synced-core",
+    };
+    probe("exec", &json!({ "command": ["sh", "-c", script(server, &paths)] }))
+}
+
+/// Returns a probe that only checks that the API port is open, for an image that may have no shell.
+pub(super) fn for_open_port() -> Value {
+    probe("tcpSocket", &json!({ "port": API_PORT }))
+}
+
+fn probe(kind: &str, action: &Value) -> Value {
+    json!({
+        kind: action,
+        "periodSeconds": PERIOD_SECONDS,
+        "timeoutSeconds": 20,
+        "failureThreshold": FAILURE_THRESHOLD,
+        "terminationGracePeriodSeconds": GRACE_SECONDS,
+    })
+}
+
+struct ScriptPaths<'a> {
+    api_port: u16,
+    core_port: u16,
+    /// The file that identifies the captive core that was last in sync.
+    marker: &'a str,
+}
+
+/// Returns a script that fails if the server or its captive core hangs. curl exits with 7 if a connection is refused,
+/// and with 28 on a timeout.
+///
+/// Any response of the server counts, so the script requests a path that needs neither the database nor the core.
+///
+/// A captive core is also silent during a catch-up. Its silence counts only if this same process was in sync, and has
+/// begun no catch-up since. The inode of the listening socket identifies the process even while it is silent. A
+/// restarted core briefly says `Synced!` about an old ledger, which does not count.
+///
+/// A core also blocks while Horizon reads no ledgers from it, because its database is down or its state is being built.
+/// Horizon serves offers in neither case.
+fn script(server: Server, paths: &ScriptPaths<'_>) -> String {
+    let ScriptPaths {
+        api_port,
+        core_port,
+        marker,
+    } = paths;
+
+    let check_api = format!(
+        "curl -s -m 4 -o /dev/null http://127.0.0.1:{api_port}/alive\n\
+         case $? in 7 | 28) echo 'the API does not respond'; exit 1 ;; esac\n"
+    );
+    let check_reader = match server {
+        Server::HorizonWithoutCore => return check_api,
+        Server::Rpc => String::new(),
+        Server::IngestingHorizon => {
+            format!("curl -sf -m 4 -o /dev/null 'http://127.0.0.1:{api_port}/offers?limit=1' || exit 0\n")
+        }
+    };
+
+    format!(
+        r#"{check_api}set -- $(grep -hs ':{core_port:04X} 0*:0000 0A' /proc/net/tcp /proc/net/tcp6)
+socket=${{10}}
+info=$(curl -s -m 4 http://127.0.0.1:{core_port}/info)
+case $?:$info in
+  28:*) ;;
+  *'Catching up'*) rm -f {marker}; exit 0 ;;
+  *'Synced!'*) echo "$info" | grep -q '"age" *: *[0-9][0-9][0-9]' || echo "$socket" >{marker}; exit 0 ;;
+  *) exit 0 ;;
+esac
+test -n "$socket" && grep -qsx "$socket" {marker} || exit 0
+{check_reader}echo 'the captive core was in sync, and does not respond'; exit 1"#
+    )
+}
+
+#[cfg(test)]
+#[path = "liveness_tests.rs"]
+mod tests;

@@ -1,0 +1,138 @@
+//! Runs the liveness script of Horizon and RPC with a fake `curl`, which spares the tests its timeouts.
+
+use std::net::TcpListener;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use super::*;
+
+const FAKE_CURL: &str = r#"curl() {
+  case "$*" in
+    */info) printf '%s' "$INFO"; return "$INFO_EXIT" ;;
+    */offers*) return "$OFFERS_EXIT" ;;
+    *) return "$API_EXIT" ;;
+  esac
+}"#;
+
+const REFUSED: u8 = 7;
+const HTTP_ERROR: u8 = 22;
+const TIMEOUT: u8 = 28;
+
+/// The state of the pod at one probe.
+#[derive(Clone, Copy, Debug)]
+enum State {
+    Synced,
+    SyncedAtOldLedger,
+    Halted,
+    CatchingUp,
+    CoreExited,
+    CoreSilent,
+    /// Another process has opened the core's port, and is silent.
+    NewCoreSilent,
+    CoreSilentWithoutDatabase,
+    ApiSilent,
+    ApiExited,
+}
+
+struct Container {
+    server: Server,
+    directory: TempDir,
+    core_socket: TcpListener,
+}
+
+impl Container {
+    fn new(server: Server) -> Self {
+        Self {
+            server,
+            directory: tempfile::tempdir().unwrap(),
+            core_socket: TcpListener::bind("127.0.0.1:0").unwrap(),
+        }
+    }
+
+    /// Returns `true` if the probe passes.
+    fn probe(&mut self, state: State) -> bool {
+        let info = |state: &str, age: u32| format!(r#"{{ "ledger" : {{ "age" : {age} }}, "state" : "{state}" }}"#);
+        let (api_exit, info_exit, body) = match state {
+            State::Synced => (0, 0, info("Synced!", 3)),
+            State::SyncedAtOldLedger => (0, 0, info("Synced!", 142)),
+            State::Halted => (0, 0, info("Joining SCP", 600)),
+            State::CatchingUp => (0, 0, info("Catching up", 600)),
+            State::CoreExited => (0, REFUSED, String::new()),
+            State::CoreSilent | State::NewCoreSilent | State::CoreSilentWithoutDatabase => (0, TIMEOUT, String::new()),
+            State::ApiSilent => (TIMEOUT, 0, info("Synced!", 3)),
+            State::ApiExited => (REFUSED, 0, info("Synced!", 3)),
+        };
+        let offers_exit = match state {
+            State::CoreSilentWithoutDatabase => HTTP_ERROR,
+            _ => 0,
+        };
+        if let State::NewCoreSilent = state {
+            self.core_socket = TcpListener::bind("127.0.0.1:0").unwrap();
+        }
+
+        let directory = self.directory.path().display();
+        let paths = ScriptPaths {
+            api_port: API_PORT,
+            core_port: self.core_socket.local_addr().unwrap().port(),
+            marker: &format!("{directory}/marker"),
+        };
+        let output = Command::new("sh")
+            .args(["-c", &format!("{FAKE_CURL}\n{}", script(self.server, &paths))])
+            .env("INFO", body)
+            .env("INFO_EXIT", info_exit.to_string())
+            .env("API_EXIT", api_exit.to_string())
+            .env("OFFERS_EXIT", offers_exit.to_string())
+            .output()
+            .unwrap();
+
+        assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+        output.status.success()
+    }
+}
+
+#[test]
+fn silent_core_fails_the_probe_only_if_the_same_process_was_in_sync() {
+    use State::*;
+
+    for (case, earlier, last, passes) in [
+        ("hang", &[Synced][..], CoreSilent, false),
+        ("hang after a catch-up", &[CatchingUp, Synced], CoreSilent, false),
+        ("hang during a halt", &[Synced, Halted], CoreSilent, false),
+        ("start", &[CoreExited], CoreSilent, true),
+        ("first catch-up", &[CatchingUp], CoreSilent, true),
+        ("later catch-up", &[Synced, CatchingUp], CoreSilent, true),
+        ("restart", &[Synced], NewCoreSilent, true),
+        ("restart with an old ledger", &[SyncedAtOldLedger], CoreSilent, true),
+        ("halt", &[Synced], Halted, true),
+    ] {
+        for server in [Server::Rpc, Server::IngestingHorizon] {
+            let mut container = Container::new(server);
+
+            for &state in earlier {
+                assert!(container.probe(state), "{case}, {server:?}, {state:?}");
+            }
+
+            assert_eq!(container.probe(last), passes, "{case}, {server:?}");
+        }
+    }
+}
+
+#[test]
+fn core_that_waits_for_horizons_database_passes() {
+    let mut container = Container::new(Server::IngestingHorizon);
+    container.probe(State::Synced);
+
+    assert!(container.probe(State::CoreSilentWithoutDatabase));
+}
+
+#[test]
+fn api_must_respond() {
+    for server in [Server::Rpc, Server::IngestingHorizon, Server::HorizonWithoutCore] {
+        let mut container = Container::new(server);
+
+        assert!(container.probe(State::Synced), "{server:?}");
+        assert!(!container.probe(State::ApiSilent), "{server:?}");
+        assert!(!container.probe(State::ApiExited), "{server:?}");
+    }
+}
