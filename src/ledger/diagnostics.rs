@@ -1,6 +1,8 @@
-//! The report from which the operator diagnoses a full volume, a failing backup, a slow start, a hang or an old release.
+//! The report from which the operator diagnoses problems such as a full volume, a slow start, a hang or a blocked port.
 //!
 //! The `health` sidecar serves it even while stellar-core is unresponsive. Sidecars from older releases do not serve it.
+
+use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -22,9 +24,15 @@ pub(crate) struct Diagnostics {
     pub(crate) backup: Option<Progress>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) starting: Option<StartupProgress>,
-    /// For how long a stellar-core that was voting has left every request unanswered.
+    /// For how long a stellar-core that was voting has left every request unanswered, or been stuck in one ledger.
     #[serde(rename = "hungSeconds", skip_serializing_if = "Option::is_none")]
     pub(crate) hung_seconds: Option<u64>,
+    /// The peer ports of the members that neither stellar-core nor the sidecar can connect to. Empty while voting.
+    #[serde(rename = "unreachablePeers", skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unreachable_peers: Vec<SocketAddr>,
+    /// The archive ports of the members that the sidecar cannot connect to. Known only after a failed download.
+    #[serde(rename = "unreachableArchives", skip_serializing_if = "Option::is_none")]
+    pub(crate) unreachable_archives: Option<Vec<SocketAddr>>,
 }
 
 /// What a pod is doing before its stellar-core is in sync with the network.

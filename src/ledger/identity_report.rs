@@ -2,6 +2,8 @@
 //!
 //! Such a node has no StellarNode spec, so this is how the operator learns its network, public key and state.
 
+use std::net::SocketAddr;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use stellar_strkey::ed25519::PublicKey;
@@ -24,6 +26,9 @@ pub(crate) struct IdentityReport {
     pub(crate) delivered: Option<Timestamp>,
     /// Whether stellar-core has a connection to any peer.
     pub(crate) has_peer: bool,
+    /// As in [`Diagnostics`](super::diagnostics::Diagnostics), which the operator polls only from StellarNodes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unreachable_peers: Vec<SocketAddr>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,7 +15,7 @@ use crate::controller::model::consumer::{Consumer, PersistentData};
 use crate::controller::model::problems::{DiagnosticsTarget, Problem, ProblemReason};
 use crate::controller::model::snapshot::Blocked;
 use crate::controller::observe::observed::Observed;
-use crate::controller::samples::{at, member, pod, snapshot, workload};
+use crate::controller::samples::{at, list_id, member, pod, published, snapshot, workload};
 use crate::crd::Network;
 use crate::ledger::Ledger;
 use crate::ledger::diagnostics::{Diagnostics, StartupProgress, Step};
@@ -42,6 +42,8 @@ fn target(name: &str) -> DiagnosticsTarget {
         pod_uid: format!("{name}-pod"),
         is_ready: false,
         sidecar: Some((String::new(), 0)),
+        horizon_ip: None,
+        may_use_postgres: false,
         termination_message: None,
     }
 }
@@ -185,6 +187,144 @@ fn a_crash_comes_before_the_halt_that_it_causes() {
             "{halt}"
         );
     }
+}
+
+#[test]
+fn postgres_error_never_advises_a_wipe() {
+    for (error, status) in [
+        (
+            "No DB schema version found, try stellar-core new-db",
+            "DatabaseUnusable",
+        ),
+        ("could not extend file: No space left on device", "VolumeFull"),
+    ] {
+        let mut observed = network(&["b"]);
+        crash(&mut observed, error);
+        let target = observed.roster.get_mut(&id("a")).diagnostics_target.as_mut().unwrap();
+        Arc::make_mut(target).may_use_postgres = true;
+
+        let row = row(&observed);
+
+        assert_eq!(row.status, status);
+        assert!(row.why.contains("PostgreSQL") && !row.why.contains("wipe"), "{row:?}");
+    }
+}
+
+/// Publishes the peer list, and lets the sidecar of `name` report these `diagnostics`.
+fn report_diagnostics(observed: &mut Observed, name: &str, diagnostics: Diagnostics) {
+    let list = published(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
+    observed.snapshot.lists.insert(list_id("stellar"), list.into());
+
+    observed.roster.get_mut(&id(name)).diagnostics_target = Some(Arc::new(target(name)));
+    observed.diagnostics.insert(format!("{name}-pod"), Some(diagnostics));
+}
+
+fn report_unreachable_peer(observed: &mut Observed, name: &str, address: &str) {
+    let diagnostics = Diagnostics {
+        unreachable_peers: vec![address.parse().unwrap()],
+        ..Diagnostics::default()
+    };
+    report_diagnostics(observed, name, diagnostics);
+}
+
+#[test]
+fn blocked_peer_port_names_the_member_and_the_port() {
+    let mut observed = network(&["b"]);
+    report_unreachable_peer(&mut observed, "a", "10.0.0.2:11625");
+
+    let row = row(&observed);
+
+    assert_eq!(row.status, "PeersUnreachable");
+    assert!(row.why.contains("stellar/b (port 11625). A NetworkPolicy"), "{row:?}");
+    assert_eq!(condition(&observed, "a", "Voting"), ["PodNotReady", &row.why]);
+}
+
+#[test]
+fn member_that_may_have_been_starting_is_not_reported_as_unreachable() {
+    let cases: [(&str, Change); 4] = [
+        ("new address", |observed| {
+            pod(&mut observed.snapshot.validators[1]).ip = Some("10.0.0.9".to_owned());
+        }),
+        ("first vote just now", |observed| {
+            pod(&mut observed.snapshot.validators[1]).voting_since = Some(at(990));
+        }),
+        ("not voting, and without a report", |observed| {
+            pod(&mut observed.snapshot.validators[1]).voting_since = None;
+        }),
+        ("terminating", |observed| {
+            pod(&mut observed.snapshot.validators[1]).deleting = true;
+        }),
+    ];
+    for (case, change) in cases {
+        let mut observed = network(&["b"]);
+        report_unreachable_peer(&mut observed, "a", "10.0.0.2:11625");
+
+        change(&mut observed);
+
+        assert_eq!(condition(&observed, "a", "PeersReachable"), ["", ""], "{case}");
+    }
+}
+
+#[test]
+fn partition_does_not_suggest_recover() {
+    let mut observed = network(&[]);
+    report_unreachable_peer(&mut observed, "a", "10.0.0.2:11625");
+    report_unreachable_peer(&mut observed, "b", "10.0.0.1:11625");
+
+    for name in ["a", "b"] {
+        let status = stored_node(&observed, name).to_string();
+
+        assert_eq!(condition(&observed, name, "Ledger")[0], "Halted");
+        assert!(
+            status.contains("cannot reach") && !status.contains("stellar-operator recover"),
+            "{status}"
+        );
+    }
+}
+
+#[test]
+fn failed_download_tells_a_blocked_port_from_a_missing_file() {
+    for (case, unreachable, expected) in [
+        ("blocked port", vec!["10.0.0.2:11629"], "stellar/b (port 11629)"),
+        ("missing file", vec![], "a file is probably missing"),
+    ] {
+        let mut observed = network(&["b"]);
+        let diagnostics = Diagnostics {
+            starting: Some(StartupProgress {
+                failed_downloads: 3,
+                ..StartupProgress::at(Step::CatchUp)
+            }),
+            unreachable_archives: Some(unreachable.iter().map(|address| address.parse().unwrap()).collect()),
+            ..Diagnostics::default()
+        };
+        report_diagnostics(&mut observed, "a", diagnostics);
+
+        let row = row(&observed);
+
+        assert!(row.why.contains(expected), "{case}: {row:?}");
+    }
+}
+
+#[test]
+fn unreachable_sidecar_is_mentioned_without_changing_the_health() {
+    let mut observed = network(&["a", "b"]);
+    load_peers(&mut observed);
+    let ready_target = DiagnosticsTarget {
+        is_ready: true,
+        ..target("a")
+    };
+    observed.roster.get_mut(&id("a")).diagnostics_target = Some(Arc::new(ready_target));
+    let before = row(&observed);
+
+    observed.unreachable_sidecars.insert("a-pod".to_owned());
+    let after = row(&observed);
+
+    assert!(
+        after.why.contains("port 11628, so it detects no forks, hangs"),
+        "{after:?}"
+    );
+    assert_eq!((after.status, after.health), (before.status, before.health));
+    assert_eq!(condition(&observed, "a", "Stalled"), ["", ""]);
 }
 
 #[test]

@@ -17,6 +17,7 @@ mod live;
 mod quorum;
 mod rows;
 mod select;
+mod servers;
 pub(super) mod settings;
 mod stored;
 mod table;
@@ -235,6 +236,7 @@ impl PeersArgs {
             .filter(|node| selection.includes(&node.namespace, &node.name, label_matches.as_ref()))
             .collect();
         self.report_missing_rows(&rows, &unparsable)?;
+        servers::warn_if_unhealthy(&view.caches.nodes());
 
         if self.watch {
             let Err(error) = self.watch_rows(view, rows, label_matches, table, out).await;

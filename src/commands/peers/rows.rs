@@ -170,6 +170,14 @@ fn stellar_node_row(validator: &Validator, plan: &Plan, operator: &OperatorState
     // Only a valid spec has a hash. With `--no-node-controller`, another operator decides which specs are valid.
     let is_invalid = validator.spec_hash.is_none() && !operator.options.no_node_controller;
     let (status, message) = summarise(validator, &conditions, is_invalid);
+    // This condition counts as healthy, so it never decides the status.
+    let why = match conditions
+        .iter()
+        .find(|condition| condition.r#type == problems::SIDECAR)
+    {
+        Some(sidecar) => format!("{message}; {}", sidecar.message),
+        None => message.to_owned(),
+    };
 
     Row {
         namespace: validator.id.namespace.clone(),
@@ -190,7 +198,7 @@ fn stellar_node_row(validator: &Validator, plan: &Plan, operator: &OperatorState
             health(validator, &conditions)
         },
         status: status.to_owned(),
-        why: message.to_owned(),
+        why,
         created: validator.created,
         live: None,
     }

@@ -70,6 +70,8 @@ pub fn make_plan(observed: &Observed, options: &Options) -> Plan {
         consumer_pods: _,
         consumers_to_diagnose: _,
         diagnostics: _,
+        unreachable_sidecars: _,
+        horizons_without_database: _,
         unsynced_namespaces,
         spacing: _,
     } = observed;

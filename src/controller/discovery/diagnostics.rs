@@ -3,15 +3,20 @@
 //! Pods on all networks are polled, public or private. The operator may restart a pod whose stellar-core hangs. All
 //! other results only affect status conditions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::sidecars::{self, Poller, SidecarAddress};
+use axum::http::Method;
+
+use super::sidecars::{self, MAX_RESPONSE_BYTES, Poller, SidecarAddress};
 use crate::controller::model::hang::HangStage;
 use crate::controller::model::problems::{DiagnosticsByPod, DiagnosticsTarget};
 use crate::controller::observe::observed::Observed;
 use crate::ledger::diagnostics::{Capacity, Diagnostics, PATH};
+use crate::ledger::from_text;
 use crate::peers::NodeId;
+use crate::util::http::client::{RequestError, request};
+use crate::util::shared::Shared;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -43,6 +48,13 @@ pub(super) async fn refresh_hang(observed: &mut Observed, node: &NodeId) {
 }
 
 #[derive(Default)]
+pub(super) struct PolledDiagnostics {
+    pub(super) by_pod: Shared<DiagnosticsByPod>,
+    /// The UIDs of the pods whose sidecar has accepted no connection for more than [`MAX_MISSED_POLLS`].
+    pub(super) unreachable: BTreeSet<String>,
+}
+
+#[derive(Default)]
 pub(super) struct DiagnosticsPoller {
     by_pod_uid: BTreeMap<String, PollState>,
 }
@@ -52,29 +64,32 @@ struct PollState {
     diagnostics: Option<Diagnostics>,
     /// The number of failed polls since the last response.
     missed_polls: u32,
+    /// Whether the last poll got no response at all. An older sidecar responds, but has no diagnostics.
+    is_silent: bool,
 }
 
 impl Poller for DiagnosticsPoller {
     type Target = Target;
-    type Results = DiagnosticsByPod;
+    type Results = PolledDiagnostics;
 
     fn interval(_: &Target) -> Duration {
         POLL_INTERVAL
     }
 
-    async fn round(&mut self, targets: &[Target], previous: &DiagnosticsByPod) -> (DiagnosticsByPod, bool) {
+    async fn round(&mut self, targets: &[Target], previous: &PolledDiagnostics) -> (PolledDiagnostics, bool) {
         self.by_pod_uid = poll_targets(targets.to_vec(), &self.by_pod_uid).await;
 
-        let current: DiagnosticsByPod = self
-            .by_pod_uid
-            .iter()
-            .map(|(pod_uid, state)| (pod_uid.clone(), state.diagnostics.clone()))
-            .collect();
-        let should_replan = previous
-            .iter()
-            .map(relevant_fields)
-            .ne(current.iter().map(relevant_fields));
+        let mut current = PolledDiagnostics::default();
+        for (pod_uid, state) in &self.by_pod_uid {
+            current.by_pod.insert(pod_uid.clone(), state.diagnostics.clone());
+            if state.is_silent && state.missed_polls > MAX_MISSED_POLLS {
+                current.unreachable.insert(pod_uid.clone());
+            }
+        }
 
+        let previous_fields = previous.by_pod.iter().map(relevant_fields);
+        let should_replan = previous_fields.ne(current.by_pod.iter().map(relevant_fields))
+            || previous.unreachable != current.unreachable;
         (current, should_replan)
     }
 }
@@ -90,12 +105,24 @@ fn relevant_fields<'a>((pod_uid, diagnostics): (&'a String, &Option<Diagnostics>
         backup,
         starting,
         hung_seconds,
+        unreachable_peers,
+        unreachable_archives,
     } = diagnostics.clone().unwrap_or_default();
     let free_bytes = bytes.and_then(Capacity::percent_free);
     let free_inodes = inodes.and_then(Capacity::percent_free);
     let hang = hung_seconds.and_then(HangStage::from_seconds);
+    let unreachable = (unreachable_peers, unreachable_archives);
 
-    (pod_uid, free_bytes, free_inodes, protocols, backup, starting, hang)
+    (
+        pod_uid,
+        free_bytes,
+        free_inodes,
+        protocols,
+        backup,
+        starting,
+        hang,
+        unreachable,
+    )
 }
 
 async fn poll_targets(targets: Vec<Target>, previous: &BTreeMap<String, PollState>) -> BTreeMap<String, PollState> {
@@ -108,14 +135,20 @@ async fn poll_targets(targets: Vec<Target>, previous: &BTreeMap<String, PollStat
     sidecars::run_concurrently(requests).await.into_iter().collect()
 }
 
-async fn poll(address: SidecarAddress, mut state: PollState) -> PollState {
-    if let Some(diagnostics) = sidecars::fetch(&address, PATH).await {
+async fn poll((host, port): SidecarAddress, mut state: PollState) -> PollState {
+    let response = request(Method::GET, (&host, port), PATH, MAX_RESPONSE_BYTES).await;
+    if let Some(diagnostics) = response.as_deref().ok().and_then(from_text) {
         return PollState {
             diagnostics: Some(diagnostics),
-            missed_polls: 0,
+            ..PollState::default()
         };
     }
 
+    // A service mesh accepts the connection, and then breaks it off.
+    state.is_silent = matches!(
+        response,
+        Err(RequestError::Connect(_) | RequestError::Timeout | RequestError::Http(_))
+    );
     state.missed_polls = state.missed_polls.saturating_add(1);
     if state.missed_polls > MAX_MISSED_POLLS {
         state.diagnostics = None;
@@ -148,7 +181,7 @@ mod tests {
     #[tokio::test]
     async fn a_hang_triggers_one_cycle_per_stage_and_ends_with_the_first_missed_poll() {
         let mut poller = DiagnosticsPoller::default();
-        let mut previous = DiagnosticsByPod::new();
+        let mut previous = PolledDiagnostics::default();
         for (response, seconds, triggers_cycle) in [
             ("{}", None, true),
             (r#"{"hungSeconds":59}"#, Some(59), false),
@@ -158,7 +191,11 @@ mod tests {
             ("invalid", None, true),
         ] {
             let (current, should_replan) = poller.round(&sidecar(PATH, response.to_owned()).await, &previous).await;
-            assert_eq!(current["pod"].as_ref().unwrap().hung_seconds, seconds, "{response}");
+            assert_eq!(
+                current.by_pod["pod"].as_ref().unwrap().hung_seconds,
+                seconds,
+                "{response}"
+            );
             assert_eq!(should_replan, triggers_cycle, "{response}");
             previous = current;
         }
@@ -184,6 +221,8 @@ mod tests {
                 pod_uid,
                 is_ready: false,
                 sidecar: Some(address),
+                horizon_ip: None,
+                may_use_postgres: false,
                 termination_message: None,
             };
             observed.roster.get_mut(&node).diagnostics_target = Some(target.into());

@@ -21,6 +21,7 @@ mod diagnostics;
 mod execute;
 pub mod group_metrics;
 mod holder_ledgers;
+mod horizon_health;
 mod identity_reports;
 mod ledger_progress;
 mod ledger_reports;
@@ -99,6 +100,7 @@ struct Background {
     /// Polls the ledger of each validator that has restarted and still holds its slot.
     holder_ledgers: Scheduler<holder_ledgers::HolderLedgerPoller>,
     diagnostics: Scheduler<diagnostics::DiagnosticsPoller>,
+    horizon_health: Scheduler<horizon_health::HorizonHealthPoller>,
 }
 
 /// What earlier cycles have already reported, so that it is not repeated in every cycle.
@@ -148,7 +150,8 @@ pub async fn run(executor: Executor) {
         identities: Scheduler::spawn(&mut tasks, replan.clone()),
         quorums: Scheduler::spawn(&mut tasks, replan.clone()),
         holder_ledgers: Scheduler::spawn(&mut tasks, replan.clone()),
-        diagnostics: Scheduler::spawn(&mut tasks, replan),
+        diagnostics: Scheduler::spawn(&mut tasks, replan.clone()),
+        horizon_health: Scheduler::spawn(&mut tasks, replan),
     };
 
     tokio::select! {
@@ -294,7 +297,14 @@ fn observe_and_set_poll_targets(
     background.identities.set_targets(identity_reports::targets(&observed));
     observed.quorum_reports = Some(background.quorums.results());
     observed.holder_ledgers = Some(background.holder_ledgers.results());
-    observed.diagnostics = background.diagnostics.results();
+
+    let polled = background.diagnostics.results();
+    observed.diagnostics = polled.by_pod.clone();
+    observed.unreachable_sidecars.clone_from(&polled.unreachable);
+    observed.horizons_without_database = background.horizon_health.results();
+    background
+        .horizon_health
+        .set_targets(horizon_health::targets(&observed));
     background
         .diagnostics
         .set_targets(diagnostics::targets(observed.nodes_to_diagnose()));

@@ -107,6 +107,18 @@ impl Plan {
         self.views.get(&validator.list)?.get(&validator.id)
     }
 
+    /// Adds a problem, unless the node already has a problem with the same type of condition.
+    pub(super) fn add_problem(&mut self, node: &NodeId, problem: Problem) {
+        let problems = self.problems.entry(node.clone()).or_default();
+        let condition_type = problem.reason.condition_type();
+        if problems
+            .iter()
+            .all(|other| other.reason.condition_type() != condition_type)
+        {
+            problems.push(problem);
+        }
+    }
+
     pub(super) fn wake_no_later_than(&mut self, time: Timestamp) {
         if self.wake.is_none_or(|wake| time < wake) {
             self.wake = Some(time);

@@ -1,4 +1,4 @@
-//! The conditions for problems with a node's machine, process, volume, release or backup, and their inputs.
+//! The conditions for problems with a node's machine, process, connections, volume, release or backup, and their inputs.
 //!
 //! Each condition is `False` while there is a problem, and absent otherwise. The conditions only inform the user. Their
 //! effect on restarts is decided separately, in `recovery::hangs` and `rollout::deleted_pvcs`.
@@ -21,9 +21,11 @@ pub(crate) const CORE: &str = "CoreResponsive";
 pub(crate) const STORAGE: &str = "StorageHealthy";
 pub(crate) const PROTOCOL: &str = "ProtocolSupported";
 pub(crate) const BACKUP: &str = "BackupCurrent";
+pub(crate) const PEERS: &str = "PeersReachable";
+pub(crate) const SIDECAR: &str = "SidecarReachable";
 
 /// The types of the conditions.
-pub(crate) const CONDITIONS: [&str; 5] = [MACHINE, STORAGE, PROTOCOL, CORE, BACKUP];
+pub(crate) const CONDITIONS: [&str; 7] = [MACHINE, STORAGE, PROTOCOL, CORE, BACKUP, PEERS, SIDECAR];
 
 /// Messages are truncated because they may be read back from a status, which tenants can write.
 const MAX_MESSAGE_LENGTH: usize = 700;
@@ -37,6 +39,7 @@ pub(crate) enum ProblemReason {
     VolumeFull,
     DataCorrupt,
     PvcDeleted,
+    DatabaseUnusable,
     ReleaseTooOld,
     DatabaseTooNew,
     PeersAreNewer,
@@ -45,6 +48,9 @@ pub(crate) enum ProblemReason {
     ForeignBackup,
     BackupMisconfigured,
     BackupDamaged,
+    PeersUnreachable,
+    ArchivesUnreachable,
+    SidecarUnreachable,
 }
 
 impl ProblemReason {
@@ -55,10 +61,17 @@ impl ProblemReason {
     pub(crate) fn condition_type(self) -> &'static str {
         match self {
             Self::MachineUnreachable => MACHINE,
-            Self::BytesLow | Self::InodesLow | Self::VolumeFull | Self::DataCorrupt | Self::PvcDeleted => STORAGE,
+            Self::BytesLow
+            | Self::InodesLow
+            | Self::VolumeFull
+            | Self::DataCorrupt
+            | Self::PvcDeleted
+            | Self::DatabaseUnusable => STORAGE,
             Self::ReleaseTooOld | Self::DatabaseTooNew | Self::PeersAreNewer => PROTOCOL,
             Self::CoreHung => CORE,
             Self::BackupStale | Self::ForeignBackup | Self::BackupMisconfigured | Self::BackupDamaged => BACKUP,
+            Self::PeersUnreachable | Self::ArchivesUnreachable => PEERS,
+            Self::SidecarUnreachable => SIDECAR,
         }
     }
 
@@ -71,10 +84,14 @@ impl ProblemReason {
             | Self::BackupStale
             | Self::ForeignBackup
             | Self::BackupMisconfigured
-            | Self::BackupDamaged => None,
+            | Self::BackupDamaged
+            | Self::SidecarUnreachable => None,
             Self::MachineUnreachable => Some("the pod's machine may be unreachable"),
             Self::VolumeFull => Some("the volume is full"),
             Self::DataCorrupt => Some("the node's data is corrupt"),
+            Self::DatabaseUnusable => Some("the node cannot use its database"),
+            Self::PeersUnreachable => Some("the pod cannot reach other validators"),
+            Self::ArchivesUnreachable => Some("the pod cannot reach the validators' archives"),
             Self::ReleaseTooOld => Some("the node's release is too old"),
             Self::DatabaseTooNew => Some("the node's release is too old for its database"),
             Self::PeersAreNewer => Some("the node's release is probably too old"),
@@ -138,6 +155,10 @@ pub(crate) struct DiagnosticsTarget {
     pub(crate) is_ready: bool,
     /// The host and port of the pod's `health` sidecar, if it has one.
     pub(crate) sidecar: Option<(String, u16)>,
+    /// The address of a Horizon's pod, whose `/health` shows whether its database responds.
+    pub(crate) horizon_ip: Option<String>,
+    /// Whether a validator's ledger database may be PostgreSQL, and so outside its volume.
+    pub(crate) may_use_postgres: bool,
     /// The termination message of a failed container that uses the volume.
     pub(crate) termination_message: Option<String>,
 }

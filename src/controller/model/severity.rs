@@ -207,14 +207,17 @@ fn from_upgraded_reason(reason: UpgradedReason) -> Condition<'static> {
     }
 }
 
+/// An unreachable sidecar counts as healthy, because users may block its port on purpose.
 fn from_problem_reason(reason: ProblemReason) -> Condition<'static> {
+    let needs_user = reason != ProblemReason::SidecarUnreachable;
+
     Condition {
         r#type: reason.condition_type(),
         status: "False",
         reason: reason.as_str(),
         message: "",
-        severity: NeedsUser,
-        warns: true,
+        severity: healthy_unless(needs_user, NeedsUser),
+        warns: needs_user,
     }
 }
 

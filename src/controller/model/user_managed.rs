@@ -8,6 +8,7 @@
 //! The operator remembers the revision and the [`Role`] (network and key) with which each node was last up. With this
 //! [`ProvenState`], it notices when a change breaks the node or gives it a different key.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -276,6 +277,9 @@ pub(crate) struct RecordedStatus {
     /// The last known identity of stellar-core, which may come from an earlier pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) core: Option<Identity>,
+    /// The peer ports that the pod cannot reach, as far as they fit in the annotation.
+    #[serde(default, rename = "unreachablePeers", skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unreachable_peers: Vec<SocketAddr>,
 }
 
 impl RecordedStatus {

@@ -73,6 +73,10 @@ pub struct Observed {
     pub(crate) consumers_to_diagnose: Vec<DiagnosticsTarget>,
     /// The sidecars' latest reports of such problems, for validators as well as Horizon and RPC nodes.
     pub(crate) diagnostics: Shared<DiagnosticsByPod>,
+    /// The UIDs of the pods whose sidecar has been unreachable for a while.
+    pub(crate) unreachable_sidecars: BTreeSet<String>,
+    /// The UIDs of the Horizon pods that report having no connection to their database.
+    pub(crate) horizons_without_database: Shared<BTreeSet<String>>,
     /// The namespaces whose caches may be stale or incomplete.
     pub(crate) unsynced_namespaces: BTreeSet<String>,
     /// The spacing between restarts. This is a setting, but the released `Options` type cannot gain a field.
@@ -99,6 +103,8 @@ impl Observed {
             consumer_pods: BTreeMap::new(),
             consumers_to_diagnose: Vec::new(),
             diagnostics: Shared::default(),
+            unreachable_sidecars: BTreeSet::new(),
+            horizons_without_database: Shared::default(),
             unsynced_namespaces: BTreeSet::new(),
             spacing: Spacing::default(),
         }
@@ -274,6 +280,8 @@ impl Observed {
             volumes: self.volumes.clone(),
             probes: self.probes.clone(),
             diagnostics: self.diagnostics.clone(),
+            unreachable_sidecars: self.unreachable_sidecars.clone(),
+            horizons_without_database: self.horizons_without_database.clone(),
             unsynced_namespaces: self.unsynced_namespaces.clone(),
             spacing: self.spacing,
         }

@@ -28,6 +28,9 @@ pub(super) fn for_validator(node: &StellarNode, network: &Network, pod: &Pod) ->
 
     let mut target = new_target(node, network.clone(), pod, sidecar_port)?;
     target.termination_message = volume_writer_failure(pod);
+    // Only the operator's own pods are known to follow the spec, and they all have the sidecar.
+    let config = node.spec.validator_config.as_ref();
+    target.may_use_postgres = sidecar_port.is_none() || config.is_some_and(|config| config.database.is_some());
     Some(target)
 }
 
@@ -77,7 +80,9 @@ fn new_target(node: &StellarNode, network: Network, pod: &Pod, sidecar_port: Opt
         stored_problems: Problem::all_from_node(node),
         pod_uid: pod.uid()?,
         is_ready: is_ready(pod),
+        horizon_ip: pod_ip.clone().filter(|_| node.spec.node_type == NodeType::Horizon),
         sidecar: pod_ip.zip(sidecar_port),
+        may_use_postgres: false,
         termination_message: None,
     })
 }

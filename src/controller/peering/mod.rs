@@ -7,6 +7,7 @@
 //! | [`groups`] | forms the groups and decides which validators are members |
 //! | [`agreement`] | joins groups across namespaces |
 //! | [`links`] | checks whether the members can connect to each other |
+//! | `unreachable` | names the running members that a node cannot reach |
 //! | [`lists`] | plans the ConfigMap that contains the peer list |
 //! | [`budgets`] | plans the PodDisruptionBudget |
 //! | [`quorum`] | changes a generated quorum set in safe steps |
@@ -35,3 +36,4 @@ pub mod quorum;
 #[cfg(test)]
 pub(crate) mod quorum_samples;
 pub(crate) mod tally;
+pub(crate) mod unreachable;

@@ -295,6 +295,7 @@ mod tests {
     fn each_trouble_stalls_a_validator_unless_its_pod_is_being_replaced() {
         for reason in <problems::ProblemReason as strum::VariantArray>::VARIANTS {
             let while_replaced = match reason {
+                problems::ProblemReason::SidecarUnreachable => continue,
                 problems::ProblemReason::MachineUnreachable => ("Stalled", problems::MACHINE),
                 _ => ("Reconciling", "Progressing"),
             };

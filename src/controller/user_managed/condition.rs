@@ -27,6 +27,7 @@ use crate::controller::model::severity::Severity::{self, Healthy, NeedsUser, Wai
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::model::user_managed::UserManagedNode;
 use crate::controller::observe::observed::Observed;
+use crate::controller::peering::unreachable;
 use crate::controller::rollout::wait::Wait;
 use crate::controller::status::peers::PeersReport;
 use crate::crd::Network;
@@ -75,8 +76,8 @@ impl ConnectedCondition {
 /// 1. A PVC that is being deleted, or an unreachable machine. If the node also has a shared key, that is reported.
 /// 2. A StatefulSet that is leaving, misconfigured or not running the node.
 /// 3. An imminent restart of a pod that is not up.
-/// 4. The most severe of: a shared key, a blocked pod, a restart by pod deletion, an unusable peer list, stellar-core's
-///    state, the findings, and a blocked restart request. Notes on drains and pending restarts only extend the message.
+/// 4. The most severe of: a shared key, a blocked pod, a restart by pod deletion, an unusable peer list, unreachable
+///    members, stellar-core's state, the findings, and a blocked restart request. Notes on drains and pending restarts only extend the message.
 ///
 /// `report` contains peer discovery's findings, and exists only for validators.
 pub(super) fn evaluate(
@@ -124,6 +125,9 @@ pub(super) fn evaluate(
         check_blocked_pod(validator, node),
         pod_deletion.map(|restart| restart.condition.clone()),
         check_peer_list(snapshot, validator),
+        unreachable::peers_problem(observed, validator, details)
+            .as_ref()
+            .map(from_problem),
         Some(core_state.clone()),
     ];
     let mut most_severe = candidates

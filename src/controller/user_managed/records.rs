@@ -15,6 +15,7 @@ use super::{Edits, peer_list_on_same_network};
 use crate::controller::model::snapshot::{Pod, Snapshot, Validator, Workload};
 use crate::controller::model::times::is_credible;
 use crate::controller::model::user_managed::{LedgerRetention, ProvenState, RecordedStatus, Role, UserManagedNode};
+use crate::controller::observe::trim::MAX_ANNOTATION_LEN;
 use crate::controller::rollout::wait::pending_hash;
 use crate::kubernetes::join::record_name;
 use crate::labels;
@@ -167,12 +168,22 @@ fn next_status(
         None => node.identity().cloned(),
     };
 
-    RecordedStatus {
+    let mut status = RecordedStatus {
         pod: pod.uid.clone(),
         state,
         since,
         core: identity_to_record,
+        unreachable_peers: Vec::new(),
+    };
+    for address in &report.unreachable_peers {
+        status.unreachable_peers.push(*address);
+        // The caches would truncate a longer annotation, and so make the whole status unreadable.
+        if to_text(&status).len() > MAX_ANNOTATION_LEN {
+            status.unreachable_peers.pop();
+            break;
+        }
     }
+    status
 }
 
 /// Returns the reported state, with two corrections:

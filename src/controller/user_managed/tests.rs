@@ -67,6 +67,7 @@ impl World {
             pod: format!("pod-{index}"),
             state: State::InSync,
             since: at(0),
+            unreachable_peers: Vec::new(),
             core: Some(Identity {
                 network: PRIVATE.to_owned(),
                 public_key: key(index),
@@ -312,6 +313,7 @@ fn an_answer_is_stored_once_and_silence_forgets_no_identity() {
     ] {
         let mut observed = World::new(|_| {}).observed();
         observed.roster.get_mut(&id("g0")).polled.identity_report = Some(IdentityReport {
+            unreachable_peers: Vec::new(),
             state,
             core: told.clone(),
             delivered,

@@ -16,6 +16,7 @@ use tracing::{debug, info, warn};
 
 use super::LatestPoll;
 use super::dialling::{DialPlanner, OpenConnections};
+use super::reachability::{MAX_MEMBERS, Member};
 use super::stellar_core::StellarCore;
 use crate::labels;
 use crate::peers::{NodeId, PeerList, PeerRecord};
@@ -57,6 +58,8 @@ pub(super) struct Connector {
     peer_list: Option<Arc<PeerList>>,
     idle: Option<Idle>,
     state: Connections,
+    /// The members that stellar-core had no connection to at the last check.
+    unconnected: Vec<NodeId>,
 }
 
 /// A check that found enough connections. `/peers` is polled less often while the peer list and count stay the same.
@@ -80,15 +83,17 @@ impl Connector {
             peer_list: None,
             idle: None,
             state: Connections::default(),
+            unconnected: Vec::new(),
         })
     }
 
-    /// Runs forever, publishing the summary after each round. All times are measured from `started_at`.
+    /// Runs forever, publishing the summary and the members after each round. All times are measured from `started_at`.
     pub(super) async fn run(
         mut self,
         started_at: Instant,
         latest: watch::Receiver<LatestPoll>,
         summary_sender: watch::Sender<Connections>,
+        members_sender: watch::Sender<Vec<Member>>,
     ) {
         let mut ticks = tokio::time::interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -103,9 +108,22 @@ impl Connector {
                 // stellar-core is booting or not responding, so it gets no commands.
                 self.state.connected = 0;
                 self.idle = None;
+                self.unconnected.clear();
             }
             summary_sender.send_replace(self.state);
+            members_sender.send_replace(self.members());
         }
+    }
+
+    fn members(&self) -> Vec<Member> {
+        let others = self.peer_list.iter().flat_map(|list| list.others(self.planner.node()));
+        others
+            .take(MAX_MEMBERS)
+            .map(|record| Member {
+                record: record.clone(),
+                is_unconnected: self.unconnected.contains(&record.node),
+            })
+            .collect()
     }
 
     /// Compares the peer list with stellar-core's connections, and dials the members that are due.
@@ -132,6 +150,8 @@ impl Connector {
         };
 
         let plan = self.planner.plan(now, &peer_list, &open);
+        let (_, unconnected) = self.planner.partition_by_connection(&peer_list, &open);
+        self.unconnected = unconnected.into_iter().map(|member| member.node.clone()).collect();
         self.state.listed = plan.listed;
         self.state.connected = plan.connected;
         self.idle = if plan.has_enough_connections {
@@ -210,19 +230,8 @@ impl Connector {
             return listed;
         }
 
-        self.resolve(peer).await.or(listed)
-    }
-
-    /// Looks up the IPv4 address of the peer's pod in the cluster's DNS.
-    async fn resolve(&self, peer: &PeerRecord) -> Option<String> {
-        let host = labels::pod_host(&peer.node.name, &peer.node.namespace);
-        let name = format!("{host}.svc.{}.", self.cluster_domain);
-        let lookup = tokio::net::lookup_host((name, peer.port));
-        let mut addresses = tokio::time::timeout(DNS_TIMEOUT, lookup).await.ok()?.ok()?;
-
-        addresses
-            .find(|address| address.is_ipv4() && !address.ip().is_unspecified() && !address.ip().is_loopback())
-            .map(|address| address.to_string())
+        let resolved = resolve(peer, &self.cluster_domain).await;
+        resolved.map(|address| address.to_string()).or(listed)
     }
 
     /// Reads the peer list, which the kubelet replaces atomically. Returns `None` if it is unusable or for another
@@ -259,6 +268,16 @@ impl Connector {
         }
         Some(peer_list)
     }
+}
+
+/// Looks up the IPv4 address of the peer's pod in the cluster's DNS.
+pub(super) async fn resolve(peer: &PeerRecord, cluster_domain: &str) -> Option<SocketAddr> {
+    let host = labels::pod_host(&peer.node.name, &peer.node.namespace);
+    let name = format!("{host}.svc.{cluster_domain}.");
+    let lookup = tokio::net::lookup_host((name, peer.port));
+    let mut addresses = tokio::time::timeout(DNS_TIMEOUT, lookup).await.ok()?.ok()?;
+
+    addresses.find(|address| address.is_ipv4() && !address.ip().is_unspecified() && !address.ip().is_loopback())
 }
 
 #[cfg(test)]

@@ -62,6 +62,10 @@ impl DialPlanner {
         }
     }
 
+    pub(super) fn node(&self) -> &NodeId {
+        &self.node
+    }
+
     /// Compares the peer list with stellar-core's connections, and returns the members to dial now.
     pub(super) fn plan<'a>(&mut self, now: Duration, list: &'a PeerList, open: &OpenConnections) -> DialPlan<'a> {
         // Forget the attempts for members that have left or moved.
@@ -100,7 +104,7 @@ impl DialPlanner {
     }
 
     /// Splits the other members into those with a connection and those without.
-    fn partition_by_connection<'a>(
+    pub(super) fn partition_by_connection<'a>(
         &self,
         list: &'a PeerList,
         open: &OpenConnections,

@@ -12,6 +12,7 @@ use super::connect::Connections;
 use super::stellar_core::{StellarCore, as_u32};
 use super::voting::trusts_one_key;
 use super::{LatestPoll, POLL_INTERVAL, PeerPort};
+use crate::ledger::diagnostics::Diagnostics;
 use crate::ledger::identity_report::{Identity, IdentityReport, State};
 
 pub(super) struct IdentityReporter {
@@ -19,6 +20,7 @@ pub(super) struct IdentityReporter {
     pub(super) peer_port: Arc<PeerPort>,
     pub(super) latest: watch::Receiver<LatestPoll>,
     pub(super) connections: watch::Receiver<Connections>,
+    pub(super) diagnostics: watch::Receiver<Diagnostics>,
     /// When the sidecar started. `latest.verdict`, which says whether ledgers are closing, measures time from here.
     pub(super) started_at: Instant,
     pub(super) process: Mutex<Process>,
@@ -67,6 +69,7 @@ impl IdentityReporter {
             core: Some(process.identity.clone()).filter(Identity::is_valid),
             delivered: self.connections.borrow().delivered,
             has_peer: process.has_peer,
+            unreachable_peers: self.diagnostics.borrow().unreachable_peers.clone(),
         }
     }
 

@@ -14,7 +14,7 @@
 //! | `/maintenance` | the maintenance report: whether the rest of the organisation is voting |
 //! | `/introduction` | the identity report: stellar-core's network, public key and state |
 //! | `/hearing` | the quorum report: whose votes stellar-core receives |
-//! | `/checkup` | the diagnostics: startup and backup progress, hangs, free space and protocol versions |
+//! | `/checkup` | the diagnostics: startup and backup progress, hangs, unreachable members, free space and protocol versions |
 //! | `/metrics` | Prometheus metrics |
 
 mod arming;
@@ -31,6 +31,7 @@ mod peer_port;
 mod poll;
 mod protocols;
 mod quorum_report;
+mod reachability;
 mod scp_queue;
 mod starting;
 mod stellar_core;
@@ -148,6 +149,7 @@ impl Health {
         let (latest_tx, latest) = watch::channel(LatestPoll::default());
         let (history_metrics_tx, history_metrics) = watch::channel(Value::Null);
         let (connections_tx, connections) = watch::channel(Connections::default());
+        let (members_tx, members) = watch::channel(Vec::new());
         let (diagnostics_tx, diagnostics) = watch::channel(Diagnostics::default());
         let (upgrade_vote_tx, upgrade_vote) = watch::channel(None);
 
@@ -156,7 +158,7 @@ impl Health {
             latest: latest.clone(),
             history_metrics: history_metrics.clone(),
             connections: connections.clone(),
-            diagnostics,
+            diagnostics: diagnostics.clone(),
             upgrade_vote,
             peer_port: Arc::clone(&peer_port),
             ledgers: LedgerReporter::default(),
@@ -167,15 +169,21 @@ impl Health {
                 peer_port,
                 latest: latest.clone(),
                 connections,
+                diagnostics,
                 started_at,
                 process: Mutex::default(),
             },
         });
 
+        let cluster_domain = self.group.cluster_domain.clone().unwrap_or_default();
         let connector = Connector::new(core.clone(), self.group);
         let connect_peers = async {
             match connector {
-                Some(connector) => connector.run(started_at, latest.clone(), connections_tx).await,
+                Some(connector) => {
+                    connector
+                        .run(started_at, latest.clone(), connections_tx, members_tx)
+                        .await
+                }
                 None => std::future::pending().await,
             }
         };
@@ -201,6 +209,7 @@ impl Health {
             () = protocols::monitor(&core, latest.clone(), &diagnostics_tx) => {}
             () = starting::monitor(latest.clone(), history_metrics, &diagnostics_tx) => {}
             () = hang::monitor(latest.clone(), &diagnostics_tx) => {}
+            () = reachability::monitor(&cluster_domain, started_at, latest.clone(), members, &diagnostics_tx) => {}
             () = volume::monitor(self.data_dir, &diagnostics_tx) => {}
             () = backup::monitor(backup::fetch_progress, latest.clone(), &diagnostics_tx), if self.backup.is_some() => {}
             () = poll_history_metrics(&core, history_metrics_tx) => {}

@@ -42,11 +42,31 @@ pub(crate) async fn request(
     path: &str,
     max_bytes: usize,
 ) -> Result<String, RequestError> {
-    let result = tokio::time::timeout(REQUEST_TIMEOUT, exchange(method, server, path, max_bytes)).await;
+    let (status, body) = request_within(REQUEST_TIMEOUT, method, server, path, max_bytes).await?;
+    if !status.is_success() {
+        return Err(RequestError::Status(status));
+    }
+    Ok(String::from_utf8(body.into())?)
+}
+
+/// Like [`request`], but with another timeout, and returns the response whatever its status.
+pub(crate) async fn request_within(
+    timeout: Duration,
+    method: Method,
+    server: (&str, u16),
+    path: &str,
+    max_bytes: usize,
+) -> Result<(StatusCode, Bytes), RequestError> {
+    let result = tokio::time::timeout(timeout, exchange(method, server, path, max_bytes)).await;
     result.unwrap_or(Err(RequestError::Timeout))
 }
 
-async fn exchange(method: Method, server: (&str, u16), path: &str, max_bytes: usize) -> Result<String, RequestError> {
+async fn exchange(
+    method: Method,
+    server: (&str, u16),
+    path: &str,
+    max_bytes: usize,
+) -> Result<(StatusCode, Bytes), RequestError> {
     let stream = TcpStream::connect(server).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let request = hyper::Request::builder()
@@ -63,10 +83,7 @@ async fn exchange(method: Method, server: (&str, u16), path: &str, max_bytes: us
             .collect()
             .await
             .map_err(RequestError::Body)?;
-        if !status.is_success() {
-            return Err(RequestError::Status(status));
-        }
-        Ok(String::from_utf8(body.to_bytes().into())?)
+        Ok((status, body.to_bytes()))
     };
 
     // The connection must be polled for the exchange to progress. It may finish first, leaving the response buffered.

@@ -31,16 +31,25 @@ pub(crate) fn has_real_servers() -> bool {
     version("friendbot").is_some()
 }
 
-/// Signals the stellar-core of a validator. `/proc` has only the processes of this cluster.
+/// Signals the stellar-core of a validator.
 pub(crate) fn signal(name: &str, signal: &str) {
+    signal_process(&format!("{name}-0"), "stellar-core\0run", signal);
+}
+
+/// Signals the process whose command line contains `command`, in the pod whose name starts with `pod`.
+///
+/// `/proc` has only the processes of this cluster, and separates arguments with `\0`.
+pub(crate) fn signal_process(pod: &str, command: &str, signal: &str) {
     let mut processes = fs::read_dir("/proc").unwrap().map(|entry| entry.unwrap().path());
-    let core = processes.find(|process| {
+    let found = processes.find(|process| {
         let read = |file| fs::read_to_string(process.join(file)).unwrap_or_default();
-        read("cmdline").starts_with("stellar-core\0run") && read("environ").contains(&format!("HOSTNAME={name}-0"))
+        read("cmdline").contains(command) && read("environ").contains(&format!("HOSTNAME={pod}"))
     });
+    let process = found.unwrap_or_else(|| panic!("{pod} does not run {command:?}"));
+
     let sent = Command::new("kill")
         .arg(signal)
-        .arg(core.unwrap().file_name().unwrap())
+        .arg(process.file_name().unwrap())
         .status();
     assert!(sent.unwrap().success());
 }
@@ -180,6 +189,22 @@ impl Network {
             text.contains(words).then_some(text)
         })
         .await
+    }
+
+    /// Returns the containers that the kubelet has restarted because of their liveness probe, as `pod container`.
+    pub(crate) fn probe_restarts(&self) -> Vec<String> {
+        let events: Value = serde_json::from_str(&self.kubectl("get events -o json")).unwrap();
+
+        let mut containers = Vec::new();
+        for event in events["items"].as_array().unwrap() {
+            let message = event["message"].as_str().unwrap_or_default();
+            if event["reason"] == "Killing" && message.contains("failed liveness probe") {
+                let [pod, container] =
+                    ["name", "fieldPath"].map(|field| event["involvedObject"][field].as_str().unwrap());
+                containers.push(format!("{pod} {container}"));
+            }
+        }
+        containers
     }
 
     pub(crate) async fn until_all_vote(&self) {

@@ -1,7 +1,7 @@
 //! Adds the root cause to two conditions that would otherwise only describe a symptom:
 //!
 //! - `Voting=False` says why the validator is not voting, for example because its volume is full.
-//! - `Ledger` with the reason `Halted` names a broken validator that may have caused the halt.
+//! - `Ledger` with the reason `Halted` names a broken validator that may have caused the halt, or a partition.
 //!
 //! This module runs once all other conditions are known, so that [`diagnosis`] can pick the cause from them. It also
 //! uses a pod's *startup step*, which is what the sidecar says that a starting pod is doing, such as catching up.
@@ -13,6 +13,7 @@ use crate::controller::discovery::plan::Plan;
 use crate::controller::model::conditions::{ConditionType, Finding, Voting};
 use crate::controller::model::diagnosis;
 use crate::controller::model::ledger_condition::LedgerReason;
+use crate::controller::model::problems::ProblemReason;
 use crate::controller::model::severity::Condition;
 use crate::controller::model::snapshot::{ListId, Validator};
 use crate::controller::observe::observed::Observed;
@@ -188,9 +189,14 @@ fn explain_voting(voting: &mut Finding, cause: Option<&Cause>, response: CoreRes
 }
 
 /// Puts a broken validator ahead of the advice to recover its halted group, because a recovery would not repair it.
+///
+/// During a partition, that advice is dropped: the network resumes by itself once its validators can connect.
 fn explain_halts(observed: &Observed, broken_validators: &BrokenValidators<'_>, plan: &mut Plan) {
+    let partitioned = find_partitioned_validators(observed, plan);
+
     for validator in &observed.snapshot.validators {
-        let Some((broken, failure)) = broken_validators.get(&group_key(validator)) else {
+        let group = group_key(validator);
+        let Some((broken, failure)) = partitioned.get(&group).or(broken_validators.get(&group)) else {
             continue;
         };
 
@@ -201,10 +207,26 @@ fn explain_halts(observed: &Observed, broken_validators: &BrokenValidators<'_>, 
             && condition.reason == LedgerReason::Halted
             && !presents_plan
         {
-            condition.message = format!(
-                "{broken} may have caused a halt, so fix that validator first: {failure}. Meanwhile, {}",
-                condition.message
-            );
+            condition.message = if partitioned.contains_key(&group) {
+                format!("the network is halted, and needs its validators to reach each other. {broken}: {failure}")
+            } else {
+                format!(
+                    "{broken} may have caused a halt, so fix that validator first: {failure}. Meanwhile, {}",
+                    condition.message
+                )
+            };
         }
     }
+}
+
+/// Returns the first validator of each group that cannot reach other members.
+fn find_partitioned_validators<'a>(observed: &'a Observed, plan: &Plan) -> BrokenValidators<'a> {
+    let mut partitioned = BrokenValidators::new();
+    for validator in &observed.snapshot.validators {
+        let mut problems = plan.problems.get(&validator.id).into_iter().flatten();
+        if let Some(problem) = problems.find(|problem| problem.reason == ProblemReason::PeersUnreachable) {
+            record_failure(&mut partitioned, validator, problem.message.clone());
+        }
+    }
+    partitioned
 }

@@ -4,6 +4,7 @@
 //! conditions.
 
 mod causes;
+mod connections;
 mod deleted_pvcs;
 mod hangs;
 mod horizon_rpc;
@@ -35,8 +36,9 @@ pub(super) fn add_diagnoses(observed: &Observed, quorum_blockers: &QuorumBlocker
     if let Some(probes) = probes {
         probing::report(probes, snapshot, plan);
     }
-    horizon_rpc::report(observed, plan);
     plan.problems = problems::find(observed.nodes_to_diagnose(), diagnostics);
+    horizon_rpc::report(observed, plan);
+    connections::report(observed, plan);
     hangs::report(plan);
     machines::report(lost_machines, plan);
     deleted_pvcs::report(observed, plan);

@@ -24,6 +24,9 @@ const RECOVERED_PERCENT: u128 = 25;
 /// Below this percentage, the volume is blamed if the pod is not Ready. It is not zero because a crash frees a few files.
 const FULL_PERCENT: u128 = 1;
 
+/// stellar-core prints this whenever its first query fails, for whatever reason (`Database::getVersion`).
+const NO_SCHEMA: &str = "No DB schema version found";
+
 /// The errors that stellar-core 27.1 prints when it exits because of its volume or its release.
 /// Some come from libc or SQLite.
 const FATAL_ERRORS: [(&str, ProblemReason); 11] = [
@@ -32,7 +35,7 @@ const FATAL_ERRORS: [(&str, ProblemReason); 11] = [
     ("database or disk is full", ProblemReason::VolumeFull),
     ("database disk image is malformed", ProblemReason::DataCorrupt),
     ("file is not a database", ProblemReason::DataCorrupt),
-    ("No DB schema version found", ProblemReason::DataCorrupt),
+    (NO_SCHEMA, ProblemReason::DataCorrupt),
     ("Bucket directory is corrupt", ProblemReason::DataCorrupt),
     // The only assertion with this text fails on an unreadable bucket (`LedgerManagerImpl::loadLastKnownLedgerInternal`).
     ("mApp.isStopping()", ProblemReason::DataCorrupt),
@@ -116,6 +119,9 @@ fn may_persist(problem: &Problem, target: &DiagnosticsTarget) -> bool {
     match problem.reason {
         // Polling does not reveal these problems, so they are over.
         ProblemReason::DataCorrupt | ProblemReason::DatabaseTooNew | ProblemReason::PvcDeleted => false,
+        // A validator shows this problem in a termination message, but Horizon has to be polled.
+        ProblemReason::DatabaseUnusable => target.horizon_ip.is_some(),
+        ProblemReason::SidecarUnreachable => target.is_ready,
         // A Ready pod disproves any problem that would prevent readiness.
         _ if target.is_ready => problem.reason.not_ready_cause().is_none(),
         _ => true,
@@ -191,16 +197,29 @@ fn limit_to_requested_size(target: &DiagnosticsTarget, bytes: Capacity) -> Capac
 
 /// Returns the problem that made a container exit, if it belongs to this type of condition.
 fn crash_problem(target: &DiagnosticsTarget, condition_type: &str) -> Option<Problem> {
-    let problem = diagnose_crash(target.termination_message.as_deref()?)?;
+    let problem = diagnose_crash(target.termination_message.as_deref()?, target.may_use_postgres)?;
     (problem.reason.condition_type() == condition_type).then_some(problem)
 }
 
-fn diagnose_crash(termination_message: &str) -> Option<Problem> {
+fn diagnose_crash(termination_message: &str, may_use_postgres: bool) -> Option<Problem> {
     let (error, reason) = FATAL_ERRORS
         .into_iter()
         .find(|(error, _)| termination_message.contains(error))?;
 
+    // This error says nothing about the volume, and wiping the volume would not repair the database.
+    if may_use_postgres && error == NO_SCHEMA {
+        let message = format!(
+            "stellar-core cannot read its database (it exited with \"{error}\"). Keep the volume. With PostgreSQL, \
+             check that the URL names the right database, and that its role may use stellar-core's tables"
+        );
+        return Some(Problem::new(ProblemReason::DatabaseUnusable, &message));
+    }
+
     let message = match reason {
+        ProblemReason::VolumeFull if may_use_postgres => format!(
+            "a disk is full (a container exited with \"{error}\"). With PostgreSQL, check that server's disk first. \
+             If the volume is full instead, {RESIZE_HINT}"
+        ),
         ProblemReason::VolumeFull => format!("the volume is full (a container exited with \"{error}\"): {RESIZE_HINT}"),
         ProblemReason::ReleaseTooOld => format!(
             "this node's release is too old for the ledger's protocol (stellar-core exited with \"{error}\"). A \

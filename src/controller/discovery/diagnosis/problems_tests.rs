@@ -24,6 +24,8 @@ fn target(name: &str, is_ready: bool) -> DiagnosticsTarget {
         pod_uid: name.to_owned(),
         is_ready,
         sidecar: Some((String::new(), 0)),
+        horizon_ip: None,
+        may_use_postgres: false,
         termination_message: None,
     }
 }
@@ -113,7 +115,8 @@ fn the_end_of_a_real_log_names_the_fault() {
         let pod = json!({ "status": { "containerStatuses": [{ "name": container, "state": state }] } });
         let mut pod: Pod = serde_json::from_value(pod).unwrap();
         pod.trim();
-        reason(volume_writer_failure(&pod).as_deref().and_then(diagnose_crash))
+        let may_use_postgres = false;
+        reason(volume_writer_failure(&pod).and_then(|message| diagnose_crash(&message, may_use_postgres)))
     };
     for (case, expected) in [
         ("no bytes", Some(VolumeFull)),

@@ -9,7 +9,7 @@ use crate::controller::model::conditions::Joined;
 use crate::controller::model::problems::{DiagnosticsByPod, DiagnosticsTarget};
 use crate::controller::status::peers::PeersReport;
 use crate::labels;
-use crate::ledger::diagnostics::{StartupProgress, Step};
+use crate::ledger::diagnostics::{Diagnostics, StartupProgress, Step};
 use crate::peers::NodeId;
 use crate::util::text::{plain, truncate, without_seeds};
 
@@ -27,7 +27,7 @@ pub(super) fn find<'a>(
             && let Some(Some(diagnostics)) = polled.get(&target.pod_uid)
             && let Some(progress) = &diagnostics.starting
         {
-            messages.insert(target.node.clone(), message(progress));
+            messages.insert(target.node.clone(), message(progress, diagnostics));
         }
     }
     messages
@@ -48,19 +48,29 @@ pub(super) fn report(messages: &StartupMessages, reports: &mut BTreeMap<NodeId, 
     }
 }
 
-fn message(progress: &StartupProgress) -> String {
+fn message(progress: &StartupProgress, diagnostics: &Diagnostics) -> String {
     let mut message = format!("the pod is {}", describe_step(progress));
 
     let failed_downloads = progress.failed_downloads;
     if failed_downloads > 0 && matches!(progress.step, Step::Restore | Step::CatchUp) {
         message += &format!(
-            ". Downloads from the history archives have failed ({failed_downloads} so far): check the log of \
+            ". Downloads from the history archives have failed ({failed_downloads} so far){}: check the log of \
              container {} for the affected files",
+            explain_failed_downloads(diagnostics),
             labels::CORE_CONTAINER
         );
     }
 
     message
+}
+
+/// Returns a clause that tells a blocked port from a missing file, or nothing if the sidecar cannot tell.
+pub(super) fn explain_failed_downloads(diagnostics: &Diagnostics) -> &'static str {
+    match diagnostics.unreachable_archives.as_deref() {
+        None => "",
+        Some([]) => ", although the validators' archives are reachable, so a file is probably missing",
+        Some(_) => ", and some validators' archives are unreachable",
+    }
 }
 
 /// Returns the step, followed by stellar-core's own status line if there is one.
@@ -81,14 +91,15 @@ mod tests {
     #[test]
     fn a_catch_up_that_retries_says_so_in_bounded_plain_words() {
         assert_eq!(
-            message(&StartupProgress::at(Step::CheckArchives)),
+            message(&StartupProgress::at(Step::CheckArchives), &Diagnostics::default()),
             "the pod is checking the archives"
         );
-        let said = message(&StartupProgress {
+        let progress = StartupProgress {
             step: Step::CatchUp,
             failed_downloads: 7,
             note: format!("Retrying\u{1b}[2J{}", "x".repeat(4000)),
-        });
+        };
+        let said = message(&progress, &Diagnostics::default());
         assert!(
             said.starts_with("the pod is catching up, and stellar-core says \"Retrying"),
             "{said}"

@@ -117,6 +117,7 @@ impl World {
         let mounted_list_version = self.mounted_list(process, self.now).map(|list| list.version);
 
         IdentityReport {
+            unreachable_peers: Vec::new(),
             state,
             core: state.is_serving().then_some(core),
             delivered: mounted_list_version,
