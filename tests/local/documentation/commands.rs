@@ -1,10 +1,10 @@
 //! The commands of the documentation exist.
 
-use crate::{files, read};
+use crate::{files, makefiles, read};
 
 #[test]
 fn each_make_target_of_the_documentation_exists() {
-    let makefile = read("Makefile");
+    let makefile = makefiles();
     let target = regex::Regex::new(r"(?m)(?:^|`)make ([a-z0-9-]+)").expect("a pattern");
     let pages = files("docs").into_iter().filter(|file| file.ends_with(".md"));
     let mut found = 0;

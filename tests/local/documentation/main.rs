@@ -53,6 +53,14 @@ fn files(directory: &str) -> Vec<String> {
     found
 }
 
+/// The text of the Makefile and of the files that it includes.
+fn makefiles() -> String {
+    let makefile = read("Makefile");
+    let included = makefile.lines().filter_map(|line| line.strip_prefix("include "));
+    let included: Vec<String> = included.map(read).collect();
+    format!("{makefile}\n{}", included.join("\n"))
+}
+
 /// The cells of the tables in a text, row by row; a `|` inside code does not separate cells.
 fn rows(text: &str) -> Vec<Vec<String>> {
     let lines = text

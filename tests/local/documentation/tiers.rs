@@ -1,13 +1,13 @@
 //! Each test belongs to a tier.
 
-use crate::{files, read};
+use crate::{files, makefiles, read};
 
 /// Prints figures and promises nothing: `make scale` is a benchmark.
 const BENCHMARK: &str = "scale";
 
 #[test]
 fn a_tier_runs_each_test_program_that_cargo_test_leaves_out() {
-    let makefile = read("Makefile");
+    let makefile = makefiles();
     let tiers = makefile
         .lines()
         .filter_map(|line| line.strip_prefix("STEPS_OF_")?.split_once(" = "));
