@@ -65,7 +65,7 @@ func (n *node) inSync() {
 	n.setStatus("catchup", "")
 }
 
-// trim drops ledgers that are closed or outside the node's own window of slots; it keeps those for a checkpoint.
+// trim drops the buffered ledgers that the node has already closed.
 func (n *node) trim() {
 	for seq := range n.buffer {
 		if seq <= n.s.LCL.Seq {
