@@ -33,7 +33,7 @@ quick: ## Run clippy and the unit tests
 
 .PHONY: test
 test: prerequisites ## Run cargo test, and the smoke tests on a real control plane
-	@tests/harness/run programs $(STEPS_OF_TEST) -- $(STEPS_OF_CI) $(STEPS_OF_ALL)
+	@tests/harness/run programs local smoke
 
 .PHONY: one
 one: prerequisites ## Run the control plane tests whose name contains T: make one T=validator_joins
@@ -60,11 +60,12 @@ generate: ## Rewrite the generated files
 
 .PHONY: ci
 ci: prerequisites ## Run what CI runs: make check, make test, and most other tests on a control plane
-	@tests/harness/run programs-e2e $(STEPS_OF_CI) -- $(STEPS_OF_ALL)
+	@.ci/run --no-setup
 
 .PHONY: test-all
 test-all: prerequisites ## Run make ci and the slow tests: real nodes, other Kubernetes versions, upgrades, packaging
-	@tests/harness/run programs-all $(STEPS_OF_CI) $(STEPS_OF_ALL)
+	@tests/harness/run --no-summary programs-all
+	@.ci/run --no-setup $(SLOW_STEPS)
 
 # Prints each `##@` heading, and each target with a `##` description.
 .PHONY: help

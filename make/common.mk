@@ -15,14 +15,6 @@ export PROPTEST_RNG_SEED ?= $(or $(SEED),2026)
 # These targets accept an older etcd, so that a first run does not have to build one.
 demo programs smoke up: export CLUSTER_OLD_ETCD = 1
 
-# The tiers. Each runs the steps of those before it, too.
-STEPS_OF_TEST = local smoke
-# Commas make lanes, which run at once (tests/harness/run). `serial` mostly waits, so it runs beside the rest. Two steps run
-# alone: `check` holds cargo's lock, and `replicas` has deadlines of seconds.
-STEPS_OF_CI = check replicas serial, local,long-histories,smoke,parallel rbac
-# Two clusters and a compiler fit two processors. `real-node` and `upgrade` each start two.
-STEPS_OF_ALL = real-node real-scenario, versions,control-plane-faults,soak,histories,demo nice:search,compatibility,minimum-rust,instructions,image-or-skip upgrade forks variants packaging installed
-
 # Names the missing programs before anything compiles.
 .PHONY: prerequisites
 prerequisites:

@@ -1,5 +1,13 @@
 # Tests that take too long for CI. `make test-all` runs most of them.
 
+# The steps that `make test-all` runs after those of CI. Commas make lanes, which run at once (tests/harness/run).
+# Two clusters and a compiler fit two processors. `real-node` and `upgrade` each start two clusters.
+SLOW_STEPS = real-node
+SLOW_STEPS += real-scenario,
+SLOW_STEPS += versions,control-plane-faults,soak,histories,demo
+SLOW_STEPS += nice:search,compatibility,minimum-rust,instructions,image-or-skip
+SLOW_STEPS += upgrade forks variants packaging installed
+
 ##@ Slow tests without a cluster
 
 .PHONY: simulation

@@ -7,16 +7,14 @@ const BENCHMARK: &str = "scale";
 
 #[test]
 fn a_tier_runs_each_test_program_that_cargo_test_leaves_out() {
-    let makefile = makefiles();
-    let tiers = makefile
-        .lines()
-        .filter_map(|line| line.strip_prefix("STEPS_OF_")?.split_once(" = "));
-    let steps: Vec<&str> = tiers.flat_map(|(_, steps)| steps.split([' ', ',', ':'])).collect();
+    let makefiles = makefiles();
+    let scripts = makefiles.clone() + &read(".ci/run");
+    let steps = steps_of_tiers(&scripts);
     let is_step = |rule: &&str| {
         let mut lines = rule.lines();
         lines.any(|line| line.split_once(':').is_some_and(|(target, _)| steps.contains(&target)))
     };
-    let recipes: Vec<&str> = makefile.split("\n\n").filter(is_step).collect();
+    let recipes: Vec<&str> = makefiles.split("\n\n").filter(is_step).collect();
 
     let manifest: toml::Table = read("Cargo.toml").parse().expect("TOML");
     for program in manifest["test"].as_array().expect("test programs") {
@@ -35,6 +33,26 @@ fn a_tier_runs_each_test_program_that_cargo_test_leaves_out() {
             "Cargo.toml needs a [[test]] for {file}"
         );
     }
+}
+
+/// The make targets that `make test`, `.ci/run` and `make test-all` pass to the runner, except those that only build.
+fn steps_of_tiers(scripts: &str) -> Vec<&str> {
+    let mut steps = Vec::new();
+    for line in scripts.lines() {
+        let list = [
+            "harness/run --no-summary ",
+            "harness/run programs ",
+            "SLOW_STEPS = ",
+            "SLOW_STEPS += ",
+        ]
+        .iter()
+        .find_map(|prefix| line.split_once(prefix));
+        if let Some((_, list)) = list {
+            steps.extend(list.split([' ', ',', ':']));
+        }
+    }
+    steps.retain(|step| !step.starts_with("programs"));
+    steps
 }
 
 fn is_test_program(file: &str) -> bool {
