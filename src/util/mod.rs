@@ -4,6 +4,8 @@ pub mod clock;
 pub mod digest;
 pub mod durations;
 pub mod error_chain;
+#[cfg(test)]
+pub(crate) mod exhaustive;
 pub mod http;
 pub mod json;
 pub(crate) mod postgres;

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::import_tests::{archive_in, config, import, release};
+use super::import_tests::{Written, archive_in, config, import, release};
 use super::passwords;
 use super::volumes_tests::Old;
 
@@ -45,9 +45,13 @@ fn assert_moved(volume: &Path) {
     }
 }
 
+/// Imports the Helm release whose volume has the old files.
+fn import_old_release() -> Written {
+    import(&release(&old_config("/var/lib/stellar/")))
+}
+
 /// Runs `rename.sh` after these commands.
-fn renames(volume: &TempDir, first: &str) -> bool {
-    let written = import(&release(&old_config("/var/lib/stellar/")));
+fn renames(written: &Written, volume: &TempDir, first: &str) -> bool {
     let mut shell = Command::new("sh");
     shell
         .args(["-c", &format!("sync() {{ :; }}; {first}\n. \"$0\"")])
@@ -57,13 +61,19 @@ fn renames(volume: &TempDir, first: &str) -> bool {
 
 #[test]
 fn the_files_are_renamed_after_any_interruption() {
+    let written = import_old_release();
+
     for moves in 0..14 {
         let volume = old_volume(&[]);
         assert!(!renames(
+            &written,
             &volume,
             &format!("n={moves}; mv() {{ test $((n -= 1)) -ge 0 || exit 1; command mv \"$@\"; }}")
         ));
-        assert!(renames(&volume, "") && renames(&volume, ""), "{moves}");
+        assert!(
+            renames(&written, &volume, "") && renames(&written, &volume, ""),
+            "{moves}"
+        );
         assert_moved(volume.path());
     }
 }
@@ -109,9 +119,11 @@ fn a_ledger_on_several_volumes_arrives_on_one_after_any_interruption() {
 
 #[test]
 fn nothing_is_renamed_if_a_new_name_is_taken() {
+    let written = import_old_release();
+
     for taken in ["stellar.db", "stellar-misc.db-shm", "buckets/other"] {
         let volume = old_volume(&[taken]);
-        assert!(!renames(&volume, ""), "{taken}");
+        assert!(!renames(&written, &volume, ""), "{taken}");
         assert!(FILES.iter().all(|(old, _)| volume.path().join(old).exists()));
     }
 }

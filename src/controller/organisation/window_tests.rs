@@ -9,6 +9,7 @@ use super::tests::Cluster;
 use super::window::{LENGTH, MAX_REPORT_AGE, OPEN_LEDGERS};
 use crate::controller::model::options::Spacing;
 use crate::ledger::maintenance::Presence;
+use crate::util::exhaustive::case_count;
 
 const LEDGER: u32 = 5;
 
@@ -81,7 +82,7 @@ fn run(fates: &[Fate], first_ledger: u32) -> (usize, usize) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, rng_seed: RngSeed::Fixed(19), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: case_count(8, 48), rng_seed: RngSeed::Fixed(19), ..ProptestConfig::default() })]
 
     #[test]
     fn never_two_are_down_and_all_restart(fates in prop::collection::vec(fate(), 2..6), first in 0..1_000_u32) {

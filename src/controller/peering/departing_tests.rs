@@ -12,6 +12,7 @@ use crate::controller::model::volumes::Volumes;
 use crate::controller::samples::{at, pod, snapshot, workload};
 use crate::controller::status::peers::PeersReport;
 use crate::crd::QuorumStatus;
+use crate::util::exhaustive::case_count;
 
 fn is_released(report: &PeersReport) -> bool {
     let mut conditions = report.conditions.iter();
@@ -164,7 +165,7 @@ impl World {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, rng_seed: RngSeed::Fixed(7), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: case_count(25, 200), failure_persistence: None, rng_seed: RngSeed::Fixed(7), ..ProptestConfig::default() })]
 
     /// Between restarts there is always a quorum, and the set ends as that of those who stay. Validator `a` stays.
     #[test]

@@ -11,6 +11,7 @@ use super::search::{Bounds, search};
 use super::world::Sets::{self, Generated, Written};
 use super::world::World;
 use crate::controller::recovery::start_gate::{Clause, REMOVED};
+use crate::util::exhaustive::is_exhaustive;
 
 /// The disturbances that most often matter together.
 pub(super) const CORE: &[Disturbance] = &[
@@ -210,13 +211,23 @@ fn assert_no_violation(jobs: impl IntoIterator<Item = Vec<Job>>) {
 
 #[test]
 fn short_search() {
-    assert_no_violation([
-        jobs(&[Running(4, Generated), Running(3, Written)], &[CORE], 2, 0),
-        jobs(NETWORKS, &[CORE, OTHERS], 1, 0),
-        jobs(PUBLISHING, &[OF_ARCHIVES], 2, 0),
-        jobs(BACKED_UP, &[OF_BACKUP], 2, 0),
-        jobs(&[WithRpc(Generated), WithRpc(Written)], &[CORE, OTHERS], 1, 0),
-    ]);
+    if is_exhaustive() {
+        assert_no_violation([
+            jobs(&[Running(4, Generated), Running(3, Written)], &[CORE], 2, 0),
+            jobs(NETWORKS, &[CORE, OTHERS], 1, 0),
+            jobs(PUBLISHING, &[OF_ARCHIVES], 2, 0),
+            jobs(BACKED_UP, &[OF_BACKUP], 2, 0),
+            jobs(&[WithRpc(Generated), WithRpc(Written)], &[CORE, OTHERS], 1, 0),
+        ]);
+    } else {
+        assert_no_violation([
+            jobs(&[Running(3, Written)], &[CORE], 2, 0),
+            jobs(&[Running(4, Generated)], &[CORE, OTHERS], 1, 0),
+            jobs(PUBLISHING, &[OF_ARCHIVES], 1, 0),
+            jobs(BACKED_UP, &[OF_BACKUP], 1, 0),
+            jobs(&[WithRpc(Generated)], &[CORE], 1, 0),
+        ]);
+    }
 }
 
 #[test]

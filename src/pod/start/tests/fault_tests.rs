@@ -14,6 +14,7 @@ use super::database_tests::{postgres, sqlite};
 use super::fixtures::Pod;
 use crate::pod::start::archive::INITIAL_STATE;
 use crate::pod::start::host::Operation;
+use crate::util::exhaustive::case_count;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {
@@ -92,7 +93,7 @@ fn some_of(files: &'static [&'static str]) -> impl Strategy<Value = Vec<&'static
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 16,
+        cases: case_count(4, 16),
         rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
         ..ProptestConfig::default()
@@ -120,22 +121,31 @@ proptest! {
 
 #[test]
 fn no_fault_resets_an_archive() {
-    for config in [elsewhere(), serde_json::json!({})] {
-        for (passphrase, is_unverified) in [
-            (None, true),
-            (Some(OURS), true),
-            (Some(OURS), false),
-            (Some(r#""Other""#), true),
-        ] {
-            let pod = pod(&config);
-            pod.set_unverified(is_unverified);
-            pod.write(".history-begun", "");
-            if let Some(passphrase) = passphrase {
-                pod.publish(6399, passphrase);
-                pod.write(&format!("history/{INITIAL_STATE}"), r#"{"currentLedger": 0}"#);
-            }
-            check(&pod);
+    let (external, on_volume) = (elsewhere(), serde_json::json!({}));
+    let other_network = r#""Other""#;
+    // The config, the passphrase of the existing archive, and whether the volume is unverified.
+    let cases = [
+        (&external, Some(OURS), true),
+        (&on_volume, Some(other_network), true),
+        (&external, None, true),
+        (&external, Some(OURS), false),
+        (&external, Some(other_network), true),
+        (&on_volume, None, true),
+        (&on_volume, Some(OURS), true),
+        (&on_volume, Some(OURS), false),
+    ];
+
+    for (config, passphrase, is_unverified) in cases.into_iter().take(case_count(2, cases.len())) {
+        println!("config {config}, passphrase {passphrase:?}, unverified: {is_unverified}");
+        let pod = pod(config);
+        pod.set_unverified(is_unverified);
+        pod.write(".history-begun", "");
+        if let Some(passphrase) = passphrase {
+            pod.publish(6399, passphrase);
+            pod.write(&format!("history/{INITIAL_STATE}"), r#"{"currentLedger": 0}"#);
         }
+
+        check(&pod);
     }
 }
 
