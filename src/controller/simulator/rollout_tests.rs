@@ -6,6 +6,7 @@ use super::plan_checks::assert_converged;
 use super::world::Version::{Good, Mute};
 use super::world::World;
 use crate::controller::model::options::{Options, RestartMode};
+use crate::util::exhaustive::case_count;
 
 #[test]
 fn a_new_version_and_a_new_member_cost_one_restart_together() {
@@ -79,7 +80,8 @@ fn a_refused_template_does_not_delay_the_others() {
     world.run(minutes(10));
     let versions = world.versions();
     assert_eq!((versions, world.voting()), ([0, 1, 1, 1].map(Good).to_vec(), 4));
-    world.run(minutes(50));
+    // Both times exceed the rollout deadline.
+    world.run(minutes(case_count(6, 50)));
     assert!(!world.is_stalled());
     world.host(0).refused = false;
     world.run(minutes(10));
