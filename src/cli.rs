@@ -38,7 +38,7 @@ use crate::util::telemetry::{self, LogFormat};
 use crate::util::text::plain;
 
 #[doc(hidden)]
-pub use crate::aliases::cli::*;
+pub use crate::compat::aliases::cli::*;
 
 /// Connects Stellar validators on Kubernetes.
 #[derive(Debug, Parser)]

@@ -7,7 +7,7 @@
 #![warn(missing_docs)]
 
 #[doc(hidden)]
-pub use crate::aliases::labels::*;
+pub use crate::compat::aliases::labels::*;
 
 /// Maximum length of a DNS label, a label value, and a label name without its prefix (RFC 1123; "Labels and
 /// Selectors").

@@ -49,13 +49,16 @@
 //! Events. Each decision is a pure function of the cluster's state, the latest responses from pods, and the time, so
 //! the code that decides takes no client.
 
+// Tests may call the adapters of `compat`, which spare them the inputs that they do not need.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 #[doc(hidden)]
 pub mod admission;
-mod aliases;
 #[doc(hidden)]
 pub mod cli;
 #[doc(hidden)]
 pub mod commands;
+mod compat;
 pub mod controller;
 #[doc(hidden)]
 pub mod core_config;
@@ -72,7 +75,6 @@ pub mod overlay;
 #[doc(hidden)]
 pub mod peers;
 mod pod;
-mod released;
 #[doc(hidden)]
 pub mod run;
 #[doc(hidden)]
@@ -83,7 +85,7 @@ pub mod util;
 pub mod webhook;
 
 #[doc(hidden)]
-pub use crate::aliases::root::*;
+pub use crate::compat::aliases::root::*;
 
 /// The git revision that this program was built from. It is empty if unknown, as in a debug build.
 pub const REVISION: &str = env!("STELLAR_OPERATOR_REVISION");

@@ -45,4 +45,4 @@ mod validate_tests;
 mod wire_tests;
 
 #[doc(hidden)]
-pub use crate::aliases::admission::*;
+pub use crate::compat::aliases::admission::*;

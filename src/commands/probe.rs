@@ -112,7 +112,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::overlay::tests::stellar_core;
+    use crate::overlay::fixtures::fake_stellar_core;
 
     async fn probe(arguments: &[&str]) -> (ExitCode, String) {
         #[derive(Debug, clap::Parser)]
@@ -128,7 +128,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_network_of_a_stellar_core_is_found() {
-        let address = stellar_core("futurenet").await;
+        let address = fake_stellar_core("futurenet").await;
         let (code, output) = probe(&[&address]).await;
         assert_eq!(code, ExitCode::SUCCESS, "{output}");
         assert!(
@@ -142,7 +142,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_private_network_needs_its_passphrase() {
-        let address = stellar_core("My Network ; 2026").await;
+        let address = fake_stellar_core("My Network ; 2026").await;
         let (code, output) = probe(&[&address]).await;
         assert_eq!(code, ExitCode::from(FAILED), "{output}");
         assert!(output.contains("pass its passphrase with --network"), "{output}");

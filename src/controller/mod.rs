@@ -77,7 +77,7 @@ use crate::admission::join::Sidecar;
 use crate::metrics::Metrics;
 
 #[doc(hidden)]
-pub use crate::aliases::controller::*;
+pub use crate::compat::aliases::controller::*;
 
 /// The default image for the operator's init containers and sidecars.
 pub const DEFAULT_OPERATOR_IMAGE: &str = crate::labels::OPERATOR_IMAGE;

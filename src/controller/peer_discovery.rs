@@ -65,8 +65,8 @@ pub async fn discover_peers(
     namespace: &str,
     exclude: Option<&str>,
 ) -> Result<PeerDiscoveryResult, ApiError> {
-    let snapshot = read_namespace(client, namespace).await?.snapshot;
-    let groups = groups::form(&snapshot, &Options::default());
+    let observed = read_namespace(client, namespace).await?;
+    let groups = groups::form_with(&observed.snapshot, &observed.roster, &Options::default());
     let mut groups = groups.iter();
     let Some(group) = groups.find(|group| group.id.name == labels::DEFAULT_PEERS_CONFIG_MAP) else {
         return Ok(PeerDiscoveryResult::default());

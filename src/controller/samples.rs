@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
+use super::model::roster::{Details, Record, Roster};
 use super::model::snapshot::{Cause, ListId, MemberRecord, Pod, PublishedList, Slot, Snapshot, Validator, Workload};
 use super::model::verdict::Verdict;
 use super::peering::lists::data_of;
@@ -189,4 +190,17 @@ pub(super) fn with_list(mut snapshot: Snapshot, list: PublishedList) -> Snapshot
 /// Returns a valid public key that is unique to `number`.
 pub(crate) fn key(number: u8) -> String {
     format!("{}", stellar_strkey::ed25519::PublicKey([number; 32]))
+}
+
+/// Returns a roster in which the `validators` are user-managed nodes.
+pub(crate) fn user_managed_roster(validators: &[&Validator]) -> Roster {
+    let mut roster = Roster::default();
+    for validator in validators {
+        let details = Details {
+            user_managed: Some(Box::default()),
+            ..Details::default()
+        };
+        roster.insert(Record::new((*validator).clone(), details));
+    }
+    roster
 }

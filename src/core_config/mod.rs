@@ -94,7 +94,7 @@ use crate::crd::Network;
 use crate::peers::PeerList;
 
 #[doc(hidden)]
-pub use crate::aliases::core_config::*;
+pub use crate::compat::aliases::core_config::*;
 
 /// Returns the network passphrase in a base config.
 pub(crate) fn network_passphrase(base: &str) -> Option<String> {

@@ -3,6 +3,8 @@
 //! `handshake` performs the first step of Stellar's peer-to-peer (*overlay*) protocol: it connects as a peer would,
 //! sends a HELLO message and reads the HELLO in response. It uses a throwaway key, so it needs no validator's seed.
 
+#[cfg(test)]
+pub(crate) mod fixtures;
 mod hello;
 
 use std::io;
@@ -71,36 +73,13 @@ async fn exchange(address: &str, network: &Network) -> Result<Option<PeerInfo>, 
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use tokio::net::TcpListener;
-
+mod tests {
+    use super::fixtures::fake_stellar_core;
     use super::*;
-
-    /// Answers as stellar-core does: it closes the connection if the HELLO is not for its network. Returns its address.
-    pub(crate) async fn stellar_core(network: &'static str) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        tokio::spawn(async move {
-            while let Ok((mut stream, _)) = listener.accept().await {
-                let mut head = [0; 4];
-                stream.read_exact(&mut head).await.unwrap();
-                let mut body = vec![0; hello::body_length(head).unwrap()];
-                stream.read_exact(&mut body).await.unwrap();
-                hello::decode(&body).unwrap();
-                let now = u64::try_from(clock::now().as_second()).unwrap();
-                let own = hello::encode(&Network::parse(network), now).unwrap();
-                // The network's id: after length, version, sequence, type and three versions.
-                if own[32..64] == [&head[..], &body].concat()[32..64] {
-                    stream.write_all(&own).await.unwrap();
-                }
-            }
-        });
-        address
-    }
 
     #[tokio::test]
     async fn only_a_stellar_core_of_the_network_answers() {
-        let address = stellar_core("testnet").await;
+        let address = fake_stellar_core("testnet").await;
         let peer = handshake(&address, &Network::parse("testnet")).await.unwrap();
         assert!(peer.key.starts_with('G'), "{peer:?}");
         let error = handshake(&address, &Network::parse("mainnet")).await.unwrap_err();

@@ -17,7 +17,7 @@ use crate::kubernetes::changes::Changes;
 use crate::labels;
 
 #[doc(hidden)]
-pub use crate::aliases::tls_ca_bundle::*;
+pub use crate::compat::aliases::tls_ca_bundle::*;
 
 /// The result of comparing both webhook configurations with a CA bundle.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

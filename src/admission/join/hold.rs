@@ -42,21 +42,24 @@ pub(crate) fn is_protection_requested(object: &Json<'_>) -> bool {
     join_label(object).is_some() && settings::is_true(object, labels::PROTECT)
 }
 
-/// Places, keeps or ends the hold, and returns the hold that the StatefulSet has afterwards.
-///
-/// - `requested` is the StatefulSet in the request, and `stored` is the stored StatefulSet.
-/// - `requested_stripped` and `stored_stripped` are their copies without the additions. Changes to
-///   `requested_stripped` become the webhook's patch.
-/// - `desired` describes the additions to make. It is `None` without the join label, or if the settings are invalid.
+/// The inputs that decide about a StatefulSet's hold.
+#[derive(Clone, Copy)]
+pub(super) struct Inputs<'a> {
+    pub(super) requested: &'a Json<'a>,
+    /// `None` if the request creates the StatefulSet.
+    pub(super) stored: Option<&'a Json<'a>>,
+    /// The additions to make. `None` without the join label, or if the settings are invalid.
+    pub(super) desired: Option<&'a AdmissionRecord>,
+    /// Whether the request leaves the user's part of the pod template as it is stored.
+    pub(super) keeps_user_template: bool,
+}
+
+/// Places, keeps or ends the hold in `patched`, which becomes the webhook's patch. Returns the resulting hold.
 ///
 /// Fails if the request hands the StatefulSet over to a StellarNode (*adoption*) while the hold cannot end yet.
-pub(super) fn update(
-    requested_stripped: &mut Value,
-    requested: &Json<'_>,
-    stored: Option<&Json<'_>>,
-    stored_stripped: Option<&Value>,
-    desired: Option<&AdmissionRecord>,
-) -> Result<Option<HoldRecord>, FieldError> {
+pub(super) fn update(patched: &mut Value, inputs: Inputs<'_>) -> Result<Option<HoldRecord>, FieldError> {
+    let Inputs { requested, stored, .. } = inputs;
+
     let stored_hold = stored.and_then(read_hold);
     let must_keep_hold = stored_hold.is_some() && !can_release(requested, stored);
     if must_keep_hold && is_operator_managed(requested) {
@@ -66,54 +69,52 @@ pub(super) fn update(
     // The API server may call the webhook twice for one request. The second call carries the hold from the first.
     let previous_hold = read_hold(requested).or_else(|| stored_hold.clone());
     if !must_keep_hold && !is_protection_requested(requested) {
-        end_hold(requested_stripped, previous_hold.as_ref());
+        end_hold(patched, previous_hold.as_ref());
         return Ok(None);
     }
 
-    let (additions, ledger_volume) = match (desired, &previous_hold) {
+    let (additions, ledger_volume) = match (inputs.desired, &previous_hold) {
         (Some(desired), _) => (desired, None),
         // The join label is gone or the settings are invalid, but the running pods still have their additions.
         (None, Some(previous_hold)) => (&previous_hold.pods, stored.and_then(last_ledger_volume)),
         // Invalid settings prevent a first hold.
         (None, None) => {
-            remove_hold_annotation(requested_stripped);
+            remove_hold_annotation(patched);
             return Ok(None);
         }
     };
 
     let hold = HoldRecord {
-        strategy: user_strategy(&requested_stripped["spec"]["updateStrategy"], previous_hold.as_ref()),
+        strategy: user_strategy(&patched["spec"]["updateStrategy"], previous_hold.as_ref()),
         pods: AdmissionRecord {
             // The pull secret's name is needed only to edit the template, so the hold omits it.
             pull_secret: None,
             ..additions.clone()
         },
         ledger_volume,
-        is_only_labelled: was_only_labelled(stored, stored_hold.as_ref())
-            && stored_stripped
-                .is_some_and(|stored_stripped| has_same_user_template(stored_stripped, requested_stripped)),
+        is_only_labelled: was_only_labelled(stored, stored_hold.as_ref()) && inputs.keeps_user_template,
     };
-    place_hold(requested_stripped, &hold);
+    place_hold(patched, &hold);
     Ok(Some(hold))
 }
 
-fn place_hold(requested_stripped: &mut Value, hold: &HoldRecord) {
+fn place_hold(patched: &mut Value, hold: &HoldRecord) {
     // Replace the whole strategy, because Kubernetes refuses `OnDelete` alongside the defaulted `rollingUpdate`.
-    requested_stripped["spec"]["updateStrategy"] = json!({ "type": ON_DELETE });
-    set_metadata(requested_stripped, "annotations", labels::HELD, Some(&to_text(hold)));
+    patched["spec"]["updateStrategy"] = json!({ "type": ON_DELETE });
+    set_metadata(patched, "annotations", labels::HELD, Some(&to_text(hold)));
 }
 
 /// Restores the user's strategy if the StatefulSet was held, and removes any `HELD` annotation.
-fn end_hold(requested_stripped: &mut Value, previous_hold: Option<&HoldRecord>) {
+fn end_hold(patched: &mut Value, previous_hold: Option<&HoldRecord>) {
     if previous_hold.is_some() {
-        let strategy = user_strategy(&requested_stripped["spec"]["updateStrategy"], previous_hold);
-        requested_stripped["spec"]["updateStrategy"] = strategy;
+        let strategy = user_strategy(&patched["spec"]["updateStrategy"], previous_hold);
+        patched["spec"]["updateStrategy"] = strategy;
     }
-    remove_hold_annotation(requested_stripped);
+    remove_hold_annotation(patched);
 }
 
-fn remove_hold_annotation(requested_stripped: &mut Value) {
-    set_metadata(requested_stripped, "annotations", labels::HELD, None);
+fn remove_hold_annotation(patched: &mut Value) {
+    set_metadata(patched, "annotations", labels::HELD, None);
 }
 
 fn early_adoption_error() -> FieldError {
@@ -145,10 +146,10 @@ fn was_only_labelled(stored: Option<&Json<'_>>, stored_hold: Option<&HoldRecord>
     }
 }
 
-/// Compares the pod templates of two StatefulSets, ignoring the operator's labels and annotations.
-fn has_same_user_template(stored_stripped: &Value, requested_stripped: &Value) -> bool {
-    let stored = &stored_stripped["spec"]["template"];
-    let requested = &requested_stripped["spec"]["template"];
+/// Compares the pod templates of two StatefulSets without additions, ignoring the operator's labels and annotations.
+pub(super) fn has_same_user_template(stored: &Value, requested: &Value) -> bool {
+    let stored = &stored["spec"]["template"];
+    let requested = &requested["spec"]["template"];
     stored["spec"] == requested["spec"] && user_metadata(stored).eq(user_metadata(requested))
 }
 

@@ -1,6 +1,6 @@
 //! The annotations for several pods and for protection.
 
-use super::tests::{OF_PODS, OWN, admit, chart, created, unlabelled, updated, with};
+use super::fixtures::{OF_PODS, OWN, admit, chart, created, unlabelled, updated, with};
 use super::*;
 use crate::admission::context::NoContext;
 use crate::admission::validate::validate;

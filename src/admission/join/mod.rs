@@ -18,13 +18,15 @@
 //! the webhook edits a copy, `patched` (`set` in helpers). `old_stripped` is `old` without its additions.
 
 mod annotations;
+#[cfg(test)]
+pub(crate) mod fixtures;
 mod hold;
 #[cfg(test)]
 mod hold_tests;
 mod settings;
 mod template;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod validation;
 
 use serde::Deserialize as _;
@@ -110,7 +112,15 @@ pub(super) fn mutate(object: &Json<'_>, old: Option<&Json<'_>>, sidecar: &Sideca
     let old_stripped = old_copy
         .as_ref()
         .map(|old_copy| strip_additions(old_copy, previous_additions.as_ref()));
-    let hold = hold::update(&mut patched, object, old, old_stripped.as_ref(), desired.as_ref())?;
+    let hold_inputs = hold::Inputs {
+        requested: object,
+        stored: old,
+        desired: desired.as_ref(),
+        keeps_user_template: old_stripped
+            .as_ref()
+            .is_some_and(|old| hold::has_same_user_template(old, &patched)),
+    };
+    let hold = hold::update(&mut patched, hold_inputs)?;
     let change = Change {
         object,
         old,

@@ -31,4 +31,4 @@ pub(crate) mod url;
 pub(crate) mod workload;
 
 #[doc(hidden)]
-pub use crate::aliases::admission_rules::*;
+pub use crate::compat::aliases::admission_rules::*;

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::mistakes_tests::{assert_warns, said};
-use crate::admission::join::tests::{chart, created, with};
+use crate::admission::join::fixtures::{chart, created, with};
 use crate::controller::resources::user_managed_disruption_budget;
 use crate::labels;
 

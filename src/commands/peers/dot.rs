@@ -119,3 +119,35 @@ fn render_edges(group: &Group<'_>) -> String {
     }
     text
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::discovery::decide::make_plan;
+    use crate::controller::model::options::{AddressMode, Options};
+    use crate::controller::observe::observed::Observed;
+    use crate::controller::samples::{member, snapshot, user_managed_roster};
+
+    #[test]
+    fn graph_shows_user_managed_node_by_ip_in_dns_mode() {
+        let user_managed = member("core", "10.0.0.1");
+        let roster = user_managed_roster(&[&user_managed]);
+        let mut observed = Observed::from(snapshot(vec![user_managed, member("node", "10.0.0.2")]));
+        observed.roster = roster;
+        let options = Options {
+            address_mode: AddressMode::Dns,
+            ..Options::default()
+        };
+        let plan = make_plan(&observed, &options);
+        let operator = OperatorState {
+            options,
+            observed,
+            unread_slots_namespace: None,
+        };
+
+        let graph = graph(&[(operator, plan)]);
+
+        assert!(graph.contains(r"core\n10.0.0.1:11625"), "{graph}");
+        assert!(graph.contains(".svc.cluster.local:11625"), "{graph}");
+    }
+}

@@ -142,8 +142,7 @@ pub(crate) fn split_by_operator(
 fn settings_by_namespace(observed: &Observed) -> BTreeMap<&str, &str> {
     let mut by_namespace = BTreeMap::new();
     for (id, peer_list) in &observed.snapshot.lists {
-        let is_operator_managed = peer_list.ours;
-        if is_operator_managed
+        if peer_list.is_managed()
             && let Some(settings) = peer_list.settings.as_deref()
             && PublishedSettings::parse(settings).is_some()
         {

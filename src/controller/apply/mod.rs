@@ -13,7 +13,7 @@ pub(super) use objects::{annotate_stateful_set, apply_object, apply_object_with,
 pub use status::{StatusPatcher, WrittenStatus, recorder};
 
 #[doc(hidden)]
-pub use crate::aliases::controller_apply::*;
+pub use crate::compat::aliases::controller_apply::*;
 
 /// The reason why a write failed.
 #[derive(Debug, thiserror::Error)]

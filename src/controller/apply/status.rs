@@ -65,19 +65,6 @@ impl StatusPatcher {
         self.patch(node, labels::MANAGER_NODE_STATUS, Some(part), None).await
     }
 
-    /// Writes the part of the status that discovery owns.
-    ///
-    /// Fails with a conflict if `expected_version` is given and the node has a different resource version.
-    pub async fn discoverys_part(
-        &self,
-        node: &ObjectMeta,
-        part: &Value,
-        expected_version: Option<&str>,
-    ) -> Result<WrittenStatus, ApplyError> {
-        self.patch(node, labels::MANAGER_PEERS_STATUS, Some(part), expected_version)
-            .await
-    }
-
     /// Writes the part of the status that discovery owns. Returns the whole stored status, including the newer fields
     /// that the public type lacks. Fails with a conflict if `expected_version` is given and outdated.
     pub(crate) async fn patch_discovery_status(

@@ -26,6 +26,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::plan::{ListRemoval, ListWrite, Plan, RecordWrite};
+pub use crate::compat::adapters::{apply_budget as budget, apply_template as template};
 use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object_with, ensure_config_map};
 use crate::controller::model::node::Node;
 use crate::controller::model::rollout::RolloutRecord;
@@ -36,7 +37,6 @@ use crate::controller::model::template;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::resources::{self, BuildSettings};
 use crate::controller::rollout::plan::PlannedSlots;
-use crate::crd::StellarNode;
 use crate::kubernetes::api::{apply_params, create_params, deadline, delete_params_for_uid, patch_params};
 use crate::labels;
 pub(super) use pod_annotations::{annotate_pod, remind_pod, write_start_permit};
@@ -177,13 +177,8 @@ pub async fn remove_list(client: &Client, removal: &ListRemoval) -> Result<(), A
     Ok(())
 }
 
-/// Writes or removes the PodDisruptionBudget of a group.
-pub async fn budget(client: &Client, step: &BudgetStep) -> Result<(), ApplyError> {
-    write_budget_with(client, step, resources::disruption_budget).await
-}
-
-/// Like [`budget`], but calls `build` with the budget's name and the number of allowed evictions to build the object.
-pub(super) async fn write_budget_with(
+/// Writes or removes the PodDisruptionBudget of a group. `build` takes the budget's name and the allowed evictions.
+pub(crate) async fn write_budget_with(
     client: &Client,
     step: &BudgetStep,
     build: impl Fn(&str, u32) -> Value,
@@ -389,20 +384,6 @@ pub(crate) async fn roll_out(
     apply_template(client, workload, &stored, node, new_volume_name, settings).await
 }
 
-/// Applies the node's new pod template, for callers of the public API.
-///
-/// [`StellarNode`] lacks the spec fields that later releases added. If the template depends on such a field, the spec
-/// hash does not match the slot's, and this function fails with [`ApplyError::Outdated`].
-pub async fn template(
-    client: &Client,
-    snapshot: &Snapshot,
-    slot: &Slot,
-    node: &StellarNode,
-    settings: &BuildSettings,
-) -> Result<(), ApplyError> {
-    roll_out(client, snapshot, slot, Node::from_base(node), settings).await
-}
-
 /// Applies the ConfigMap with stellar-core's config and the StatefulSet, both built from the node's spec.
 ///
 /// A new `volume_name` in the pod template makes the next pod report its ledger before it starts.
@@ -488,8 +469,7 @@ pub(super) async fn stop_for_inspection(
     // `is_outdated` relies on the snapshot's copy of the StatefulSet, so that copy must be current. With a manual
     // update strategy such as `OnDelete`, the deletion is left to the user.
     let is_workload_unchanged = stored.metadata.resource_version.as_ref() == Some(&workload.resource_version);
-    let has_manual_update_strategy = workload.waits_for_person;
-    if is_workload_unchanged && workload.is_outdated(pod) && !has_manual_update_strategy {
+    if is_workload_unchanged && workload.is_outdated(pod) && !workload.has_manual_update_strategy() {
         delete_pod(client, namespace, &pod.name, &pod.uid, &pod.resource_version).await?;
     }
     Ok(false)

@@ -45,7 +45,7 @@ use quorum_status::report_quorum;
 pub(super) use settings::lists_with_outdated_settings;
 
 pub use super::plan::{ListRemoval, ListWrite, Plan, RecordWrite};
-pub use crate::released::decide;
+pub use crate::compat::adapters::decide;
 
 /// Builds the plan for one discovery cycle.
 ///

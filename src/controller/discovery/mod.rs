@@ -68,7 +68,7 @@ use probing::Target;
 use sidecars::Scheduler;
 
 #[doc(hidden)]
-pub use crate::aliases::controller_discovery::*;
+pub use crate::compat::aliases::controller_discovery::*;
 
 /// The placeholder for a namespace name when a single watch covers the whole cluster.
 const ALL_NAMESPACES: &str = "*";

@@ -41,7 +41,7 @@ pub(super) struct Target {
 
 /// Returns the validator's pod if stellar-core has opened its peer port. The pod need not be Ready.
 fn serving_pod(validator: &Validator) -> Option<&Pod> {
-    validator.pod.as_ref().filter(|pod| pod.ready)
+    validator.pod.as_ref().filter(|pod| pod.serves_peer_port())
 }
 
 impl Target {
@@ -342,7 +342,7 @@ mod tests {
     use crate::controller::model::options::Options;
     use crate::controller::observe::observed::Observed;
     use crate::controller::samples::{member, pod, snapshot};
-    use crate::overlay::tests::stellar_core;
+    use crate::overlay::fixtures::fake_stellar_core;
 
     fn target(pod: &str, address: &str) -> Target {
         Target {
@@ -362,7 +362,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_right_stellar_core_has_to_answer() {
-        let address = stellar_core("testnet").await;
+        let address = fake_stellar_core("testnet").await;
         assert_eq!(probe(&target("a", &address)).await, Ok(()));
         let reason = async |target: Target| probe(&target).await.unwrap_err().reason;
         let other_key = Target {

@@ -60,7 +60,7 @@ fn budget_label(validator: &Validator) -> Option<Cow<'_, str>> {
 
     let expects_labelled_pod = match &validator.workload {
         // `reports` means that the pod template has the operator's containers, and so also the label.
-        Some(workload) => workload.reports,
+        Some(workload) => workload.reports_loaded_peers(),
         // Without a StatefulSet, a validator counts only if it was a member. `mirror` is the copy of its membership
         // record in the node's status.
         None => validator.mirror.is_some(),

@@ -150,16 +150,16 @@ impl Validator {
 
     /// Returns `true` if stellar-core accepts connections on its peer port, and its pod is not terminating.
     pub(crate) fn serves_peer_port(&self) -> bool {
-        self.pod.as_ref().is_some_and(|pod| pod.ready && !pod.deleting)
+        self.pod
+            .as_ref()
+            .is_some_and(|pod| pod.serves_peer_port() && !pod.deleting)
     }
 
     /// Returns `true` if another program built the pod: its StatefulSet has neither the operator's label nor the
     /// operator's containers.
     pub(crate) fn has_foreign_pod(&self) -> bool {
-        self.workload.as_ref().is_some_and(|workload| {
-            let has_operator_containers = workload.reports;
-            !workload.ours && !has_operator_containers
-        })
+        let workload = self.workload.as_ref();
+        workload.is_some_and(|workload| !workload.is_managed() && !workload.reports_loaded_peers())
     }
 
     /// Returns `true` if the pod is voting, but Kubernetes may replace it at any moment.
@@ -170,8 +170,8 @@ impl Validator {
             return false;
         };
 
-        let is_update_pending = !workload.observed || workload.is_outdated(pod);
-        let is_replaced_automatically = !workload.waits_for_person;
+        let is_update_pending = !workload.is_spec_observed() || workload.is_outdated(pod);
+        let is_replaced_automatically = !workload.has_manual_update_strategy();
         self.is_wanted() && self.is_voting() && is_update_pending && is_replaced_automatically
     }
 
@@ -266,9 +266,29 @@ pub struct Workload {
 }
 
 impl Workload {
+    /// Returns `true` if the operator manages the StatefulSet, and so may write it.
+    pub(crate) fn is_managed(&self) -> bool {
+        self.ours
+    }
+
+    /// Returns `true` if the StatefulSet controller has seen the current spec.
+    pub(crate) fn is_spec_observed(&self) -> bool {
+        self.observed
+    }
+
+    /// Returns `true` if Kubernetes does not replace an outdated pod by itself.
+    pub(crate) fn has_manual_update_strategy(&self) -> bool {
+        self.waits_for_person
+    }
+
+    /// Returns `true` if the pods have the operator's containers, which report the peers that they loaded.
+    pub(crate) fn reports_loaded_peers(&self) -> bool {
+        self.reports
+    }
+
     /// Returns `true` if the pod was created from an older template and is not terminating yet.
     pub fn is_outdated(&self, pod: &Pod) -> bool {
-        let is_revision_known = self.observed && self.update_revision.is_some();
+        let is_revision_known = self.is_spec_observed() && self.update_revision.is_some();
         is_revision_known && !pod.deleting && pod.revision != self.update_revision
     }
 }
@@ -322,7 +342,19 @@ pub struct Blocked {
     pub passes: bool,
 }
 
+impl Blocked {
+    /// Returns `true` if the problem usually ends without the user's help.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.passes
+    }
+}
+
 impl Pod {
+    /// Returns `true` if stellar-core accepts connections on its peer port. The validator may not be voting yet.
+    pub(crate) fn serves_peer_port(&self) -> bool {
+        self.ready
+    }
+
     /// Returns `true` if the pod mounts a peer list other than `list`, so that a restart would not load `list`.
     pub fn mounts_another(&self, list: &ListId) -> bool {
         let expected_label = labels::peers_value(&list.name);
@@ -341,7 +373,7 @@ impl Pod {
     }
 
     fn serves_without_voting(&self) -> bool {
-        self.ready && !self.deleting && self.voting_since.is_none()
+        self.serves_peer_port() && !self.deleting && self.voting_since.is_none()
     }
 }
 
@@ -371,6 +403,13 @@ pub struct PublishedList {
     pub data: BTreeMap<String, String>,
     /// The parsed `peers.json`, or `None` if it is invalid.
     pub list: Option<PeerList>,
+}
+
+impl PublishedList {
+    /// Returns `true` if the operator manages the ConfigMap, and so may write it.
+    pub(crate) fn is_managed(&self) -> bool {
+        self.ours
+    }
 }
 
 /// The Lease that stores the slots of one network.
@@ -422,6 +461,16 @@ impl Slot {
     /// Returns since when the holder has blocked other restarts. Repeated spec changes do not reset this time.
     pub fn began(&self) -> Timestamp {
         self.began.unwrap_or(self.since)
+    }
+
+    /// Returns `true` if the holder was granted another restart before it had recovered from the first.
+    pub(crate) fn was_renewed(&self) -> bool {
+        self.began.is_some()
+    }
+
+    /// Returns `true` if the holder voted between getting the slot and going down.
+    pub(crate) fn holder_was_voting(&self) -> bool {
+        self.voting
     }
 }
 

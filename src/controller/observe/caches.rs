@@ -422,16 +422,6 @@ impl Caches {
         Ok(self.observe_with(namespaces, pods, now))
     }
 
-    /// Takes a snapshot of the caches, except that the pods in `namespaces` are listed from the API server.
-    pub async fn snapshot_now(
-        &self,
-        client: &Client,
-        namespaces: &BTreeSet<&str>,
-        now: Timestamp,
-    ) -> Result<Snapshot, ApiError> {
-        Ok(self.observe_with_fresh_pods(client, namespaces, now).await?.snapshot)
-    }
-
     /// Builds the input for a decision, using `fresh_pods` in place of the cached pods in `fresh_namespaces`.
     fn observe_with(&self, fresh_namespaces: &BTreeSet<&str>, fresh_pods: Vec<Arc<Pod>>, now: Timestamp) -> Observed {
         let nodes = self.cached_nodes();

@@ -40,8 +40,7 @@ use crate::labels;
 use crate::peers::{NodeId, PeerList, port_of_address};
 pub(super) use pods::{container_status, convert_pod, running_since};
 
-// The public wrapper around `to_validator`, which keeps its released signature.
-pub use crate::released::validator;
+pub use crate::compat::adapters::{published_budget, validator};
 
 /// Converts a StellarNode with its StatefulSet and pod. Returns `None` if the node is not a validator.
 ///
@@ -295,17 +294,9 @@ pub fn published_list(object: &ConfigMap) -> PublishedList {
     }
 }
 
-/// Converts a group's PodDisruptionBudget, for callers that do not know the number of pods.
+/// Converts the PodDisruptionBudget of a group that should have `pods` pods.
 ///
-/// `max_unavailable` is `None` if the spec differs from what the operator builds. It is also `None` if the spec uses
-/// `minAvailable`, which only `published_budget_for_pods` can convert.
-pub fn published_budget(object: &PodDisruptionBudget) -> PublishedBudget {
-    // `minAvailable: 3` allows `pods - 3` evictions. With zero pods that subtraction fails, which gives `None`.
-    let unknown_pod_count = 0;
-    published_budget_for_pods(object, unknown_pod_count)
-}
-
-/// Like [`published_budget`], for a group that should have `pods` pods.
+/// `max_unavailable` is `None` if the spec differs from what the operator builds.
 pub(crate) fn published_budget_for_pods(object: &PodDisruptionBudget, pods: u32) -> PublishedBudget {
     PublishedBudget {
         uid: object.uid().unwrap_or_default(),

@@ -73,7 +73,7 @@ pub(crate) mod voting_timer;
 pub(crate) mod watches;
 
 #[doc(hidden)]
-pub use crate::aliases::controller_observe::*;
+pub use crate::compat::aliases::controller_observe::*;
 
 /// Returns the API for kind `K` in one part of the operator's scope, which is a namespace or the whole cluster.
 pub fn api_of<K>(part: &ScopePart, client: &Client) -> Api<K>

@@ -133,8 +133,7 @@ impl Observed {
             } else {
                 LedgerProgress::Stalled
             };
-            let serves_peer_port = pod.ready;
-            details.polled.progress = serves_peer_port.then_some(progress);
+            details.polled.progress = pod.serves_peer_port().then_some(progress);
         }
 
         Self::new(snapshot, roster)
@@ -329,13 +328,5 @@ fn common_ledger(consumer: &Consumer, ledgers: &LiveLedgers) -> Option<Ledger> {
 impl From<Snapshot> for Observed {
     fn from(snapshot: Snapshot) -> Self {
         Self::new(snapshot, Roster::default())
-    }
-}
-
-impl Objects {
-    /// Builds an observation from these objects. Fields that the `StellarNode` type lacks are treated as unset.
-    pub fn observe(&self, now: Timestamp) -> Observed {
-        let nodes_with_added_fields = &[];
-        Observed::from_objects(self, nodes_with_added_fields, now)
     }
 }

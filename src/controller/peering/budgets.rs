@@ -13,7 +13,7 @@ use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{ListId, Snapshot};
 
 // A simpler form of `plan_with` that ignores organisations. It remains because it is public API.
-pub use crate::released::plan;
+pub use crate::compat::adapters::plan;
 
 /// A change to a group's PodDisruptionBudget.
 #[derive(Clone, Debug, PartialEq, Eq)]

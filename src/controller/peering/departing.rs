@@ -113,10 +113,10 @@ fn is_candidate(validator: &Validator) -> bool {
 
     // When the operator lets a validator stop, it clears the `member` record on the StatefulSet, so the validator does
     // not become a candidate again.
-    let managed_stateful_set = validator.workload.as_ref().filter(|workload| workload.ours);
+    let managed_stateful_set = validator.workload.as_ref().filter(|workload| workload.is_managed());
     let is_member = managed_stateful_set.is_some_and(|workload| workload.replicas > 0 && workload.member.is_some());
     // A pod that cannot run has no vote to contribute.
-    let has_lasting_problem = validator.blocked().is_some_and(|blocked| !blocked.passes);
+    let has_lasting_problem = validator.blocked().is_some_and(|blocked| !blocked.is_transient());
     is_member && !has_lasting_problem && recorded_set(validator).is_some_and(|set| is_in_set(validator, set))
 }
 

@@ -23,6 +23,7 @@ use jiff::Timestamp;
 use super::agreement::Agreement;
 use super::links::{self, Links};
 use super::lists::{self, ListAction};
+pub use crate::compat::adapters::{form, membership};
 use crate::controller::model::options::Options;
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{ListId, MemberRecord, PublishedList, Snapshot, Validator};
@@ -115,12 +116,7 @@ impl Group<'_> {
     }
 }
 
-/// Forms the groups of a snapshot, sorted by ConfigMap.
-pub fn form<'a>(snapshot: &'a Snapshot, options: &Options) -> Vec<Group<'a>> {
-    form_with(snapshot, &Roster::default(), options)
-}
-
-/// Like [`form`], but uses the roster to tell user-managed nodes from StellarNodes.
+/// Forms the groups of a snapshot, sorted by ConfigMap. The roster tells user-managed nodes from StellarNodes.
 pub(crate) fn form_with<'a>(snapshot: &'a Snapshot, roster: &Roster, options: &Options) -> Vec<Group<'a>> {
     let mut by_list: BTreeMap<&ListId, Vec<&Validator>> = BTreeMap::new();
     for validator in &snapshot.validators {
@@ -158,7 +154,7 @@ pub fn abandoned(snapshot: &Snapshot) -> Vec<(&ListId, &PublishedList)> {
         .iter()
         .filter(|(id, published)| {
             let has_network_label = published.network.is_some();
-            published.ours
+            published.is_managed()
                 && has_network_label
                 && !in_use.contains(id)
                 && !may_have_unreadable_member(snapshot, published)
@@ -201,7 +197,7 @@ impl<'a> LocalGroup<'a> {
 
         // A list serves one network. If a member cannot be parsed, the list keeps its network so as not to drop that
         // member. Otherwise, the network is chosen from those of the validators.
-        let published = snapshot.list(id).filter(|published| published.ours);
+        let published = snapshot.list(id).filter(|published| published.is_managed());
         let network = published
             .and_then(|published| network_of_unreadable_member(snapshot, id, published))
             .or_else(|| elect_network(&validators, published, snapshot.now, options))?;
@@ -316,11 +312,6 @@ fn build_group<'a>(
     };
     group.links = links::assess(&group);
     group
-}
-
-/// Returns the validator's up-to-date membership record, or `None` if it is not a member.
-pub fn membership(validator: &Validator, now: Timestamp, options: &Options) -> Option<MemberRecord> {
-    membership_with(validator, &Roster::default(), now, options)
 }
 
 /// Returns the member's address, unless it has been lost for longer than the grace period.

@@ -223,7 +223,7 @@ pub(crate) fn required_action(list: &PeerList, network: &Network, published: Opt
             repair: false,
         };
     };
-    if !published.ours {
+    if !published.is_managed() {
         return ListAction::NotOurs;
     }
 

@@ -93,8 +93,7 @@ pub(super) fn awaits_only_spec_change(validator: &Validator, set: &QuorumStatus)
         return false;
     };
 
-    let is_workload_status_current = workload.observed;
-    let pod_matches_template = is_workload_status_current && !pod.deleting && !workload.is_outdated(pod);
+    let pod_matches_template = workload.is_spec_observed() && !pod.deleting && !workload.is_outdated(pod);
     let pod_has_set = recorded_set(validator) == Some(set) && !pod.has_older_quorum_set;
     let is_spec_valid = validator.spec_hash.is_some();
     let needs_new_template = is_spec_valid && validator.spec_hash != workload.spec_hash;

@@ -212,7 +212,7 @@ impl<'a> RecoveryGroup<'a> {
 
         !self.active().any(|participant| {
             let workload = participant.validator.workload.as_ref();
-            let is_updated_manually = workload.is_some_and(|workload| workload.waits_for_person);
+            let is_updated_manually = workload.is_some_and(|workload| workload.has_manual_update_strategy());
             wait_if_paused(self.input.snapshot, participant.validator).is_some() || is_updated_manually
         })
     }

@@ -79,15 +79,12 @@ impl<'a> Participant<'a> {
 
     /// Returns `true` if stellar-core is serving its peer port. It may not be voting yet.
     pub(super) fn is_serving(&self) -> bool {
-        self.pod.is_some_and(|pod| pod.ready)
+        self.pod.is_some_and(|pod| pod.serves_peer_port())
     }
 
     /// Returns `true` if the pod is blocked by a problem that is not expected to resolve itself.
     pub(super) fn is_stuck(&self) -> bool {
-        self.validator.blocked().is_some_and(|blocker| {
-            let is_transient = blocker.passes;
-            !is_transient
-        })
+        self.validator.blocked().is_some_and(|blocker| !blocker.is_transient())
     }
 
     /// Returns `true` if the quorum set comes from the spec instead of being generated.
@@ -377,14 +374,13 @@ impl<'a> Participant<'a> {
         // is the termination message of a failed container, which the kubelet may garbage-collect.
         let may_lose_report = self.is_waiting() && self.start.is_some_and(|start| start.is_legacy);
 
-        let is_updated_manually = workload.waits_for_person;
-        (differs_from_spec || may_lose_report) && self.can_update_template() && !is_updated_manually
+        (differs_from_spec || may_lose_report) && self.can_update_template() && !workload.has_manual_update_strategy()
     }
 
     /// Returns `true` if the pod is outdated, or Kubernetes has not yet observed the StatefulSet's latest template.
     pub(super) fn may_be_outdated(&self) -> bool {
         let workload = self.validator.workload.as_ref();
-        self.is_outdated() || workload.is_some_and(|workload| !workload.observed)
+        self.is_outdated() || workload.is_some_and(|workload| !workload.is_spec_observed())
     }
 
     /// Returns `true` if the operator can replace the pod without completing the deletion of a PVC (rule R12).
@@ -397,7 +393,7 @@ impl<'a> Participant<'a> {
         let validator = self.validator;
         let workload = validator.workload.as_ref();
         // `convertible` means that no immutable field of the StatefulSet stands in the way.
-        let can_write_stateful_set = workload.is_some_and(|workload| workload.ours && workload.convertible);
+        let can_write_stateful_set = workload.is_some_and(|workload| workload.is_managed() && workload.convertible);
         let has_valid_spec = validator.spec_hash.is_some();
         let seed_is_in_use_elsewhere = validator.seed_held_by.is_some();
         let awaits_generated_set = validator

@@ -244,7 +244,7 @@ fn find_pending_validator<'a>(group: &RecoveryGroup<'a>) -> Option<&'a NodeId> {
 pub(super) fn is_starting(group: &RecoveryGroup<'_>, participant: &Participant<'_>) -> bool {
     let expects_pod = match &participant.validator.workload {
         // `ours` means that the operator manages the StatefulSet.
-        Some(workload) => workload.ours,
+        Some(workload) => workload.is_managed(),
         // A new validator is about to get its StatefulSet, but must not hold up the others if that never happens.
         None => {
             let timeout = group.input.options.quiet.max(MIN_CREATION_TIMEOUT);

@@ -259,7 +259,7 @@ fn default_storage() -> StorageConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::released::spec_hash;
+    use crate::compat::adapters::spec_hash;
 
     fn spec(json: Value) -> StellarNodeSpec {
         serde_json::from_value(json).unwrap()

@@ -46,7 +46,7 @@ use crate::labels;
 use crate::peers::NodeId;
 use crate::util::json::Json;
 
-pub use crate::released::{build, check, spec_hash};
+pub use crate::compat::adapters::{build, check, spec_hash};
 
 /// The user ID of the stellar/quickstart image. The official images would otherwise run as root.
 ///

@@ -102,8 +102,7 @@ impl<'a> Guard<'a> {
 
     /// Returns the slot's holder and a warning, if the network halts while that holder is down.
     pub(crate) fn halt_warning(&self, slot: &Slot, all_slots: &[Slot]) -> Option<(NodeId, String)> {
-        let holder_was_voting = slot.voting;
-        if self.options.quorum_guard == QuorumGuard::Off || !holder_was_voting {
+        if self.options.quorum_guard == QuorumGuard::Off || !slot.holder_was_voting() {
             return None;
         }
 

@@ -23,6 +23,7 @@ use jiff::Timestamp;
 use super::wait::{
     pending_hash, pending_until, restartable, wait_if_manual_strategy, wait_if_paused, wait_if_peer_port_closed,
 };
+pub use crate::compat::adapters::needs_of_group as of_group;
 use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Cause, Pod, Snapshot, Validator, Workload};
@@ -45,12 +46,7 @@ const TIMESTAMP_TOLERANCE: Duration = Duration::from_secs(2);
 /// Returns the needs of the group's validators, most urgent first. Validators without a need are left out.
 ///
 /// This includes validators that name the group's peer list but are configured for another network. They are not
-/// members, so only a spec change restarts them.
-pub fn of_group(snapshot: &Snapshot, options: &Options, group: &Group<'_>) -> BTreeMap<NodeId, Vec<Need>> {
-    for_stellar_nodes(snapshot, &Roster::default(), options, group)
-}
-
-/// Like [`of_group`], but skips user-managed nodes, which restart for different reasons.
+/// members, so only a spec change restarts them. User-managed nodes are skipped, because they restart for other reasons.
 pub(crate) fn for_stellar_nodes(
     snapshot: &Snapshot,
     roster: &Roster,
@@ -76,8 +72,7 @@ pub(crate) fn for_stellar_nodes(
 pub fn loaded_view(validator: &Validator) -> Option<&View> {
     let pod = validator.pod.as_ref().filter(|pod| !pod.deleting)?;
     let workload = validator.workload.as_ref()?;
-    let can_report_view = workload.reports;
-    if can_report_view {
+    if workload.reports_loaded_peers() {
         return match pod.report.as_ref()? {
             Report::Loaded { view, .. } => Some(view),
             Report::Unreadable => None,
@@ -128,7 +123,7 @@ impl<'a> Context<'a> {
             group,
             last_list_activity: last_list_activity(group, snapshot.now),
             newcomer_wait: wait_for_new_validators(snapshot, options, group),
-            all_peer_ports_open: pods.clone().all(|pod| pod.is_some_and(|pod| pod.ready)),
+            all_peer_ports_open: pods.clone().all(|pod| pod.is_some_and(|pod| pod.serves_peer_port())),
             has_stale_read: pods.flatten().any(|pod| loaded_stale_list(pod, list_changed_at)),
             reconnect_grace: if connects_live {
                 options.live_wait
@@ -316,7 +311,10 @@ fn is_being_replaced(member: &Member<'_>) -> bool {
         return true;
     };
 
-    let can_report_view = validator.workload.as_ref().is_some_and(|workload| workload.reports);
+    let can_report_view = validator
+        .workload
+        .as_ref()
+        .is_some_and(|workload| workload.reports_loaded_peers());
     let has_read_list = pod.rendered.is_some();
     let is_loading_peers = can_report_view && !has_read_list && pod.started.is_none();
     pod.address(validator.spec_port).is_none() || is_loading_peers

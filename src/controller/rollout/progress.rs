@@ -58,8 +58,7 @@ fn workload_and_pod(validator: &Validator) -> Option<(&Workload, &Pod)> {
 /// The user then decides when the pod stops, so the slot is no longer needed.
 pub(crate) fn awaits_manual_restart(slot: &Slot, validator: &Validator, now: Timestamp, options: &Options) -> bool {
     workload_and_pod(validator).is_some_and(|(workload, pod)| {
-        let has_manual_strategy = workload.waits_for_person;
-        has_manual_strategy && workload.is_outdated(pod) && works_as_before(slot, pod, now, options)
+        workload.has_manual_update_strategy() && workload.is_outdated(pod) && works_as_before(slot, pod, now, options)
     })
 }
 
@@ -82,8 +81,7 @@ pub(super) fn new_pod<'a>(slot: &Slot, validator: &'a Validator) -> Option<&'a P
 /// `SpecChanged` needs no new UID. If the change was reverted before Kubernetes acted on it, the old pod already has
 /// the right revision, and no new pod will come.
 pub(crate) fn is_replaced(slot: &Slot, workload: &Workload, pod: &Pod) -> bool {
-    let controller_has_seen_spec = workload.observed;
-    controller_has_seen_spec
+    workload.is_spec_observed()
         && workload.update_revision.is_some()
         && pod.revision == workload.update_revision
         && !pod.deleting
@@ -92,7 +90,7 @@ pub(crate) fn is_replaced(slot: &Slot, workload: &Workload, pod: &Pod) -> bool {
 
 /// Returns `true` if the holder's new pod accepts peer connections but is not voting.
 pub(crate) fn serves_without_voting(slot: &Slot, validator: &Validator) -> bool {
-    new_pod(slot, validator).is_some_and(|pod| pod.ready && pod.voting_since.is_none())
+    new_pod(slot, validator).is_some_and(|pod| pod.serves_peer_port() && pod.voting_since.is_none())
 }
 
 /// Returns the time from which the slot counts as stalled.
@@ -123,7 +121,7 @@ pub(crate) fn deadline(slot: &Slot, snapshot: &Snapshot, options: &Options) -> T
 pub(crate) fn mark_as_voting(slot: &Slot, validator: &Validator, triggered: bool) -> Option<Slot> {
     let (workload, pod) = workload_and_pod(validator)?;
     let is_new_pod = triggered && is_replaced(slot, workload, pod);
-    if slot.voting || is_new_pod || pod.voting_since.is_none() {
+    if slot.holder_was_voting() || is_new_pod || pod.voting_since.is_none() {
         return None;
     }
 
@@ -135,8 +133,8 @@ pub(crate) fn mark_as_voting(slot: &Slot, validator: &Validator, triggered: bool
 
 /// Returns `true` if the pod has voted for `--min-ready`. A holder that was not voting only has to accept peers.
 fn works_as_before(slot: &Slot, pod: &Pod, now: Timestamp, options: &Options) -> bool {
-    if !slot.voting {
-        return pod.ready;
+    if !slot.holder_was_voting() {
+        return pod.serves_peer_port();
     }
     has_voted_for(pod, options.min_ready, now)
 }

@@ -78,8 +78,7 @@ pub(crate) fn others_down_for_restart(
 
     for slot in other_slots {
         // A holder that was already down before its restart has cost no vote. The gate counts active slots separately.
-        let voted_before_restart = slot.voting;
-        if voted_before_restart
+        if slot.holder_was_voting()
             && deadline(slot, snapshot, options) <= snapshot.now
             && holder_counts_as_down(snapshot, slot, validator)
         {

@@ -104,7 +104,7 @@ pub(crate) fn wait_if_paused(snapshot: &Snapshot, validator: &Validator) -> Opti
 
 /// Blocks the restart if the StatefulSet's update strategy stops Kubernetes from replacing the pod.
 pub(crate) fn wait_if_manual_strategy(validator: &Validator) -> Option<Wait> {
-    let has_manual_strategy = validator.workload.as_ref()?.waits_for_person;
+    let has_manual_strategy = validator.workload.as_ref()?.has_manual_update_strategy();
     if !has_manual_strategy {
         return None;
     }
@@ -115,14 +115,14 @@ pub(crate) fn wait_if_manual_strategy(validator: &Validator) -> Option<Wait> {
 
 /// Returns the validator's StatefulSet and pod, if the operator manages the StatefulSet and the pod is not terminating.
 pub(crate) fn restartable(validator: &Validator) -> Option<(&Workload, &Pod)> {
-    let workload = validator.workload.as_ref().filter(|workload| workload.ours)?;
+    let workload = validator.workload.as_ref().filter(|workload| workload.is_managed())?;
     let pod = validator.pod.as_ref().filter(|pod| !pod.deleting)?;
     Some((workload, pod))
 }
 
 /// Blocks the restart while the pod's peer port is closed. A new pod would not connect either, and would keep its slot.
 pub(crate) fn wait_if_peer_port_closed(validator: &Validator) -> Option<Wait> {
-    let serves_peer_port = validator.pod.as_ref().is_some_and(|pod| pod.ready);
+    let serves_peer_port = validator.pod.as_ref().is_some_and(|pod| pod.serves_peer_port());
     if serves_peer_port {
         return None;
     }

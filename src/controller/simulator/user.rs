@@ -12,7 +12,7 @@ use super::kubelet::{CONFIG, PROGRAM, Program};
 use super::world::{PRIVATE, Version, World, whole_second};
 use crate::admission::context::NoContext;
 use crate::admission::fixtures::mutate;
-use crate::admission::join::tests::{admit, chart, with};
+use crate::admission::join::fixtures::{admit, chart, with};
 use crate::labels;
 use crate::peers::NodeId;
 

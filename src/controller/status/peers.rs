@@ -23,6 +23,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::readiness;
 use super::update_pending::{self, SlotState};
+pub use crate::compat::adapters::reports_of_group as of_group;
 use crate::controller::model::conditions::{Finding, Joined, PeerGroupJoined, PodBlocked, RolloutStalled, Voting};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, SlotLease, Snapshot, Validator};
@@ -61,22 +62,17 @@ pub struct PeersReport {
     pub observed: Option<i64>,
 }
 
+impl PeersReport {
+    /// Returns `true` if this report sets `Reconciling` and `Stalled`, because this operator manages the StellarNode.
+    pub(crate) fn owns_progress_conditions(&self) -> bool {
+        self.tells_progress
+    }
+}
+
 /// Returns a report for every validator that uses the group's peer list, even if it is on the wrong network.
 ///
 /// `plans` is keyed by the short hash of each network. `connected` says whether all members can reach each other.
-pub fn of_group(
-    snapshot: &Snapshot,
-    options: &Options,
-    group: &Group<'_>,
-    needs: &BTreeMap<NodeId, Vec<Need>>,
-    plans: &BTreeMap<String, SlotPlan>,
-    connected: bool,
-) -> impl Iterator<Item = (NodeId, PeersReport)> {
-    static NO_HOLDS: BTreeMap<NodeId, Hold> = BTreeMap::new();
-    group_reports(snapshot, options, group, needs, plans, &NO_HOLDS, connected)
-}
-
-/// Like [`of_group`], but includes the restarts that the gate holds back, some of which need action from the user.
+/// `holds` are the restarts that the gate holds back, some of which need action from the user.
 pub(crate) fn group_reports(
     snapshot: &Snapshot,
     options: &Options,
@@ -243,9 +239,12 @@ impl Reporter<'_> {
         }
 
         let blocker = validator.blocked()?;
-        let is_transient = blocker.passes;
         let finding = Finding::new(blocker.reason, true, blocker.message.clone());
-        Some(if is_transient { finding } else { finding.warning() })
+        Some(if blocker.is_transient() {
+            finding
+        } else {
+            finding.warning()
+        })
     }
 
     fn rollout_stalled(&self) -> Option<Finding> {
@@ -303,10 +302,11 @@ impl Reporter<'_> {
     /// and restore it from that condition. A restored record assumes that the validator has voted, which A never has.
     fn awaits_member_record(&self) -> bool {
         let workload = self.validator.workload.as_ref();
-        let is_missing_from_stateful_set = workload.is_some_and(|workload| workload.ours && workload.member.is_none());
+        let is_missing_from_stateful_set =
+            workload.is_some_and(|workload| workload.is_managed() && workload.member.is_none());
         // `mirror` is the membership according to the stored `Joined` condition.
         let is_missing_from_status = self.validator.mirror.is_none();
-        let accepts_peers = self.validator.pod.as_ref().is_some_and(|pod| pod.ready);
+        let accepts_peers = self.validator.pod.as_ref().is_some_and(|pod| pod.serves_peer_port());
 
         is_missing_from_stateful_set && is_missing_from_status && !accepts_peers
     }
@@ -360,7 +360,11 @@ impl Reporter<'_> {
     fn voting(&self) -> Finding {
         if self.validator.is_voting() {
             // `reports` is true if the operator built the pod template, and with it the readiness probe.
-            let has_operator_probe = self.validator.workload.as_ref().is_none_or(|workload| workload.reports);
+            let has_operator_probe = self
+                .validator
+                .workload
+                .as_ref()
+                .is_none_or(|workload| workload.reports_loaded_peers());
             let message = if has_operator_probe {
                 "the pod is Ready"
             } else {
@@ -391,7 +395,7 @@ impl Reporter<'_> {
             .validator
             .pod
             .as_ref()
-            .is_some_and(|pod| pod.ready && !pod.deleting);
+            .is_some_and(|pod| pod.serves_peer_port() && !pod.deleting);
         let message = if accepts_peers {
             ONLY_PORT_IS_OPEN
         } else {
@@ -420,7 +424,7 @@ impl Reporter<'_> {
 /// - the operator manages no StatefulSet for this validator, and so has nowhere else to store the time.
 fn lost_address(member: &Member<'_>) -> Option<LostAddress> {
     let workload = member.validator.workload.as_ref();
-    if member.address.is_some() && workload.is_some_and(|workload| workload.ours) {
+    if member.address.is_some() && workload.is_some_and(|workload| workload.is_managed()) {
         return None;
     }
 

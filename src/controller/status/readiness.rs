@@ -51,7 +51,7 @@ pub(crate) fn pod_matches_spec(validator: &Validator, findings: &[Finding]) -> b
     let Some(pod) = &validator.pod else { return true };
     // The pod's revision can be judged only after the StatefulSet controller has `observed` the latest spec.
     let workload = validator.workload.as_ref();
-    workload.is_some_and(|workload| workload.observed && !workload.is_outdated(pod))
+    workload.is_some_and(|workload| workload.is_spec_observed() && !workload.is_outdated(pod))
 }
 
 fn progress_condition(progress: Progress) -> Option<Finding> {

@@ -103,7 +103,7 @@ impl Report {
     /// Returns `true` if peer discovery writes this node's progress condition. For a Horizon or RPC node, or a node
     /// that another operator manages, it does not.
     fn owns_progress_condition(&self) -> bool {
-        self.base.tells_progress
+        self.base.owns_progress_conditions()
     }
 
     /// Chooses the progress condition from those for a recovery, a rollout and each fault. The most severe cause wins.

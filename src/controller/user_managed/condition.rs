@@ -204,8 +204,7 @@ fn check_shared_key(observed: &Observed, validator: &Validator) -> Option<Connec
 /// Reports a pod that cannot start, with advice if the injected sidecar may be the cause.
 fn check_blocked_pod(validator: &Validator, node: &UserManagedNode) -> Option<ConnectedCondition> {
     let blocked = validator.blocked()?;
-    let is_transient = blocked.passes;
-    let severity = if is_transient { Waiting } else { NeedsUser };
+    let severity = if blocked.is_transient() { Waiting } else { NeedsUser };
 
     let sidecar_setting = match blocked.reason {
         _ if node.is_sidecar_running => None,
@@ -274,7 +273,7 @@ fn check_peer_list(snapshot: &Snapshot, validator: &Validator) -> Option<Connect
     let name = &validator.list.name;
     let label = labels::JOIN;
 
-    if !config_map.ours {
+    if !config_map.is_managed() {
         let message = format!(
             "ConfigMap {name} is not managed by {}: use a different ConfigMap name in the label {label}",
             labels::OPERATOR

@@ -105,9 +105,8 @@ fn next_proven_state(validator: &Validator, node: &UserManagedNode, is_status_cu
     record_first_role(&mut proven, node);
 
     let is_up = is_status_current && node.availability(pod).is_up();
-    let controller_has_seen_spec = workload.observed;
     if is_up
-        && controller_has_seen_spec
+        && workload.is_spec_observed()
         && let Some(pod) = pod
     {
         record_revisions(&mut proven, pod, workload);

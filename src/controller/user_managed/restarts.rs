@@ -95,8 +95,7 @@ pub(super) fn requested_restart(
 fn wait_if_voting_unknown(validator: &Validator) -> Option<Wait> {
     let pod = validator.pod.as_ref()?;
     // This field is not the pod's Ready condition.
-    let serves_peer_port = pod.ready;
-    if pod.started.is_none() || serves_peer_port {
+    if pod.started.is_none() || pod.serves_peer_port() {
         return None;
     }
     Some(Wait::For(

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::tests::{cached, pod_spec};
-use crate::admission::join::tests::{admit, chart, created, mounted_at, with};
+use crate::admission::join::fixtures::{admit, chart, created, mounted_at, with};
 use crate::controller::discovery::decide::{Plan, make_plan};
 use crate::controller::model::options::Options;
 use crate::controller::observe::assemble::Objects;

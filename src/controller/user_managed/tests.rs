@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::admission::join::tests::{chart, created, with};
+use crate::admission::join::fixtures::{chart, created, with};
 use crate::controller::discovery::decide::{Plan, make_plan};
 use crate::controller::model::options::{AddressMode, RestartMode};
 use crate::controller::model::quorum::MadeQuorum;

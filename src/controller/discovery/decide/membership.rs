@@ -22,15 +22,14 @@ pub(super) fn record_update(
     group: &Group<'_>,
     validator: &Validator,
 ) -> Option<RecordWrite> {
-    let workload = validator.workload.as_ref().filter(|workload| workload.ours)?;
+    let workload = validator.workload.as_ref().filter(|workload| workload.is_managed())?;
     let member = match group.member(validator) {
         Some(member) => Some(Cow::Borrowed(&member.record)),
         // A validator that names this peer list but has another network's passphrase is left out of the group, and
         // still keeps its record. For an inactive validator, the result is `None`, which clears the record.
         None => groups::membership_with(validator, roster, snapshot.now, options).map(Cow::Owned),
     };
-    let pod_reports_loaded_peers = workload.reports;
-    let assumed = if pod_reports_loaded_peers || roster.is_user_managed(validator) {
+    let assumed = if workload.reports_loaded_peers() || roster.is_user_managed(validator) {
         None
     } else {
         assumed_load(snapshot, options, group, validator)

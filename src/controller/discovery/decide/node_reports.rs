@@ -1,7 +1,7 @@
 //! Gathers what a finished [`Plan`] says about each node into one [`Report`] for the status writer.
 //!
-//! `Plan::reports` has a released type that cannot gain fields. The plan therefore keeps recoveries, upgrades,
-//! organisations and problems in separate maps, which are merged here.
+//! Independent planners decide about peers and restarts, recoveries, network upgrades, organisations and problems. Each
+//! leaves its results in its own map of the plan, keyed by node.
 
 use std::collections::BTreeMap;
 
@@ -18,29 +18,28 @@ use crate::crd::AddedStatus;
 use crate::peers::NodeId;
 
 impl Plan {
-    /// Extends an entry of `reports` with the rest of the node's status, such as its recovery, upgrades and backup.
+    /// Extends a node's report on peers and restarts with the rest of its status, such as its recovery and backup.
     /// `validator` is `None` for a Horizon or RPC node.
     pub(crate) fn complete_report(
         &self,
         node: &NodeId,
         validator: Option<&Validator>,
-        base: PeersReport,
+        peers_report: PeersReport,
         observed: &Observed,
     ) -> Report {
         let upgrades = self.upgrades.statuses.get(node).cloned().unwrap_or_default();
 
-        // Discovery reports a validator's progress unless another operator manages the StellarNodes
-        // (`--no-node-controller`).
-        let manages_stellar_nodes = base.tells_progress;
         // A pod that this operator did not build may be Ready without voting, and the status should say so. If another
-        // operator builds all pods, its probes are trusted.
-        let has_foreign_probe = manages_stellar_nodes && validator.is_some_and(Validator::has_foreign_pod);
+        // operator builds all pods (`--no-node-controller`), its probes are trusted.
+        let has_foreign_probe =
+            peers_report.owns_progress_conditions() && validator.is_some_and(Validator::has_foreign_pod);
+        let is_pod_outdated_or_unwanted = validator
+            .is_some_and(|validator| !validator.is_wanted() || !pod_matches_spec(validator, &peers_report.conditions));
 
         Report {
-            is_pod_outdated_or_unwanted: validator
-                .is_some_and(|validator| !validator.is_wanted() || !pod_matches_spec(validator, &base.conditions)),
+            base: peers_report,
+            is_pod_outdated_or_unwanted,
             has_foreign_probe,
-            base,
             ledger_condition: self.recovery.conditions.get(node).cloned(),
             upgraded: upgrades.condition,
             problems: self.problems.get(node).cloned().unwrap_or_default(),
@@ -66,8 +65,8 @@ impl Plan {
 
         std::mem::take(&mut self.reports)
             .into_iter()
-            .map(|(node, base)| {
-                let report = self.complete_report(&node, validators.get(&node).copied(), base, observed);
+            .map(|(node, peers_report)| {
+                let report = self.complete_report(&node, validators.get(&node).copied(), peers_report, observed);
                 (node, report)
             })
             .collect()

@@ -25,7 +25,7 @@ pub(crate) fn lists_with_outdated_settings<'a>(
 
     let mut outdated = Vec::new();
     for (id, list) in &snapshot.lists {
-        let is_valid_operator_list = list.ours && list.list.is_some();
+        let is_valid_operator_list = list.is_managed() && list.list.is_some();
         if !is_valid_operator_list || list.settings.as_deref() == Some(settings) {
             continue;
         }

@@ -132,8 +132,7 @@ fn core_response(observed: &Observed, validator: &Validator, reports_startup_ste
         return CoreResponse::Received;
     }
 
-    let is_peer_port_open = pod.ready;
-    let should_respond = is_peer_port_open && !pod.deleting;
+    let should_respond = pod.serves_peer_port() && !pod.deleting;
     let was_ledger_polled = details.polled.progress.is_some();
     // Each polled pod has an entry, which is `None` if its sidecar did not respond.
     let is_sidecar_reachable = matches!(observed.diagnostics.get(&pod.uid), Some(Some(_)));

@@ -24,8 +24,11 @@ pub(super) fn report(observed: &Observed, plan: &mut Plan) {
         let conditions = pods.blocked.iter().map(|(pod, blocker)| {
             let is_blocked = true;
             let finding = Finding::new(blocker.reason, is_blocked, format!("{pod}: {}", blocker.message));
-            let is_transient = blocker.passes;
-            if is_transient { finding } else { finding.warning() }
+            if blocker.is_transient() {
+                finding
+            } else {
+                finding.warning()
+            }
         });
         let report = PeersReport {
             peers: PeersStatus::default(),

@@ -90,7 +90,7 @@ impl Execution<'_> {
         } = self.executor;
 
         // A group can span namespaces, and the pods of all of them are read again.
-        let groups = groups::form(&self.observed.snapshot, &config.options);
+        let groups = groups::form_with(&self.observed.snapshot, &self.observed.roster, &config.options);
         let namespaces = groups
             .iter()
             .filter(|group| group.includes(&slot.group))

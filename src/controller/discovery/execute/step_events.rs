@@ -57,7 +57,7 @@ impl Execution<'_> {
 
         // Missing quorum reports matter only if the validator was voting before its restart.
         if let Step::Restart(slot) | Step::ApplyTemplate(slot) = step
-            && slot.voting
+            && slot.holder_was_voting()
             && quorum_reports::is_group_unresponsive(self.observed, self.plan, slot)
         {
             message.push_str(

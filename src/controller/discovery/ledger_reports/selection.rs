@@ -70,8 +70,7 @@ fn validator_target(
     let pod = validator.pod.as_ref()?;
     // A stopping pod is still polled, because this is the last chance to learn its final ledger.
     let is_stopping = pod.started.is_some() && (pod.deleting || !validator.is_wanted());
-    let serves_peer_port = pod.ready;
-    if !serves_peer_port && !is_stopping {
+    if !pod.serves_peer_port() && !is_stopping {
         return None;
     }
 

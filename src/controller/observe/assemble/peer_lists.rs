@@ -1,16 +1,15 @@
-//! Collects the peer lists of a snapshot, and decides which of them the operator may write (`ours`).
+//! Collects the peer lists of a snapshot, and decides which of them the operator may write.
 //!
 //! A validator can name any ConfigMap as its peer list. The operator may write that ConfigMap only if it has the
 //! operator's `managed-by` label and is not a node's `{name}-config`, which has that label too.
-//!
-//! `Objects::lists` has the ConfigMaps with both labels of a peer list: `managed-by` and the network. Despite its name,
-//! `Objects::foreign` has the metadata of ConfigMaps with any labels or owner.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ahash::AHashSet;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Resource as _;
+use kube::core::PartialObjectMeta;
 
 use super::{Objects, list_id};
 use crate::controller::model::snapshot::{ListId, SharedList, Validator};
@@ -27,20 +26,29 @@ impl Objects {
         cache: &mut ConversionCache,
     ) -> BTreeMap<ListId, SharedList> {
         let mut lists = self.lists_with_missing_labels(validators);
+        // These ConfigMaps have both labels of a peer list: `managed-by` and the network.
         for object in &self.lists {
             if let Some(id) = list_id(&**object) {
                 lists.insert(id, cache.peer_list(object));
             }
         }
 
-        // A node's config has the `managed-by` label too, but must not be overwritten with a peer list.
-        for (id, list) in &mut lists {
-            if list.ours && self.is_node_config(id) {
+        self.protect_node_configs(&mut lists);
+        lists
+    }
+
+    /// Marks each node's config as unmanaged. It has the `managed-by` label, but a peer list must not overwrite it.
+    fn protect_node_configs(&self, lists: &mut BTreeMap<ListId, SharedList>) {
+        for (id, list) in lists {
+            if list.is_managed() && self.is_node_config(id) {
                 list.ours = false;
             }
         }
+    }
 
-        lists
+    /// Returns the metadata of the cached ConfigMaps, whatever their labels and owner.
+    fn config_map_metadata(&self) -> &[Arc<PartialObjectMeta<ConfigMap>>] {
+        &self.foreign
     }
 
     /// Returns the ConfigMaps that validators name as their peer list, but that lack the labels of one.
@@ -54,7 +62,7 @@ impl Objects {
         }
 
         let mut lists = BTreeMap::new();
-        for object in &self.foreign {
+        for object in self.config_map_metadata() {
             let metadata = &object.metadata;
             let (Some(namespace), Some(name)) = (&metadata.namespace, &metadata.name) else {
                 continue;
@@ -67,7 +75,7 @@ impl Objects {
                 metadata: metadata.clone(),
                 ..ConfigMap::default()
             });
-            let has_peer_list_labels = list.ours && list.network.is_some();
+            let has_peer_list_labels = list.is_managed() && list.network.is_some();
             if !has_peer_list_labels && let Some(id) = list_id(&**object) {
                 lists.insert(id, SharedList::from(list));
             }

@@ -15,7 +15,7 @@ pub(crate) fn shared_keys(observed: &Observed) -> BTreeMap<NodeId, SharedKey> {
     let user_managed: Vec<&Validator> = observed
         .user_managed_nodes()
         .map(|(validator, ..)| validator)
-        .filter(|validator| validator.pod.as_ref().is_some_and(|pod| pod.ready))
+        .filter(|validator| validator.pod.as_ref().is_some_and(|pod| pod.serves_peer_port()))
         .collect();
     let keys: BTreeSet<&String> = user_managed
         .iter()

@@ -69,8 +69,8 @@ pub(crate) fn membership_with(
 /// Returns `true` if a validator that is not yet a member is ready to become one.
 fn may_become_member(validator: &Validator, mode: AddressMode, options: &Options) -> bool {
     let pod = validator.pod.as_ref();
-    let serves_peer_port = pod.is_some_and(|pod| pod.ready);
-    let responds_to_probes = pod.is_some_and(|pod| pod.ready && pod.answers);
+    let serves_peer_port = pod.is_some_and(|pod| pod.serves_peer_port());
+    let responds_to_probes = pod.is_some_and(|pod| pod.serves_peer_port() && pod.answers);
     if options.probe_before_listing && !responds_to_probes {
         return false;
     }

@@ -69,3 +69,39 @@ pub(super) fn elect_network(
         })
         .map(|validator| validator.network.clone())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::model::options::AddressMode;
+    use crate::controller::peering::groups::form_with;
+    use crate::controller::samples::{member, new_validator, pod, snapshot, user_managed_roster};
+
+    #[test]
+    fn user_managed_nodes_count_for_their_network_only_once_they_serve() {
+        let options = Options {
+            address_mode: AddressMode::Dns,
+            ..Options::default()
+        };
+
+        for (is_serving, expected_network) in [(false, "testnet"), (true, "mainnet")] {
+            let mut newcomers = [new_validator("b", "10.0.0.2"), new_validator("c", "10.0.0.3")];
+            for newcomer in &mut newcomers {
+                newcomer.network = Network::parse("mainnet");
+                pod(newcomer).ready = is_serving;
+            }
+            let roster = user_managed_roster(&newcomers.each_ref());
+            let mut validators = vec![member("a", "10.0.0.1")];
+            validators.extend(newcomers);
+            let snapshot = snapshot(validators);
+
+            let groups = form_with(&snapshot, &roster, &options);
+
+            assert_eq!(
+                groups[0].network.display_name(),
+                expected_network,
+                "serving: {is_serving}"
+            );
+        }
+    }
+}

@@ -25,7 +25,7 @@ use crate::crd::{
 };
 use crate::{core_config, labels};
 
-pub use crate::released::build_server as build;
+pub use crate::compat::adapters::{build_server as build, kept};
 
 /// Mount path of the volume, and the working directory.
 const DATA_DIR: &str = "/data";
@@ -101,8 +101,8 @@ pub fn endpoint(name: &str, namespace: &str) -> String {
 ///
 /// This works even if the pod template cannot be built. It fails if the node lacks a namespace, a UID, or its
 /// Horizon or RPC settings.
-pub fn kept(node: &StellarNode) -> Result<Value, BuildError> {
-    let consumer = ConsumerInput::new(Node::from_base(node))?;
+pub(crate) fn always_applied_fields(node: Node<'_>) -> Result<Value, BuildError> {
+    let consumer = ConsumerInput::new(node)?;
     Ok(deployment::always_applied_fields(&consumer))
 }
 

@@ -36,7 +36,9 @@ pub(in crate::controller::rollout) fn fails_to_start(gate: &Gate<'_>, validator:
         | PodBlocked::CreateContainerError
         | PodBlocked::ImagePullBackOff => true,
         // An outage of a shared database crashes pods too, so a crash counts only if it follows the operator's restart.
-        PodBlocked::CrashLoopBackOff => gate.stored_slots().any(|slot| slot.voting && slot.uid == validator.uid),
+        PodBlocked::CrashLoopBackOff => gate
+            .stored_slots()
+            .any(|slot| slot.holder_was_voting() && slot.uid == validator.uid),
         PodBlocked::Unschedulable | PodBlocked::NoIpv4Address | PodBlocked::AwaitsQuorumSet => false,
     }
 }

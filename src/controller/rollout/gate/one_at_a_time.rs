@@ -71,8 +71,7 @@ pub(super) fn free_slot(stop: &Stop<'_, '_>) -> Option<Refusal> {
 /// Kubernetes knows nothing of slots. It counts a holder that is about to restart as healthy, and would let a drain
 /// evict a second voter.
 fn blocks_evictions(stop: &Stop<'_, '_>, slot: &Slot) -> bool {
-    let holder_was_voting = slot.voting;
-    if !holder_was_voting || !stop.list.includes(&slot.group) {
+    if !slot.holder_was_voting() || !stop.list.includes(&slot.group) {
         return false;
     }
 

@@ -26,7 +26,7 @@ impl<'a> Context<'a> {
             let Some((workload, pod)) = restartable(validator) else {
                 continue;
             };
-            let has_reported_view = workload.reports && pod.report.is_some();
+            let has_reported_view = workload.reports_loaded_peers() && pod.report.is_some();
             let mounts_wrong_list = pod.mounts_another(&validator.list);
             // Without a report, the pod's peers are uncertain. With the wrong list, a restart would not help.
             if has_reported_view && !mounts_wrong_list {

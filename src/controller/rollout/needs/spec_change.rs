@@ -18,8 +18,7 @@ impl Context<'_> {
     /// Returns a need if the spec has changed, or someone else has edited the pod template (*drift*).
     pub(super) fn spec_need(&self, validator: &Validator) -> Option<Need> {
         let workload = validator.workload.as_ref()?;
-        let is_managed_by_operator = workload.ours;
-        if self.options.no_node_controller || !is_managed_by_operator || !validator.is_wanted() {
+        if self.options.no_node_controller || !workload.is_managed() || !validator.is_wanted() {
             return None;
         }
 
@@ -27,7 +26,7 @@ impl Context<'_> {
         let desired_hash = validator.spec_hash.as_ref()?;
         let template_differs = workload.spec_hash.as_ref() != Some(desired_hash) || workload.drift.is_some();
         // With a manual update strategy, the pod stays outdated after the template has been written.
-        let awaits_manual_restart = workload.waits_for_person && validator.is_outdated();
+        let awaits_manual_restart = workload.has_manual_update_strategy() && validator.is_outdated();
         if !template_differs && !awaits_manual_restart {
             return None;
         }

@@ -30,8 +30,7 @@ pub(super) fn software_before_restart(gate: &Gate<'_>, lease: &str, slot: &Slot)
 pub(crate) fn changed_only_peers_or_set(gate: &Gate<'_>, lease: &str, slot: &Slot, holder: &Validator) -> bool {
     // A renewed slot may have begun with any change, and the operator cannot see the config of a user-managed node.
     let details = gate.details(holder);
-    let was_renewed = slot.began.is_some();
-    if was_renewed || details.user_managed.is_some() {
+    if slot.was_renewed() || details.user_managed.is_some() {
         return false;
     }
     if slot.cause != Cause::SpecChanged {

@@ -115,7 +115,6 @@ impl<'a> Planner<'a, '_> {
 /// network and key.
 fn is_non_voter_back(slot: &Slot, holder: UserManagedPod<'_>) -> bool {
     let pod = holder.validator.pod.as_ref();
-    let serves_peer_port = pod.is_some_and(|pod| pod.ready);
-    let voted_before_restart = slot.voting;
-    serves_peer_port && holder.node.changed_role(pod).is_none() && !voted_before_restart
+    let serves_peer_port = pod.is_some_and(|pod| pod.serves_peer_port());
+    serves_peer_port && holder.node.changed_role(pod).is_none() && !slot.holder_was_voting()
 }

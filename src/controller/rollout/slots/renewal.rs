@@ -69,8 +69,7 @@ impl<'a> Planner<'a, '_> {
     /// looks broken for a while, but needs no fix. A restart for a spec change gets no such period, so that the user
     /// can revert a bad spec at once.
     fn is_expected_to_vote_soon(&mut self, slot: &Slot) -> bool {
-        let voted_before_restart = slot.voting;
-        if !voted_before_restart || slot.cause == Cause::SpecChanged {
+        if !slot.holder_was_voting() || slot.cause == Cause::SpecChanged {
             return false;
         }
 
@@ -81,7 +80,7 @@ impl<'a> Planner<'a, '_> {
     /// Renews the slot for another need. The holder has been down throughout, so the original deadline still applies.
     pub(super) fn renewed(&mut self, slot: &Slot, validator: &Validator, need: &Need) -> Slot {
         let renewed = Slot {
-            voting: slot.voting,
+            voting: slot.holder_was_voting(),
             began: Some(slot.began()),
             ..self.new_slot(validator, slot.group.clone(), need)
         };

@@ -29,7 +29,7 @@ impl Planner<'_, '_> {
             return false;
         }
 
-        let is_template_blameless = !slot.voting && self.is_stuck_with_any_template(slot, holder);
+        let is_template_blameless = !slot.holder_was_voting() && self.is_stuck_with_any_template(slot, holder);
         // An outage of the storage or the registry keeps every pod from starting. If releasing a held change has not
         // helped the holder, no other held change follows.
         let has_release_failed = self.got_released_change(holder);

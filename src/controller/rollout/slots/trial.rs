@@ -41,8 +41,7 @@ impl Planner<'_, '_> {
     /// - A holder that did not vote before its restart only has to work as well as it did then.
     /// - A holder whose pod works without voting, such as a watcher, has no votes to confirm.
     pub(super) fn is_confirmed_by_sidecars(&mut self, slot: &Slot, holder: &Validator) -> bool {
-        let voted_before_restart = slot.voting;
-        if !voted_before_restart || !holder.is_voting() {
+        if !slot.holder_was_voting() || !holder.is_voting() {
             return true;
         }
         self.are_votes_received(holder) && self.is_still_closing_ledgers(holder)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::admission::join::tests::with;
+use crate::admission::join::fixtures::with;
 use crate::controller::discovery::apply;
 use crate::controller::discovery::apply::quorum_set_restart::Patches;
 use crate::controller::discovery::decide::{ListWrite, Plan, make_plan};

@@ -48,7 +48,7 @@ fn check_pod_from_before_joining(
     workload: &Workload,
     node: &UserManagedNode,
 ) -> Option<ConnectedCondition> {
-    let is_updated_manually = workload.waits_for_person && !node.is_protected();
+    let is_updated_manually = workload.has_manual_update_strategy() && !node.is_protected();
     if is_updated_manually && validator.pod.is_none() && validator.blocked().is_none() {
         let message = "the StatefulSet has no pod with the operator's sidecar, and its updateStrategy does not replace pods: \
              delete the old pod manually, which can halt the network if the quorum needs that pod";
