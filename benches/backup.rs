@@ -29,7 +29,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 
 const LATENCY: Duration = Duration::from_millis(30);
-const PATIENCE: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_secs(900);
 /// The checkpoints of an hour.
 const OUTAGE: u32 = 11;
 const MB: u64 = 1_000_000;
@@ -148,7 +148,7 @@ async fn measure(checkpoints: u32, megabytes: u64) -> [Cost; 3] {
 async fn cost(mut process: Child, is_done: impl AsyncFn(&mut Child) -> bool) -> Cost {
     let (begin, status, mut kib) = (Instant::now(), format!("/proc/{}/status", process.id().unwrap()), 0);
     while !is_done(&mut process).await {
-        assert!(begin.elapsed() < PATIENCE);
+        assert!(begin.elapsed() < TIMEOUT);
         let status = fs::read_to_string(&status).unwrap_or_default();
         let resident = status.split_whitespace().skip_while(|word| *word != "RssAnon:").nth(1);
         kib = kib.max(resident.map_or(0, |kib| kib.parse().unwrap()));
@@ -210,7 +210,7 @@ async fn serve(directory: &Path) -> (Child, SocketAddr) {
         .args(["serve", "s3", ".", "--addr", &store.to_string()])
         .current_dir(directory);
     let rclone = command.stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
-    wait_for("rclone", PATIENCE, async || TcpStream::connect(store).await.ok()).await;
+    wait_for("rclone", TIMEOUT, async || TcpStream::connect(store).await.ok()).await;
     let client = Client::builder(TokioExecutor::new()).build_http();
     let forward = move |mut request: Request| async move {
         let length = |headers: &HeaderMap| headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse::<u64>().ok();

@@ -10,7 +10,7 @@ use crate::crd::StellarNode;
 use crate::util::json::Json;
 
 /// Number of cases per property: `PROPTEST_CASES` for long runs, otherwise enough for daily use.
-pub(crate) fn cases() -> ProptestConfig {
+pub(crate) fn proptest_config() -> ProptestConfig {
     if std::env::var_os("PROPTEST_CASES").is_some() {
         ProptestConfig::default()
     } else {
@@ -81,7 +81,7 @@ pub(crate) fn stateful_set(containers: &Value) -> Value {
 }
 
 /// Returns the object with `value` set at the JSON pointer. Missing parent objects are created.
-pub(crate) fn with(mut object: Value, pointer: &str, value: &Value) -> Value {
+pub(crate) fn with_value(mut object: Value, pointer: &str, value: &Value) -> Value {
     let mut target = &mut object;
     for token in pointer.split('/').skip(1) {
         target = match token.parse::<usize>() {

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::fixtures::{cases, validator, with};
+use super::fixtures::{proptest_config, validator, with_value};
 use super::wire_tests::{bad_node, decided, request, rules};
 use crate::webhook::reviewer::Reviewer as _;
 use crate::webhook::wire::review;
@@ -12,7 +12,7 @@ use crate::webhook::wire::review;
 fn a_body_that_is_no_review_is_answered_in_one_sentence() {
     let good = request("CREATE", &validator("v1"), &Value::Null);
     let text = good.to_string();
-    let edit = |pointer: &str, value: Value| with(good.clone(), pointer, &value).to_string();
+    let edit = |pointer: &str, value: Value| with_value(good.clone(), pointer, &value).to_string();
     let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
     for (body, word) in [
         (String::new(), "not an AdmissionReview"),
@@ -87,7 +87,7 @@ fn a_body_that_is_no_review_is_answered_in_one_sentence() {
 }
 
 proptest! {
-    #![proptest_config(cases())]
+    #![proptest_config(proptest_config())]
 
     #[test]
     fn arbitrary_bytes_are_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
@@ -131,12 +131,12 @@ fn is_told(text: &str) -> bool {
 
 #[test]
 fn what_a_terminal_obeys_is_written_as_text_in_every_part_of_an_answer() {
-    let node = with(
-        with(bad_node(), "/metadata/name", &json!(OBEYED)),
+    let node = with_value(
+        with_value(bad_node(), "/metadata/name", &json!(OBEYED)),
         "/spec/podLabels",
         &json!({ OBEYED: OBEYED }),
     );
-    let node = with(
+    let node = with_value(
         node,
         "/metadata/annotations",
         &json!({ format!("stellar.org/{OBEYED}"): "x" }),
@@ -169,7 +169,7 @@ fn what_a_terminal_obeys_is_written_as_text_in_every_part_of_an_answer() {
 
 #[test]
 fn a_problem_is_told_in_bounded_words() {
-    let node = with(bad_node(), "/spec/podLabels", &json!({ "x".repeat(50_000): "y" }));
+    let node = with_value(bad_node(), "/spec/podLabels", &json!({ "x".repeat(50_000): "y" }));
     let answer = rules().validate(request("CREATE", &node, &Value::Null).to_string().as_bytes());
     assert!(answer.body.len() < 16 << 10, "{} bytes", answer.body.len());
 }

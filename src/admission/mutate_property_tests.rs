@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::context::NoContext;
-use super::fixtures::{Known, cases, horizon, mutate, stateful_set, validate, validator, with};
+use super::fixtures::{Known, horizon, mutate, proptest_config, stateful_set, validate, validator, with_value};
 use super::mutate::apply;
 use super::mutate_tests::mutated;
 
@@ -157,7 +157,7 @@ fn any_object() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    #![proptest_config(cases())]
+    #![proptest_config(proptest_config())]
 
     #[test]
     fn applied_to_its_own_output_it_is_empty(object in prop_oneof![any_node(), any_stateful_set(), any_object()]) {
@@ -167,7 +167,7 @@ proptest! {
 
     #[test]
     fn with_a_stellar_node_too(object in any_stateful_set(), port in 1024..12000_u16) {
-        let context = Known(vec![with(validator("v1"), "/spec/validatorConfig/peerPort", &json!(port))]);
+        let context = Known(vec![with_value(validator("v1"), "/spec/validatorConfig/peerPort", &json!(port))]);
         let mut once = object;
         apply(&mut once, &context).expect("the patch applies");
         prop_assert_eq!(mutate(&once, None, &context).patch.0, vec![], "{}", once);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::context::NoContext;
-use super::fixtures::{Known, horizon, mutate, stateful_set, validate, validator, with};
+use super::fixtures::{Known, horizon, mutate, stateful_set, validate, validator, with_value};
 use super::mutate::apply;
 
 fn reference(name: &str) -> Value {
@@ -28,20 +28,20 @@ fn a_validator_gets_its_port_and_its_list() {
         stored["spec"]["validatorConfig"]["knownPeersRef"],
         json!({ "name": "stellar-peers", "key": "KNOWN_PEERS" })
     );
-    let own = with(validator("v1"), "/spec/validatorConfig/peerPort", &json!(11700));
-    let own = with(
+    let own = with_value(validator("v1"), "/spec/validatorConfig/peerPort", &json!(11700));
+    let own = with_value(
         own,
         "/spec/validatorConfig/knownPeersRef",
         &json!({ "name": "mine", "key": "KNOWN_PEERS" }),
     );
     assert_eq!(mutated(&own), own);
-    let bad = with(own, "/spec/validatorConfig/peerPort", &json!(70000));
+    let bad = with_value(own, "/spec/validatorConfig/peerPort", &json!(70000));
     assert_eq!(mutated(&bad), bad, "what is wrong is for validation to refuse");
 }
 
 #[test]
 fn other_objects_are_left_alone() {
-    let unlabelled = with(
+    let unlabelled = with_value(
         stateful_set(&json!([{ "name": "core" }])),
         "/metadata/labels/app.kubernetes.io~1component",
         &json!("horizon"),
@@ -121,7 +121,7 @@ fn the_port_is_declared_once() {
 fn what_cannot_be_the_port_is_refused_only_where_it_was_written() {
     let annotation = "metadata.annotations[stellar.org/peer-port]";
     let core = |ports: Value| stateful_set(&json!([{ "name": "core", "ports": ports }]));
-    let annotated = with(
+    let annotated = with_value(
         core(json!([])),
         "/metadata/annotations",
         &json!({ "stellar.org/peer-port": "11626" }),
@@ -150,7 +150,7 @@ fn what_cannot_be_the_port_is_refused_only_where_it_was_written() {
 
 #[test]
 fn an_annotation_that_is_no_text_is_left_alone() {
-    let object = with(
+    let object = with_value(
         stateful_set(&json!([{ "name": "core" }])),
         "/metadata/annotations",
         &json!({ "stellar.org/peer-port": 11700 }),
@@ -179,11 +179,11 @@ fn an_env_of_the_users_own_is_left_alone_and_told() {
 
 #[test]
 fn its_stellar_node_says_list_and_port() {
-    let node = with(validator("v1"), "/spec/validatorConfig/peerPort", &json!(11700));
-    let node = with(node, "/spec/validatorConfig/knownPeersRef", &json!({ "name": "mine" }));
+    let node = with_value(validator("v1"), "/spec/validatorConfig/peerPort", &json!(11700));
+    let node = with_value(node, "/spec/validatorConfig/knownPeersRef", &json!({ "name": "mine" }));
     let context = Known(vec![node]);
     let owners = json!([{ "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "name": "v1", "uid": "1" }]);
-    let owned = with(
+    let owned = with_value(
         stateful_set(&json!([{ "name": "core" }])),
         "/metadata/ownerReferences",
         &owners,
@@ -204,11 +204,11 @@ fn its_stellar_node_says_list_and_port() {
 #[test]
 fn a_template_that_the_request_does_not_change_is_left_alone() {
     let old = stateful_set(&json!([{ "name": "core" }]));
-    let scaled = with(old.clone(), "/spec/replicas", &json!(0));
+    let scaled = with_value(old.clone(), "/spec/replicas", &json!(0));
     let mut stored = scaled.clone();
     json_patch::patch(&mut stored, &mutate(&scaled, Some(&old), &NoContext).patch).expect("the patch applies");
     assert_eq!(stored["spec"], scaled["spec"]);
-    let changed = with(old.clone(), "/spec/template/spec/containers/0/image", &json!("core:2"));
+    let changed = with_value(old.clone(), "/spec/template/spec/containers/0/image", &json!("core:2"));
     let mut stored = changed.clone();
     json_patch::patch(&mut stored, &mutate(&changed, Some(&old), &NoContext).patch).expect("the patch applies");
     assert_eq!(*core_env(&stored, 0), json!([reference("stellar-peers")]));
@@ -222,7 +222,7 @@ fn the_annotation_follows_the_port_where_only_that_was_changed() {
     };
     let annotated = |port: u16, annotation: &str| {
         let annotations = json!({ "stellar.org/peer-port": annotation });
-        with(on(port), "/metadata/annotations", &annotations)
+        with_value(on(port), "/metadata/annotations", &annotations)
     };
     let stored = mutated(&on(11625));
     assert_eq!(stored["metadata"]["annotations"]["stellar.org/peer-port"], "11625");
@@ -250,7 +250,7 @@ fn the_annotation_follows_the_port_where_only_that_was_changed() {
     // With either name of the port, no second one is added.
     let named = |port: u16| {
         let ports = json!([{ "name": "core-peer", "containerPort": port }]);
-        with(
+        with_value(
             stateful_set(&json!([{ "name": "stellar-core", "ports": ports }])),
             "/metadata/annotations",
             &json!({ "stellar.org/peer-port": "11625" }),

@@ -3,14 +3,14 @@
 use serde_json::{Value, json};
 
 use super::context::NoContext;
-use super::fixtures::{horizon, validate, validator, with};
+use super::fixtures::{horizon, validate, validator, with_value};
 use super::validate::validate_stored;
 use super::validate_tests::{config, fields};
 
 #[test]
 fn what_must_not_change_or_shrink_does_not() {
-    let sized = |size: &str| with(validator("v1"), "/spec/storage", &json!({ "size": size }));
-    let class = |class: &Value| with(sized("1Gi"), "/spec/storage/storageClass", class);
+    let sized = |size: &str| with_value(validator("v1"), "/spec/storage", &json!({ "size": size }));
+    let class = |class: &Value| with_value(sized("1Gi"), "/spec/storage/storageClass", class);
     for (old, new, field) in [
         (sized("100Gi"), sized("99Gi"), Some("spec.storage.size")),
         (validator("v1"), sized("99Gi"), Some("spec.storage.size")),
@@ -25,12 +25,12 @@ fn what_must_not_change_or_shrink_does_not() {
         (sized("1Gi"), class(&json!("a")), Some("spec.storage.storageClass")),
         (
             validator("v1"),
-            with(validator("v1"), "/spec/network", &json!("mainnet")),
+            with_value(validator("v1"), "/spec/network", &json!("mainnet")),
             Some("spec.network"),
         ),
         (
             validator("v1"),
-            with(validator("v1"), "/spec/network", &json!("Testnet")),
+            with_value(validator("v1"), "/spec/network", &json!("Testnet")),
             None,
         ),
     ] {
@@ -48,7 +48,7 @@ fn only_a_new_node_is_refused_for_a_class_that_cannot_exist() {
         ("fast", None),
         ("", None),
     ] {
-        let node = with(validator("v1"), "/spec/storage", &json!({ "storageClass": class }));
+        let node = with_value(validator("v1"), "/spec/storage", &json!({ "storageClass": class }));
         assert_eq!(fields(&validate(&node, None, &NoContext)), Vec::from_iter(field));
         assert_eq!(validate(&node, Some(&node), &NoContext).errors, []);
         assert_eq!(validate_stored(&(&node).into()).errors, []);
@@ -58,7 +58,7 @@ fn only_a_new_node_is_refused_for_a_class_that_cannot_exist() {
 #[test]
 fn an_old_problem_is_a_warning_and_a_new_one_is_not() {
     let old = config("peerPort", &json!(11626));
-    let suspended = with(old.clone(), "/spec/suspended", &json!(true));
+    let suspended = with_value(old.clone(), "/spec/suspended", &json!(true));
     let verdict = validate(&suspended, Some(&old), &NoContext);
     assert!(verdict.passes());
     assert!(
@@ -84,7 +84,7 @@ fn an_old_problem_stays_one_where_others_before_it_go() {
             json!({ "name": format!("sidecar-{place}"), "image": image, "securityContext": security })
         };
         let sidecars: Vec<Value> = images.iter().enumerate().map(sidecar).collect();
-        with(validator("v1"), "/spec/sidecars", &json!(sidecars))
+        with_value(validator("v1"), "/spec/sidecars", &json!(sidecars))
     };
     let old = node(&[Some("a:1"), None]);
     assert_eq!(fields(&validate(&old, None, &NoContext)), ["spec.sidecars[1].image"]);
@@ -106,7 +106,7 @@ fn an_old_problem_stays_one_where_others_before_it_go() {
 
 #[test]
 fn an_older_version_of_a_validator_is_warned_of() {
-    let of = |version: &str| with(validator("v1"), "/spec/version", &json!(version));
+    let of = |version: &str| with_value(validator("v1"), "/spec/version", &json!(version));
     for (was, now, warned) in [
         ("26.0.1", "26.0.0", false),
         ("26.0.1-3109.e78c97ed0.jammy", "25.9.0-3000.0000000.noble", true),
@@ -120,14 +120,14 @@ fn an_older_version_of_a_validator_is_warned_of() {
         let warnings = verdict.warnings.iter().filter(|one| one.contains("is older than"));
         assert_eq!(warnings.count(), usize::from(warned), "{was} → {now}: {verdict:?}");
     }
-    let horizon = |version: &str| with(horizon(), "/spec/version", &json!(version));
+    let horizon = |version: &str| with_value(horizon(), "/spec/version", &json!(version));
     let verdict = validate(&horizon("22.0.0"), Some(&horizon("23.0.0")), &NoContext);
     assert!(verdict.warnings.iter().any(|one| one.contains("older Horizon")));
 }
 
 #[test]
 fn an_older_version_than_before_is_a_warning() {
-    let of = |version: &str| with(validator("v1"), "/spec/version", &json!(version));
+    let of = |version: &str| with_value(validator("v1"), "/spec/version", &json!(version));
     for (was, now, warned) in [
         ("26.0.1-3109.e78c97ed0.jammy", "25.2.0-2998.abc.jammy", true),
         ("v26.0.1", "26.0.0", false),
@@ -150,7 +150,7 @@ fn a_validators_data_is_never_moved() {
     let database = json!({ "secretKeyRef": { "name": "db", "key": "url" } });
     let other = json!({ "secretKeyRef": { "name": "other", "key": "url" } });
     let none = validator("v1");
-    let changed = |field: &str, value: &Value| with(none.clone(), &format!("/spec/{field}"), value);
+    let changed = |field: &str, value: &Value| with_value(none.clone(), &format!("/spec/{field}"), value);
     let mode = |mode: &str| changed("storage", &json!({ "mode": mode }));
     for (before, after, refused) in [
         (&none, mode("PersistentVolume"), None),

@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 
 use super::context::NoContext;
-use super::fixtures::{horizon, stateful_set, validate, validator, with};
+use super::fixtures::{horizon, stateful_set, validate, validator, with_value};
 use super::validate::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::labels;
 
 pub(super) fn config(field: &str, value: &Value) -> Value {
-    with(validator("v1"), &format!("/spec/validatorConfig/{field}"), value)
+    with_value(validator("v1"), &format!("/spec/validatorConfig/{field}"), value)
 }
 
 fn core(ports: &Value) -> Value {
@@ -17,7 +17,7 @@ fn core(ports: &Value) -> Value {
 }
 
 fn annotated(object: Value, port: &str) -> Value {
-    with(
+    with_value(
         object,
         "/metadata/annotations",
         &json!({ "stellar.org/peer-port": port }),
@@ -65,13 +65,13 @@ fn sound_objects_pass_in_silence() {
     ));
     accepted(&annotated(core(&json!([])), "11625"));
     accepted(&validator(&"a".repeat(52)));
-    accepted(&with(
+    accepted(&with_value(
         config("keySource", &json!("KMS")),
         "/spec/validatorConfig/kmsConfig",
         &json!({ "seedPath": "/mnt/seed" }),
     ));
     accepted(&json!({ "apiVersion": "v1", "kind": "Pod" }));
-    let unlabelled = with(annotated(core(&json!([])), "70000"), "/metadata/labels", &json!({}));
+    let unlabelled = with_value(annotated(core(&json!([])), "70000"), "/metadata/labels", &json!({}));
     accepted(&unlabelled);
 }
 
@@ -96,7 +96,7 @@ fn a_bad_peer_port_is_refused() {
 #[test]
 fn a_stateful_set_with_one_seed_has_one_pod() {
     let set = stateful_set(&json!([{ "name": "stellar-core" }]));
-    let own = with(
+    let own = with_value(
         set.clone(),
         "/metadata/labels/app.kubernetes.io~1managed-by",
         &json!(labels::OPERATOR),
@@ -106,11 +106,11 @@ fn a_stateful_set_with_one_seed_has_one_pod() {
     for (object, refused) in [
         (set.clone(), false),
         (own.clone(), true),
-        (with(set.clone(), "/spec/selector", &selector), true),
-        (with(set, "/metadata/ownerReferences", &owner), true),
+        (with_value(set.clone(), "/spec/selector", &selector), true),
+        (with_value(set, "/metadata/ownerReferences", &owner), true),
     ] {
         for (replicas, too_many) in [(json!(0), false), (json!(1), false), (json!(2), true)] {
-            let object = with(object.clone(), "/spec/replicas", &replicas);
+            let object = with_value(object.clone(), "/spec/replicas", &replicas);
             let verdict = validate(&object, None, &NoContext);
             assert_eq!(verdict.passes(), !(refused && too_many), "{object} {verdict:?}");
             assert_eq!(
@@ -121,9 +121,16 @@ fn a_stateful_set_with_one_seed_has_one_pod() {
         }
     }
     // A stored object that violates the rule may be updated and corrected.
-    let two = with(own.clone(), "/spec/replicas", &json!(2));
+    let two = with_value(own.clone(), "/spec/replicas", &json!(2));
     assert!(validate(&two, Some(&two), &NoContext).passes());
-    assert!(!validate(&with(own.clone(), "/spec/replicas", &json!(3)), Some(&two), &NoContext).passes());
+    assert!(
+        !validate(
+            &with_value(own.clone(), "/spec/replicas", &json!(3)),
+            Some(&two),
+            &NoContext
+        )
+        .passes()
+    );
     assert!(validate(&own, Some(&two), &NoContext).passes());
 }
 
@@ -152,7 +159,7 @@ fn a_stateful_set_must_not_contradict_itself() {
         { "name": "core", "ports": [{ "containerPort": 11626 }] },
     ]));
     let sidecar = |policy: Value| {
-        with(
+        with_value(
             core(&json!([{ "name": "peer", "containerPort": 11700 }])),
             "/spec/template/spec/initContainers",
             &json!([{ "name": "health", "restartPolicy": policy, "ports": [{ "containerPort": 11700 }] }]),
@@ -173,7 +180,7 @@ fn a_stateful_set_must_not_contradict_itself() {
 
 #[test]
 fn what_cannot_work_is_refused_with_the_fix() {
-    let spec = |field: &str, value: Value| with(validator("v1"), &format!("/spec/{field}"), &value);
+    let spec = |field: &str, value: Value| with_value(validator("v1"), &format!("/spec/{field}"), &value);
     for (object, field, word) in [
         (validator("v.1"), "metadata.name", "52"),
         (validator("1v"), "metadata.name", "start with a letter"),
@@ -189,12 +196,12 @@ fn what_cannot_work_is_refused_with_the_fix() {
         (spec("horizonConfig", json!({})), "spec.horizonConfig", "remove it"),
         (spec("validatorConfig", Value::Null), "spec.validatorConfig", "needs it"),
         (
-            with(horizon(), "/spec/validatorConfig", &json!({})),
+            with_value(horizon(), "/spec/validatorConfig", &json!({})),
             "spec.validatorConfig",
             "spec.horizonConfig",
         ),
         (
-            with(horizon(), "/spec/horizonConfig/stellarCoreUrl", &json!("core:1")),
+            with_value(horizon(), "/spec/horizonConfig/stellarCoreUrl", &json!("core:1")),
             "spec.horizonConfig.stellarCoreUrl",
             "http://",
         ),
@@ -247,7 +254,7 @@ fn what_cannot_work_is_refused_with_the_fix() {
             "absent",
         ),
         (
-            with(
+            with_value(
                 config("keySource", &json!("KMS")),
                 "/spec/validatorConfig/kmsConfig",
                 &json!({ "seedPath": "seed" }),
@@ -305,26 +312,26 @@ fn all_problems_are_told_at_once() {
 fn what_works_and_is_unwise_is_told() {
     warned(&config("enableHistoryArchive", &json!(true)), "none is named");
     warned(
-        &with(validator("v1"), "/spec/network", &json!("My Network ; 2026")),
+        &with_value(validator("v1"), "/spec/network", &json!("My Network ; 2026")),
         "quorumSet: absent",
     );
     let keys = (1..=3).map(|i| stellar_strkey::ed25519::PublicKey([i; 32]).to_string());
     let keys: Vec<String> = keys.map(|key| key.as_str().to_owned()).collect();
     let three = config("quorumSet", &json!(format!("[QUORUM_SET]\nVALIDATORS={keys:?}\n")));
     warned(
-        &with(three, "/spec/validatorConfig/coreConfig", &json!("UNSAFE_QUORUM=true")),
+        &with_value(three, "/spec/validatorConfig/coreConfig", &json!("UNSAFE_QUORUM=true")),
         "tolerates no failure",
     );
     warned(
-        &with(
+        &with_value(
             validator("v1"),
             "/metadata/annotations",
             &json!({ "stellar.org/peer-prot": "1" }),
         ),
         "did you mean stellar.org/peer-port?",
     );
-    warned(&with(core(&json!([])), "/spec/replicas", &json!(2)), "one seed");
-    accepted(&with(
+    warned(&with_value(core(&json!([])), "/spec/replicas", &json!(2)), "one seed");
+    accepted(&with_value(
         validator("v1"),
         "/metadata/annotations",
         &json!({ "stellar.org/pause-restarts": "" }),

@@ -9,7 +9,7 @@ use kube::core::admission::{AdmissionResponse, AdmissionReview};
 use serde_json::{Value, json};
 
 use super::context::NoContext;
-use super::fixtures::{stateful_set, validator, with};
+use super::fixtures::{stateful_set, validator, with_value};
 use super::reviewer::Rules;
 use crate::webhook::reviewer::{Answer, Reviewer as _};
 use crate::webhook::wire::review;
@@ -53,12 +53,17 @@ fn validated(review: &Value) -> Value {
 }
 
 pub(super) fn bad_node() -> Value {
-    with(validator("v1"), "/spec/validatorConfig/peerPort", &json!(11626))
+    with_value(validator("v1"), "/spec/validatorConfig/peerPort", &json!(11626))
 }
 
 #[test]
 fn a_denial_is_a_status_with_a_cause_for_each_field() {
-    let body = request("CREATE", &with(bad_node(), "/spec/replicas", &json!(2)), &Value::Null).to_string();
+    let body = request(
+        "CREATE",
+        &with_value(bad_node(), "/spec/replicas", &json!(2)),
+        &Value::Null,
+    )
+    .to_string();
     let answer = rules().validate(body.as_bytes());
     let response = decided(&answer);
     assert_eq!(response["uid"], "705ab4f5-6393-11e8-b7cc-42010a800002");
@@ -187,8 +192,8 @@ fn kube_reads_the_same_question_and_the_same_answer() {
 #[test]
 fn what_must_always_pass_does() {
     let bad = bad_node();
-    let annotated = with(bad.clone(), "/metadata/finalizers", &json!([]));
-    let leaving = with(
+    let annotated = with_value(bad.clone(), "/metadata/finalizers", &json!([]));
+    let leaving = with_value(
         bad.clone(),
         "/metadata/deletionTimestamp",
         &json!("2026-01-01T00:00:00Z"),
@@ -227,8 +232,11 @@ fn an_update_of_metadata_alone_is_not_changed() {
             let body = request("UPDATE", new, &old).to_string();
             decided(&rules().mutate(body.as_bytes())).get("patch").cloned()
         };
-        assert_eq!(patch(&with(old.clone(), "/metadata/finalizers", &json!(["a/b"]))), None);
-        let mut changed = with(old.clone(), "/spec/version", &json!("2"));
+        assert_eq!(
+            patch(&with_value(old.clone(), "/metadata/finalizers", &json!(["a/b"]))),
+            None
+        );
+        let mut changed = with_value(old.clone(), "/spec/version", &json!("2"));
         changed["spec"]["template"]["fieldOfTomorrow"] = json!(1);
         assert!(patch(&changed).is_some(), "{changed}");
     }
@@ -237,13 +245,13 @@ fn an_update_of_metadata_alone_is_not_changed() {
 #[test]
 fn an_annotation_that_becomes_wrong_is_refused() {
     let old = stateful_set(&json!([{ "name": "core" }]));
-    let new = with(
+    let new = with_value(
         old.clone(),
         "/metadata/annotations",
         &json!({ "stellar.org/peer-port": "70000" }),
     );
     assert_eq!(validated(&request("UPDATE", &new, &old))["allowed"], false);
-    let relabelled = with(new.clone(), "/metadata/labels/team", &json!("a"));
+    let relabelled = with_value(new.clone(), "/metadata/labels/team", &json!("a"));
     assert_eq!(validated(&request("UPDATE", &relabelled, &new))["allowed"], true);
 }
 

@@ -100,11 +100,11 @@ pub(super) fn new_validator(name: &str, ip: &str) -> Validator {
 /// Like [`new_validator`], but a member of its group since `at(0)`.
 pub(crate) fn member(name: &str, ip: &str) -> Validator {
     let mut validator = new_validator(name, ip);
-    workload(&mut validator).member = Some(record(ip));
+    workload_mut(&mut validator).member = Some(member_record(ip));
     validator
 }
 
-pub(super) fn record(ip: &str) -> MemberRecord {
+pub(super) fn member_record(ip: &str) -> MemberRecord {
     MemberRecord {
         joined: at(0),
         port: 11625,
@@ -115,11 +115,11 @@ pub(super) fn record(ip: &str) -> MemberRecord {
     }
 }
 
-pub(crate) fn workload(validator: &mut Validator) -> &mut Workload {
+pub(crate) fn workload_mut(validator: &mut Validator) -> &mut Workload {
     validator.workload.as_mut().unwrap()
 }
 
-pub(crate) fn pod(validator: &mut Validator) -> &mut Pod {
+pub(crate) fn pod_mut(validator: &mut Validator) -> &mut Pod {
     validator.pod.as_mut().unwrap()
 }
 
@@ -152,7 +152,7 @@ pub(crate) fn snapshot(validators: Vec<Validator>) -> Snapshot {
 }
 
 /// Returns the peer list ConfigMap for the given pairs of validator name and IP address.
-pub(crate) fn published(members: &[(&str, &str)]) -> PublishedList {
+pub(crate) fn published_list(members: &[(&str, &str)]) -> PublishedList {
     let network = Network::parse("testnet");
     let records = members.iter().map(|(name, ip)| PeerRecord {
         node: NodeId::new("stellar", *name),
@@ -162,14 +162,14 @@ pub(crate) fn published(members: &[(&str, &str)]) -> PublishedList {
         history: None,
     });
     let list = PeerList::new(at(0), records.collect());
-    published_as(PeerList {
+    config_map_for(PeerList {
         network: Some(network.passphrase().to_owned()),
         ..list
     })
 }
 
 /// Returns the ConfigMap that the operator would write for `list`.
-pub(super) fn published_as(list: PeerList) -> PublishedList {
+pub(super) fn config_map_for(list: PeerList) -> PublishedList {
     let network = Network::parse("testnet");
     PublishedList {
         uid: "list".to_owned(),
@@ -188,7 +188,7 @@ pub(super) fn with_list(mut snapshot: Snapshot, list: PublishedList) -> Snapshot
 }
 
 /// Returns a valid public key that is unique to `number`.
-pub(crate) fn key(number: u8) -> String {
+pub(crate) fn public_key(number: u8) -> String {
     format!("{}", stellar_strkey::ed25519::PublicKey([number; 32]))
 }
 

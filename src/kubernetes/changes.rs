@@ -136,7 +136,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::kubernetes::mock::{api_server, refusing};
+    use crate::kubernetes::mock::{api_server, failing_api_server};
 
     const POLL: Duration = Duration::from_secs(3);
 
@@ -155,7 +155,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_object_that_may_not_be_watched_is_polled() {
-        assert_eq!(waits(refusing(403)).await, [POLL; 3]);
+        assert_eq!(waits(failing_api_server(403)).await, [POLL; 3]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -56,7 +56,7 @@ pub(crate) fn api_server(respond: impl Fn(&Call) -> Value + Clone + Send + 'stat
 }
 
 /// Returns a client whose requests all fail with the given HTTP status.
-pub(crate) fn refusing(code: u16) -> Client {
+pub(crate) fn failing_api_server(code: u16) -> Client {
     let service = tower::service_fn(move |_: Request<Body>| async move {
         let status = serde_json::json!({
             "apiVersion": "v1", "kind": "Status", "status": "Failure", "reason": "Refused", "message": "no", "code": code,

@@ -16,7 +16,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const WELL_KNOWN: &str = ".well-known/stellar-history.json";
 const CHECKPOINT: &str = "history/00/00/00/history-0000003f.json";
 const LEDGERS: &str = "ledger/00/00/00/ledger-0000003f.xdr.gz";
@@ -100,7 +100,7 @@ impl Program {
     fn until_it_answers(&self) {
         let start = Instant::now();
         while self.ask("GET", "/alive", "").is_none_or(|answer| answer.status != 200) {
-            assert!(start.elapsed() < SOON, "it does not answer");
+            assert!(start.elapsed() < TIMEOUT, "it does not answer");
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -108,7 +108,7 @@ impl Program {
     /// Sends this request target unchanged; `None` if the connection fails.
     fn ask(&self, method: &str, target: &str, header: &str) -> Option<Answer> {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).ok()?;
-        stream.set_read_timeout(Some(SOON)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let request = format!("{method} {target} HTTP/1.1\r\nHost: here\r\n{header}Connection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).ok()?;
         let mut lines = BufReader::new(stream);
@@ -373,7 +373,7 @@ fn clients_that_do_not_read_cost_little_memory() {
         .filter_map(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, program.port)).ok())
         .collect();
     let refused = further.iter_mut().any(|stream| {
-        stream.set_read_timeout(Some(SOON)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let _ = stream.write_all(b"GET /alive HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n");
         let mut text = String::new();
         let _ = stream.read_to_string(&mut text);
@@ -387,7 +387,7 @@ fn clients_that_do_not_read_cost_little_memory() {
 /// Sends `bytes` of a header, and not its end.
 fn unfinished_header(port: u16, bytes: usize) -> TcpStream {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-    stream.set_read_timeout(Some(SOON)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let request = format!("GET /alive HTTP/1.1\r\nX-Long: {}", "x".repeat(bytes));
     // The program may close the connection before it has all.
     let _ = stream.write_all(request.as_bytes());

@@ -13,7 +13,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A simulated stellar-core, whose ledger grows by `step` with each answer.
 struct Core {
@@ -115,7 +115,10 @@ impl Program {
             if heard.starts_with(&format!("HTTP/1.1 {status} ")) && heard.contains(words) {
                 return;
             }
-            assert!(start.elapsed() < SOON, "waited in vain for {status} {words:?}: {heard}");
+            assert!(
+                start.elapsed() < TIMEOUT,
+                "waited in vain for {status} {words:?}: {heard}"
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -163,7 +166,7 @@ fn health_reports_catching_up_false_synced_voting_and_cut_off() {
 /// Sends `bytes` of a header, and not its end.
 fn unfinished_header(port: u16, bytes: usize) -> TcpStream {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-    stream.set_read_timeout(Some(SOON)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let request = format!("GET /alive HTTP/1.1\r\nX-Long: {}", "x".repeat(bytes));
     // The program may close the connection before it has all.
     let _ = stream.write_all(request.as_bytes());

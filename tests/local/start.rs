@@ -9,7 +9,7 @@ use axum::routing::get;
 use serde_json::{Value, json};
 use stellar_k8s::core_config::base_config;
 use stellar_strkey::ed25519::PrivateKey;
-use test_kit::{SOON, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, wait_for};
 use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
 
@@ -87,7 +87,10 @@ impl Pod {
     }
 
     async fn terminate_at(&self, calls: &str, child: &Child) {
-        wait_for(calls, SOON, async || (self.read("calls") == calls).then_some(())).await;
+        wait_for(calls, DEFAULT_TIMEOUT, async || {
+            (self.read("calls") == calls).then_some(())
+        })
+        .await;
         let kill = format!("kill {}", child.id().unwrap());
         assert!(self.command("sh").args(["-c", &kill]).status().await.unwrap().success());
     }

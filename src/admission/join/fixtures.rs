@@ -8,9 +8,9 @@ pub(super) const OF_PODS: &str = "/spec/template/metadata/annotations";
 pub(super) const LABELS: &str = "/spec/template/metadata/labels";
 
 /// Returns a user's StatefulSet with the shape of SDF's chart, before admission.
-pub(crate) fn chart(name: &str) -> Value {
+pub(crate) fn chart_stateful_set(name: &str) -> Value {
     let text = include_str!("../../../tests/data/own-statefulset.yaml").replace("NAME", name);
-    with(
+    merge_at(
         serde_saphyr::from_str(&text).unwrap(),
         "/metadata/namespace",
         &json!("stellar"),
@@ -18,7 +18,7 @@ pub(crate) fn chart(name: &str) -> Value {
 }
 
 /// Applies `value` as a JSON merge patch at `path`.
-pub(crate) fn with(mut set: Value, path: &str, value: &Value) -> Value {
+pub(crate) fn merge_at(mut set: Value, path: &str, value: &Value) -> Value {
     let place = path
         .split('/')
         .skip(1)
@@ -32,7 +32,7 @@ pub(crate) fn with(mut set: Value, path: &str, value: &Value) -> Value {
 
 /// Moves the only PVC of the chart.
 pub(crate) fn mounted_at(set: Value, path: &str) -> Value {
-    with(
+    merge_at(
         set,
         &format!("{POD}/containers/0/volumeMounts/1/mountPath"),
         &json!(path),
@@ -49,20 +49,20 @@ pub(crate) fn admit(set: &Value, old: Option<&Value>, image: &str) -> Result<Val
     Ok(patched(set.clone(), &mutation.patch))
 }
 
-pub(super) fn patched(mut set: Value, patch: &[json_patch::PatchOperation]) -> Value {
+fn patched(mut set: Value, patch: &[json_patch::PatchOperation]) -> Value {
     json_patch::patch(&mut set, patch).unwrap();
     set
 }
 
-pub(crate) fn created(set: &Value) -> Value {
+pub(crate) fn admit_create(set: &Value) -> Value {
     admit(set, None, "first").unwrap()
 }
 
-pub(super) fn updated(set: &Value, old: &Value) -> Value {
+pub(super) fn admit_update(set: &Value, old: &Value) -> Value {
     admit(set, Some(old), "next").unwrap()
 }
 
-pub(super) fn unlabelled(set: Value) -> Value {
+pub(super) fn without_join_label(set: Value) -> Value {
     let none = json!({ labels::JOIN: null });
-    with(with(set, LABELS, &none), "/metadata/labels", &none)
+    merge_at(merge_at(set, LABELS, &none), "/metadata/labels", &none)
 }

@@ -1,6 +1,8 @@
 //! The annotations for several pods and for protection.
 
-use super::fixtures::{OF_PODS, OWN, admit, chart, created, unlabelled, updated, with};
+use super::fixtures::{
+    OF_PODS, OWN, admit, admit_create, admit_update, chart_stateful_set, merge_at, without_join_label,
+};
 use super::*;
 use crate::admission::context::NoContext;
 use crate::admission::validate::validate;
@@ -17,12 +19,12 @@ fn plain() -> Value {
         "spec": { "replicas": 4, "updateStrategy": rolling() },
         "status": { "observedGeneration": 1, "replicas": 4, "updatedReplicas": 4 },
     });
-    with(unlabelled(chart("a")), "", &stored)
+    merge_at(without_join_label(chart_stateful_set("a")), "", &stored)
 }
 
 fn protected(place: &str) -> Value {
-    let labelled = with(plain(), "/spec/template", &chart("a")["spec"]["template"]);
-    with(
+    let labelled = merge_at(plain(), "/spec/template", &chart_stateful_set("a")["spec"]["template"]);
+    merge_at(
         labelled,
         place,
         &json!({ labels::PROTECT: "true", labels::DISTINCT_SEEDS: "true" }),
@@ -37,26 +39,29 @@ fn is_held(set: &Value) -> bool {
 #[test]
 fn only_the_operator_ends_a_hold_and_only_after_the_last_pod() {
     for place in [OWN, OF_PODS] {
-        let stored = updated(&protected(place), &plain());
+        let stored = admit_update(&protected(place), &plain());
         assert!(is_held(&stored) && check(&(&stored).into()).warnings.is_empty());
-        assert_eq!(updated(&stored, &plain()), stored, "a second call for one request");
-        let stored = with(stored, OWN, &json!({ "stellar.org/member.3": "a record" }));
+        assert_eq!(admit_update(&stored, &plain()), stored, "a second call for one request");
+        let stored = merge_at(stored, OWN, &json!({ "stellar.org/member.3": "a record" }));
         for again in [
             protected(place),
-            with(stored.clone(), "/spec/updateStrategy", &rolling()),
+            merge_at(stored.clone(), "/spec/updateStrategy", &rolling()),
         ] {
-            assert_eq!(updated(&again, &stored), stored);
+            assert_eq!(admit_update(&again, &stored), stored);
         }
-        let leaving = updated(&plain(), &stored);
+        let leaving = admit_update(&plain(), &stored);
         assert!(is_held(&leaving) && leaving["spec"]["template"] == plain()["spec"]["template"]);
-        assert_eq!(updated(&plain(), &leaving), leaving);
+        assert_eq!(admit_update(&plain(), &leaving), leaving);
         let release = |set: &Value| {
-            let sent = with(set.clone(), OWN, &json!({ labels::HELD: RELEASED }));
-            updated(&with(sent, "/spec/updateStrategy", &rolling()), set)
+            let sent = merge_at(set.clone(), OWN, &json!({ labels::HELD: RELEASED }));
+            admit_update(&merge_at(sent, "/spec/updateStrategy", &rolling()), set)
         };
         assert!(is_held(&release(&stored)), "it still asks for protection");
         for early in [json!({ "updatedReplicas": 3 }), json!({ "observedGeneration": 0 })] {
-            assert!(is_held(&release(&with(leaving.clone(), "/status", &early))), "{early}");
+            assert!(
+                is_held(&release(&merge_at(leaving.clone(), "/status", &early))),
+                "{early}"
+            );
         }
         assert_eq!(release(&leaving), plain());
     }
@@ -64,14 +69,14 @@ fn only_the_operator_ends_a_hold_and_only_after_the_last_pod() {
 
 #[test]
 fn protection_on_the_stateful_set_replaces_no_pod_and_ends_the_warning() {
-    let unprotected = created(&chart("a"));
-    let stored = updated(
-        &with(chart("a"), OWN, &json!({ labels::PROTECT: "true" })),
+    let unprotected = admit_create(&chart_stateful_set("a"));
+    let stored = admit_update(
+        &merge_at(chart_stateful_set("a"), OWN, &json!({ labels::PROTECT: "true" })),
         &unprotected,
     );
     assert_eq!(stored["spec"]["template"], unprotected["spec"]["template"]);
     let warns = [unprotected, stored].map(|old| {
-        let new = with(old.clone(), OF_PODS, &json!({ "a": "b" }));
+        let new = merge_at(old.clone(), OF_PODS, &json!({ "a": "b" }));
         let mutation = mutate(&(&new).into(), Some(&(&old).into()), &Sidecar::default()).unwrap();
         mutation.warnings.concat().contains(labels::PROTECT)
     });
@@ -80,29 +85,29 @@ fn protection_on_the_stateful_set_replaces_no_pod_and_ends_the_warning() {
 
 #[test]
 fn what_would_lose_a_pod_or_its_ledger_is_refused() {
-    let fleeting = |set| with(set, "/spec/volumeClaimTemplates", &json!([]));
-    let stored = created(&protected(OWN));
-    let outdated = with(stored.clone(), "/status/updatedReplicas", &json!(1));
+    let fleeting = |set| merge_at(set, "/spec/volumeClaimTemplates", &json!([]));
+    let stored = admit_create(&protected(OWN));
+    let outdated = merge_at(stored.clone(), "/status/updatedReplicas", &json!(1));
     let built = json!({ labels::MANAGED_BY: labels::OPERATOR });
     for (new, old, words) in [
         (
-            with(protected(OWN), OWN, &json!({ labels::DISTINCT_SEEDS: null })),
+            merge_at(protected(OWN), OWN, &json!({ labels::DISTINCT_SEEDS: null })),
             stored,
             labels::DISTINCT_SEEDS,
         ),
         (
-            with(protected(OWN), "/spec/replicas", &json!(33)),
+            merge_at(protected(OWN), "/spec/replicas", &json!(33)),
             plain(),
             "at most 32",
         ),
         (fleeting(protected(OWN)), fleeting(plain()), labels::ACCEPT_DATA_LOSS),
         (
             fleeting(plain()),
-            created(&fleeting(protected(OWN))),
+            admit_create(&fleeting(protected(OWN))),
             labels::ACCEPT_DATA_LOSS,
         ),
         (
-            with(outdated.clone(), "/metadata/labels", &built),
+            merge_at(outdated.clone(), "/metadata/labels", &built),
             outdated,
             "stellar-operator wait",
         ),
@@ -118,15 +123,15 @@ fn check_names_what_works_against_the_annotations() {
         ("/spec/podManagementPolicy", json!("OrderedReady"), "with Parallel"),
         (OWN, json!({ labels::PROTECT: "yes" }), "unsupported value"),
     ] {
-        let verdict = check(&(&with(protected(OWN), path, &value)).into());
+        let verdict = check(&(&merge_at(protected(OWN), path, &value)).into());
         assert!(format!("{verdict:?}").contains(words), "{words}: {verdict:?}");
     }
 }
 
 #[test]
 fn only_a_stored_partition_passes_with_protection() {
-    let pinned = |set, partition: u8| with(set, "/spec/updateStrategy/rollingUpdate/partition", &json!(partition));
-    let (held, stored) = (created(&protected(OWN)), created(&pinned(protected(OWN), 3)));
+    let pinned = |set, partition: u8| merge_at(set, "/spec/updateStrategy/rollingUpdate/partition", &json!(partition));
+    let (held, stored) = (admit_create(&protected(OWN)), admit_create(&pinned(protected(OWN), 3)));
     for (name, sent, old, expected) in [
         ("a creation", pinned(protected(OF_PODS), 1), None, None),
         (
@@ -145,7 +150,7 @@ fn only_a_stored_partition_passes_with_protection() {
         ("an unchanged apply", pinned(protected(OWN), 3), Some(&stored), Some(3)),
         (
             "an edit",
-            with(stored.clone(), OF_PODS, &json!({ "a": "b" })),
+            merge_at(stored.clone(), OF_PODS, &json!({ "a": "b" })),
             Some(&stored),
             Some(3),
         ),

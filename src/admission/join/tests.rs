@@ -1,7 +1,8 @@
 use proptest::prelude::*;
 
 use super::fixtures::{
-    LABELS, OF_PODS, OWN, POD, admit, chart, created, mounted_at, patched, unlabelled, updated, with,
+    LABELS, OF_PODS, OWN, POD, admit, admit_create, admit_update, chart_stateful_set, merge_at, mounted_at,
+    without_join_label,
 };
 use super::*;
 
@@ -21,7 +22,7 @@ fn stellar_core_and_its_ports_are_found_unless_annotations_name_them() {
         (OWN, named.clone(), ("exporter", 7000, 7001, true, false)),
         (OF_PODS, named, ("exporter", 7000, 7001, true, false)),
     ] {
-        let stored = created(&with(chart("a"), path, &value));
+        let stored = admit_create(&merge_at(chart_stateful_set("a"), path, &value));
         let found = read_record(&(&stored).into()).unwrap();
         assert_eq!(
             (
@@ -103,7 +104,7 @@ fn what_cannot_work_is_refused_at_its_field() {
             "cannot tell which container",
         ),
     ] {
-        let errors = check(&(&with(chart("a"), path, &value)).into()).errors;
+        let errors = check(&(&merge_at(chart_stateful_set("a"), path, &value)).into()).errors;
         assert!(
             errors.len() == 1 && errors[0].to_string().contains(expected),
             "{expected}: {errors:?}"
@@ -113,8 +114,8 @@ fn what_cannot_work_is_refused_at_its_field() {
 
 #[test]
 fn admission_replaces_no_pod_that_would_lose_its_ledger() {
-    let fleeting = with(chart("a"), "/spec/volumeClaimTemplates", &json!([]));
-    let plain = unlabelled(fleeting.clone());
+    let fleeting = merge_at(chart_stateful_set("a"), "/spec/volumeClaimTemplates", &json!([]));
+    let plain = without_join_label(fleeting.clone());
     let claimed = json!([{ "name": "ledger", "persistentVolumeClaim": { "claimName": "mine" } }]);
     let volumes = format!("{POD}/volumes");
     for (path, value, is_allowed) in [
@@ -125,25 +126,29 @@ fn admission_replaces_no_pod_that_would_lose_its_ledger() {
         ("/spec/updateStrategy/type", json!("OnDelete"), true),
         (&volumes, claimed.clone(), true),
     ] {
-        let [new, old] = [&fleeting, &plain].map(|set| with(set.clone(), path, &value));
+        let [new, old] = [&fleeting, &plain].map(|set| merge_at(set.clone(), path, &value));
         assert_eq!(admit(&new, Some(&old), "").is_ok(), is_allowed, "{path} {value}");
     }
     assert!(
-        admit(&with(fleeting, &volumes, &claimed), Some(&plain), "").is_err(),
+        admit(&merge_at(fleeting, &volumes, &claimed), Some(&plain), "").is_err(),
         "a new claim saves nothing"
     );
-    let joined = created(&with(plain, "/metadata/labels", &json!({ labels::JOIN: "list" })));
-    assert!(admit(&unlabelled(joined.clone()), Some(&joined), "").is_err());
+    let joined = admit_create(&merge_at(plain, "/metadata/labels", &json!({ labels::JOIN: "list" })));
+    assert!(admit(&without_join_label(joined.clone()), Some(&joined), "").is_err());
 }
 
 #[test]
 fn leaving_loses_no_ledger_unasked_wherever_the_label_stood() {
-    let stored = created(&with(chart("a"), "/spec/volumeClaimTemplates", &json!([])));
-    let refusal = admit(&unlabelled(stored.clone()), Some(&stored), "").unwrap_err();
+    let stored = admit_create(&merge_at(
+        chart_stateful_set("a"),
+        "/spec/volumeClaimTemplates",
+        &json!([]),
+    ));
+    let refusal = admit(&without_join_label(stored.clone()), Some(&stored), "").unwrap_err();
     assert!(refusal.message.contains("accept-data-loss"), "{refusal}");
     let refusal = admit(
-        &chart("a"),
-        Some(&unlabelled(strip_additions(
+        &chart_stateful_set("a"),
+        Some(&without_join_label(strip_additions(
             &stored,
             read_record(&(&stored).into()).as_ref(),
         ))),
@@ -155,11 +160,11 @@ fn leaving_loses_no_ledger_unasked_wherever_the_label_stood() {
 
 #[test]
 fn a_request_can_withdraw_the_acceptance_of_a_loss() {
-    let fleeting = with(chart("a"), "/spec/volumeClaimTemplates", &json!([]));
-    let stored = created(&with(fleeting, OWN, &json!({ labels::ACCEPT_DATA_LOSS: "true" })));
+    let fleeting = merge_at(chart_stateful_set("a"), "/spec/volumeClaimTemplates", &json!([]));
+    let stored = admit_create(&merge_at(fleeting, OWN, &json!({ labels::ACCEPT_DATA_LOSS: "true" })));
     for (value, is_allowed) in [(None, true), (Some("false"), false)] {
-        let sent = with(
-            unlabelled(stored.clone()),
+        let sent = merge_at(
+            without_join_label(stored.clone()),
             OWN,
             &json!({ labels::ACCEPT_DATA_LOSS: value }),
         );
@@ -190,9 +195,13 @@ fn only_the_volume_of_the_ledger_counts_as_its_claim() {
         ("/data", "/mnt/two", Some("other"), false),
     ] {
         let mounts = json!([{ "name": "ledger", "mountPath": claimed }, { "name": "other", "mountPath": fleeting }]);
-        let set = with(chart("a"), &format!("{POD}/containers/0/volumeMounts"), &mounts);
-        let set = with(set, POD, &json!({ "volumes": [{ "name": "other", "emptyDir": {} }] }));
-        let stored = created(&with(set, OWN, &json!({ "stellar.org/ledger-volume": named })));
+        let set = merge_at(
+            chart_stateful_set("a"),
+            &format!("{POD}/containers/0/volumeMounts"),
+            &mounts,
+        );
+        let set = merge_at(set, POD, &json!({ "volumes": [{ "name": "other", "emptyDir": {} }] }));
+        let stored = admit_create(&merge_at(set, OWN, &json!({ "stellar.org/ledger-volume": named })));
         assert_eq!(
             read_record(&(&stored).into()).unwrap().has_claim,
             expected,
@@ -205,20 +214,20 @@ fn only_the_volume_of_the_ledger_counts_as_its_claim() {
 fn a_new_verdict_on_the_ledgers_volume_replaces_no_pod() {
     let named = json!({ labels::LEDGER_VOLUME: "ledger" });
     for protect in ["true", "false"] {
-        let written = with(
-            mounted_at(chart("a"), "/mnt/one"),
+        let written = merge_at(
+            mounted_at(chart_stateful_set("a"), "/mnt/one"),
             OWN,
             &json!({ labels::PROTECT: protect }),
         );
         // An earlier release took any only PVC for that of the ledger.
-        let trusted = with(
-            created(&with(written.clone(), OWN, &named)),
+        let trusted = merge_at(
+            admit_create(&merge_at(written.clone(), OWN, &named)),
             OWN,
             &json!({ labels::LEDGER_VOLUME: null }),
         );
-        for stored in [trusted, created(&written)] {
-            for sent in [written.clone(), stored.clone(), with(stored.clone(), OWN, &named)] {
-                let new = updated(&sent, &stored);
+        for stored in [trusted, admit_create(&written)] {
+            for sent in [written.clone(), stored.clone(), merge_at(stored.clone(), OWN, &named)] {
+                let new = admit_update(&sent, &stored);
                 assert_eq!(new["spec"], stored["spec"]);
                 assert!(check(&(&new).into()).passes());
             }
@@ -232,29 +241,36 @@ fn the_sidecar_gets_the_resources_and_the_pull_secret_of_the_annotations() {
         "stellar.org/sidecar-resources": "memory=128Mi, cpu=100m", "stellar.org/sidecar-pull-secret": "mirror",
     });
     for own in [json!(null), json!([{ "name": "mirror" }])] {
-        let written = with(
-            with(chart("a"), OF_PODS, &wishes),
+        let written = merge_at(
+            merge_at(chart_stateful_set("a"), OF_PODS, &wishes),
             POD,
             &json!({ "imagePullSecrets": own }),
         );
-        let (stored, amount) = (created(&written), json!({ "cpu": "100m", "memory": "128Mi" }));
+        let (stored, amount) = (admit_create(&written), json!({ "cpu": "100m", "memory": "128Mi" }));
         let resources = &template::find_sidecar(&stored).unwrap()["resources"];
         assert_eq!(*resources, json!({ "requests": amount, "limits": amount }));
         assert_eq!(
             stored.pointer(POD).unwrap()["imagePullSecrets"],
             json!([{ "name": "mirror" }])
         );
-        assert_eq!(updated(&unlabelled(stored.clone()), &stored), unlabelled(written));
+        assert_eq!(
+            admit_update(&without_join_label(stored.clone()), &stored),
+            without_join_label(written)
+        );
     }
     for bad in ["100m", "cpu=much", "memory=128", "memory=16Mi", "cpu=0", "disk=1Gi"] {
-        let set = with(chart("a"), OWN, &json!({ "stellar.org/sidecar-resources": bad }));
+        let set = merge_at(
+            chart_stateful_set("a"),
+            OWN,
+            &json!({ "stellar.org/sidecar-resources": bad }),
+        );
         assert!(!check(&(&set).into()).passes(), "{bad}");
     }
 }
 
 #[test]
 fn a_change_that_does_not_do_what_it_seems_to_gets_a_warning() {
-    let stored = created(&chart("a"));
+    let stored = admit_create(&chart_stateful_set("a"));
     let sidecar = format!("{POD}/containers/2/resources/limits/cpu");
     for (path, value, words) in [
         (
@@ -267,7 +283,7 @@ fn a_change_that_does_not_do_what_it_seems_to_gets_a_warning() {
         (&sidecar, json!("1"), "stellar.org/sidecar-resources"),
         (LABELS, json!({ labels::JOIN: "true" }), "names a list"),
     ] {
-        let set = with(stored.clone(), path, &value);
+        let set = merge_at(stored.clone(), path, &value);
         let mutation = mutate(&(&set).into(), Some(&(&stored).into()), &Sidecar::default()).unwrap();
         let warnings = [mutation.warnings, check(&(&set).into()).warnings].concat();
         assert!(warnings.concat().contains(words), "{words}: {warnings:?}");
@@ -277,7 +293,8 @@ fn a_change_that_does_not_do_what_it_seems_to_gets_a_warning() {
 #[test]
 fn a_value_that_means_off_joins_no_list() {
     for value in ["false", "no", "off", "0", "none", "disabled"] {
-        let errors = check(&(&with(chart("a"), LABELS, &json!({ labels::JOIN: value }))).into()).errors;
+        let errors =
+            check(&(&merge_at(chart_stateful_set("a"), LABELS, &json!({ labels::JOIN: value }))).into()).errors;
         assert!(
             errors.iter().any(|one| one.message.contains("remove the label")),
             "{value}"
@@ -288,8 +305,8 @@ fn a_value_that_means_off_joins_no_list() {
 #[test]
 fn admission_locks_out_no_pod_that_was_stored_without_it() {
     for path in ["/spec/replicas", "/spec/ordinals/start"] {
-        let stored = with(chart("a"), path, &json!(3));
-        let restarted = with(stored.clone(), OF_PODS, &json!({ "a": "b" }));
+        let stored = merge_at(chart_stateful_set("a"), path, &json!(3));
+        let restarted = merge_at(stored.clone(), OF_PODS, &json!({ "a": "b" }));
         assert!(admit(&restarted, Some(&stored), "").is_err(), "{path}");
     }
 }
@@ -297,9 +314,9 @@ fn admission_locks_out_no_pod_that_was_stored_without_it() {
 #[test]
 fn only_a_changed_template_gets_a_sidecar_or_a_newer_one() {
     let image = |set: &Value| template::find_sidecar(set).map(|sidecar| sidecar["image"].clone());
-    for stored in [chart("a"), created(&chart("a"))] {
+    for stored in [chart_stateful_set("a"), admit_create(&chart_stateful_set("a"))] {
         let [annotated, restarted] =
-            [OWN, OF_PODS].map(|path| updated(&with(stored.clone(), path, &json!({ "a": "b" })), &stored));
+            [OWN, OF_PODS].map(|path| admit_update(&merge_at(stored.clone(), path, &json!({ "a": "b" })), &stored));
         assert_eq!(
             (image(&annotated), image(&restarted)),
             (image(&stored), Some(json!("next")))
@@ -309,39 +326,46 @@ fn only_a_changed_template_gets_a_sidecar_or_a_newer_one() {
 
 #[test]
 fn only_an_annotation_corrects_the_port_that_an_earlier_release_chose() {
-    let mistaken = created(&with(chart("a"), OWN, &json!({ labels::COMMAND_PORT: "8000" })));
-    let stored = with(mistaken, OWN, &json!({ labels::COMMAND_PORT: null }));
+    let mistaken = admit_create(&merge_at(
+        chart_stateful_set("a"),
+        OWN,
+        &json!({ labels::COMMAND_PORT: "8000" }),
+    ));
+    let stored = merge_at(mistaken, OWN, &json!({ labels::COMMAND_PORT: null }));
     for (name, port) in [("other", 8000), (labels::COMMAND_PORT, 11626)] {
-        let new = updated(&with(stored.clone(), OWN, &json!({ name: "11626" })), &stored);
+        let new = admit_update(&merge_at(stored.clone(), OWN, &json!({ name: "11626" })), &stored);
         assert_eq!(read_record(&(&new).into()).unwrap().command_port, port);
     }
 }
 
 #[test]
 fn a_replace_keeps_the_annotations_of_the_operator() {
-    let restarted = with(
-        created(&chart("a")),
+    let restarted = merge_at(
+        admit_create(&chart_stateful_set("a")),
         OF_PODS,
         &json!({ labels::RESTART: "1", labels::RESTARTS: "2" }),
     );
-    let stored = with(restarted, OWN, &json!({ labels::MEMBER: "3", labels::STANDING: "4" }));
-    assert_eq!(updated(&chart("a"), &stored), stored);
-    assert_eq!(updated(&unlabelled(stored.clone()), &stored), unlabelled(chart("a")));
+    let stored = merge_at(restarted, OWN, &json!({ labels::MEMBER: "3", labels::STANDING: "4" }));
+    assert_eq!(admit_update(&chart_stateful_set("a"), &stored), stored);
+    assert_eq!(
+        admit_update(&without_join_label(stored.clone()), &stored),
+        without_join_label(chart_stateful_set("a"))
+    );
 }
 
 #[test]
 fn the_label_means_nothing_on_a_stateful_set_of_the_operator() {
     let built = |set| {
-        with(
+        merge_at(
             set,
             "/metadata/labels",
             &json!({ labels::MANAGED_BY: labels::OPERATOR }),
         )
     };
-    assert!(!applies_to(&(&built(chart("a"))).into(), None));
-    let stored = created(&chart("a"));
+    assert!(!applies_to(&(&built(chart_stateful_set("a"))).into(), None));
+    let stored = admit_create(&chart_stateful_set("a"));
     assert_eq!(
-        updated(&built(stored.clone()), &stored)["spec"],
+        admit_update(&built(stored.clone()), &stored)["spec"],
         stored["spec"],
         "a handover restarts nothing"
     );
@@ -360,13 +384,13 @@ proptest! {
             ("/metadata/labels", json!({ labels::JOIN: "stellar-peers" })),
         ];
         let chosen = changes.iter().zip(choices).filter(|(_, is_chosen)| *is_chosen);
-        let written = chosen.fold(chart("a"), |set, ((path, value), _)| with(set, path, value));
-        let stored = created(&written);
+        let written = chosen.fold(chart_stateful_set("a"), |set, ((path, value), _)| merge_at(set, path, value));
+        let stored = admit_create(&written);
         prop_assert!(template::find_sidecar(&stored).is_some());
-        for again in [created(&stored), updated(&stored, &stored), updated(&written, &stored)] {
+        for again in [admit_create(&stored), admit_update(&stored, &stored), admit_update(&written, &stored)] {
             prop_assert_eq!(&again, &stored);
         }
-        prop_assert_eq!(updated(&unlabelled(stored.clone()), &stored), unlabelled(written));
+        prop_assert_eq!(admit_update(&without_join_label(stored.clone()), &stored), without_join_label(written));
     }
 
     #[test]
@@ -377,8 +401,8 @@ proptest! {
         ]),
         value in proptest::sample::select(vec![json!(null), json!(1), json!("a"), json!([]), json!([1])]),
     ) {
-        let stored = created(&chart("a"));
-        for broken in [chart("a"), stored.clone()].map(|set| with(set, path, &value)) {
+        let stored = admit_create(&chart_stateful_set("a"));
+        for broken in [chart_stateful_set("a"), stored.clone()].map(|set| merge_at(set, path, &value)) {
             for (new, old) in [(&broken, &stored), (&stored, &broken)] {
                 prop_assert!(admit(new, Some(old), "").err().is_none_or(|error| error.field.starts_with("spec.template")));
             }

@@ -140,16 +140,16 @@ fn archive_in_use(name: &str, config: &ValidatorConfig, other: &str) -> FieldErr
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::admission::fixtures::{Known, validate, validator, with};
+    use crate::admission::fixtures::{Known, validate, validator, with_value};
 
     fn by_commands(name: &str, put: &str) -> Value {
         let history = json!({ "publish": "Commands", "commands": { "get": "get {0} {1}", "put": put } });
-        with(validator(name), "/spec/validatorConfig/history", &history)
+        with_value(validator(name), "/spec/validatorConfig/history", &history)
     }
 
     fn in_core_config(name: &str, put: &str) -> Value {
         let text = format!("[HISTORY.far]\nget='get {{0}} {{1}}'\nput='{put}'");
-        with(validator(name), "/spec/validatorConfig/coreConfig", &json!(text))
+        with_value(validator(name), "/spec/validatorConfig/coreConfig", &json!(text))
     }
 
     fn refused(node: &Value, old: Option<&Value>, other: &Value) -> Vec<String> {
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn a_suspended_validator_hands_its_archive_over_and_cannot_resume() {
         let [a, b] = ["a", "b"].map(|name| by_commands(name, "aws s3 cp {0} s3://b/{1}"));
-        let suspended = with(a.clone(), "/spec/suspended", &json!(true));
+        let suspended = with_value(a.clone(), "/spec/suspended", &json!(true));
         assert!(refused(&b, None, &suspended).is_empty() && refused(&suspended, Some(&a), &b).is_empty());
         assert_eq!(refused(&a, Some(&suspended), &b).len(), 1);
     }

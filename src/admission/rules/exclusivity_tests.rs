@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::admission::fixtures::{Known, horizon, validate, validator, with};
+use crate::admission::fixtures::{Known, horizon, validate, validator, with_value};
 use crate::admission::verdict::Verdict;
 
 const SEED: &str = "spec.validatorConfig.seedSecretRef";
@@ -21,15 +21,18 @@ fn beside(object: &Value, other: &Value) -> Vec<String> {
 #[test]
 fn a_seed_is_used_once_on_a_network() {
     let other = |network: &str, suspended: bool| {
-        let other = with(
+        let other = with_value(
             validator("v2"),
             "/spec/validatorConfig/seedSecretRef",
             &json!("v1-seed"),
         );
-        let other = with(other, "/spec/network", &json!(network));
-        Known(vec![validator("v1"), with(other, "/spec/suspended", &json!(suspended))])
+        let other = with_value(other, "/spec/network", &json!(network));
+        Known(vec![
+            validator("v1"),
+            with_value(other, "/spec/suspended", &json!(suspended)),
+        ])
     };
-    let sleeping = with(validator("v1"), "/spec/suspended", &json!(true));
+    let sleeping = with_value(validator("v1"), "/spec/suspended", &json!(true));
     let check = |object: &Value, old: Option<&Value>, context: &Known| validate(object, old, context);
     assert_eq!(fields(&check(&validator("v1"), None, &other("Testnet", false))), [SEED]);
     assert!(check(&validator("v1"), None, &other("testnet", true)).passes());
@@ -44,7 +47,7 @@ fn a_seed_is_used_once_on_a_network() {
 fn one_secret_can_hold_the_seeds_of_several_validators() {
     let with_key = |name: &str, key: &str| {
         let config = json!({ "seedSecretRef": "seeds", "seedSecretKey": key });
-        with(validator(name), "/spec/validatorConfig", &config)
+        with_value(validator(name), "/spec/validatorConfig", &config)
     };
     let other = with_key("v2", "b");
     assert!(beside(&with_key("v1", "a"), &other).is_empty());
@@ -56,7 +59,7 @@ fn one_secret_can_hold_the_seeds_of_several_validators() {
 
 #[test]
 fn another_network_in_the_group_is_a_warning_that_names_the_fix() {
-    let other = with(validator("v2"), "/spec/network", &json!("mainnet"));
+    let other = with_value(validator("v2"), "/spec/network", &json!("mainnet"));
     let verdict = validate(&validator("v1"), None, &Known(vec![other.clone()]));
     assert!(verdict.passes());
     assert!(
@@ -66,7 +69,7 @@ fn another_network_in_the_group_is_a_warning_that_names_the_fix() {
             .any(|text| text.contains("v2 (mainnet)") && text.contains("knownPeersRef.name")),
         "{verdict:?}"
     );
-    let apart = with(
+    let apart = with_value(
         other,
         "/spec/validatorConfig/knownPeersRef",
         &json!({ "name": "peers-main" }),
@@ -83,7 +86,7 @@ fn with_driver(name: &str, secret: &str, class: &str, path: &str) -> Value {
         "seedSecretRef": secret, "keySource": "KMS",
         "kmsConfig": { "seedPath": path, "csi": { "driver": "d.example.org", "volumeAttributes": { "class": class } } },
     });
-    with(validator(name), "/spec/validatorConfig", &config)
+    with_value(validator(name), "/spec/validatorConfig", &config)
 }
 
 #[test]
@@ -94,7 +97,7 @@ fn of_a_seed_in_a_file_the_file_counts_and_not_the_secret_that_is_not_read() {
     assert_eq!(beside(&one, &with_driver("v2", "none", "a", "/seeds/2")), [""; 0]);
     assert_eq!(beside(&one, &with_driver("v2", "other", "a", "/seeds/1")), kms);
     // A Secret with that name is a different source of a seed.
-    let secret = with(validator("v2"), "/spec/validatorConfig/seedSecretRef", &json!("none"));
+    let secret = with_value(validator("v2"), "/spec/validatorConfig/seedSecretRef", &json!("none"));
     assert_eq!(beside(&one, &secret), [""; 0]);
     // The content of a file from an agent is unknown.
     let mut agent = one.clone();
@@ -108,14 +111,14 @@ fn of_a_seed_in_a_file_the_file_counts_and_not_the_secret_that_is_not_read() {
 fn a_database_is_used_once_whatever_the_network_and_whoever_is_suspended() {
     let with_database = |name: &str, key: &str| {
         let reference = json!({ "secretKeyRef": { "name": "postgres", "key": key } });
-        with(validator(name), "/spec/validatorConfig/database", &reference)
+        with_value(validator(name), "/spec/validatorConfig/database", &reference)
     };
     let one = with_database("v1", "core");
-    let other = with(with_database("v2", "core"), "/spec/suspended", &json!(true));
+    let other = with_value(with_database("v2", "core"), "/spec/suspended", &json!(true));
     let refused = ["spec.validatorConfig.database.secretKeyRef"];
     assert_eq!(beside(&one, &other), refused);
     assert_eq!(
-        beside(&one, &with(other, "/spec/network", &json!("futurenet"))),
+        beside(&one, &with_value(other, "/spec/network", &json!("futurenet"))),
         refused
     );
     assert_eq!(beside(&one, &with_database("v2", "other")), [""; 0]);
@@ -127,7 +130,7 @@ fn a_database_is_used_once_whatever_the_network_and_whoever_is_suspended() {
 fn no_list_is_the_config_of_a_node() {
     let on = |name: &str, list: &str| {
         let reference = json!({ "name": list, "key": "KNOWN_PEERS" });
-        with(validator(name), "/spec/validatorConfig/knownPeersRef", &reference)
+        with_value(validator(name), "/spec/validatorConfig/knownPeersRef", &reference)
     };
     assert_eq!(beside(&on("v1", "v2-config"), &validator("v2")), [LIST]);
     assert_eq!(beside(&on("v1", "api-config"), &horizon()), [LIST]);
@@ -147,7 +150,7 @@ fn no_list_is_the_config_of_a_node() {
 #[test]
 fn a_name_that_would_take_anothers_service_or_budget_is_refused() {
     let name = "metadata.name";
-    let server = |name: &str| with(horizon(), "/metadata/name", &json!(name));
+    let server = |name: &str| with_value(horizon(), "/metadata/name", &json!(name));
     assert_eq!(beside(&server("v1-headless"), &validator("v1")), [name]);
     assert_eq!(beside(&validator("v1"), &server("v1-headless")), [name]);
     assert_eq!(beside(&server("stellar-peers"), &validator("v1")), [name]);

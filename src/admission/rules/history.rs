@@ -313,7 +313,7 @@ mod tests {
     use serde_json::json;
 
     use crate::admission::context::NoContext;
-    use crate::admission::fixtures::{validate, validator, with};
+    use crate::admission::fixtures::{validate, validator, with_value};
 
     #[test]
     fn only_an_archive_on_the_volume_is_pruned_and_never_to_less_than_a_catch_up_needs() {
@@ -330,7 +330,7 @@ mod tests {
             ("None", json!(1000), false, Some("only if history.publish is Volume")),
             ("Volume", json!(1000), true, Some("replays all history")),
         ] {
-            let mut node = with(validator("a"), "/spec/storage", &json!({ "size": "1Gi" }));
+            let mut node = with_value(validator("a"), "/spec/storage", &json!({ "size": "1Gi" }));
             node["spec"]["validatorConfig"]["history"] = json!({ "publish": publish, "keepLedgers": kept });
             node["spec"]["validatorConfig"]["catchupComplete"] = json!(is_complete);
             let verdict = validate(&node, None, &NoContext);
@@ -355,7 +355,7 @@ mod tests {
                 Some("backup.credentialsSecretRef"),
             ),
         ] {
-            let mut node = with(validator("a"), "/spec/network", &json!(network));
+            let mut node = with_value(validator("a"), "/spec/network", &json!(network));
             let backup = json!({ "url": url, "credentialsSecretRef": secret });
             node["spec"]["validatorConfig"]["history"] = json!({ "publish": publish, "backup": backup });
             let verdict = validate(&node, None, &NoContext);
@@ -385,7 +385,7 @@ mod tests {
                 ("coreConfig", json!(format!("[HISTORY.a]\nget=\"{get}\""))),
                 ("history", commands),
             ] {
-                let node = with(validator("a"), &format!("/spec/validatorConfig/{field}"), &value);
+                let node = with_value(validator("a"), &format!("/spec/validatorConfig/{field}"), &value);
                 let warnings = validate(&node, None, &NoContext).warnings.concat();
                 assert_eq!(
                     warnings.contains("command port"),

@@ -172,7 +172,7 @@ mod tests {
 
     use super::*;
     use crate::admission::context::NoContext;
-    use crate::admission::fixtures::{Known, horizon, validate, validator, with};
+    use crate::admission::fixtures::{Known, horizon, validate, validator, with_value};
 
     fn rpc() -> Value {
         json!({
@@ -270,16 +270,19 @@ mod tests {
             (rpc(), "/maxUnavailable", json!(-1), "spec.maxUnavailable".to_owned()),
             (rpc(), "/maxUnavailable", json!("+5%"), "spec.maxUnavailable".to_owned()),
         ] {
-            let object = with(object, &format!("/spec{pointer}"), &value);
+            let object = with_value(object, &format!("/spec{pointer}"), &value);
             assert_eq!(fields(&object), [field], "{object}");
         }
-        let both = with(rpc(), "/spec/minAvailable", &json!(0));
+        let both = with_value(rpc(), "/spec/minAvailable", &json!(0));
         assert_eq!(
-            fields(&with(both, "/spec/maxUnavailable", &json!(1))),
+            fields(&with_value(both, "/spec/maxUnavailable", &json!(1))),
             ["spec.maxUnavailable"]
         );
-        let shared = with(rpc(), "/spec/storage", &json!({ "size": "1Gi" }));
-        assert_eq!(fields(&with(shared, "/spec/replicas", &json!(2))), ["spec.replicas"]);
+        let shared = with_value(rpc(), "/spec/storage", &json!({ "size": "1Gi" }));
+        assert_eq!(
+            fields(&with_value(shared, "/spec/replicas", &json!(2))),
+            ["spec.replicas"]
+        );
     }
 
     #[test]
@@ -298,7 +301,7 @@ mod tests {
             (rpc(), "/maxUnavailable", json!("50%")),
             (rpc(), "/minAvailable", json!(0)),
         ] {
-            let object = with(object, &format!("/spec{pointer}"), &value);
+            let object = with_value(object, &format!("/spec{pointer}"), &value);
             assert_eq!(fields(&object), [] as [&str; 0], "{object}");
         }
     }
@@ -314,18 +317,18 @@ mod tests {
             (rpc(), "/maxUnavailable", json!("0%"), "evicted"),
             (validator("v1"), "/maxUnavailable", json!(1), "no effect"),
         ] {
-            let object = with(object, &format!("/spec{pointer}"), &value);
+            let object = with_value(object, &format!("/spec{pointer}"), &value);
             let warnings = warnings(&object, &NoContext);
             assert_eq!(warnings.len(), 1, "{object}: {warnings:?}");
             assert!(warnings[0].contains(word), "{word}: {warnings:?}");
         }
-        let private = with(horizon(), "/spec/network", &json!("My network"));
-        let on = |network: &str| Known(vec![with(validator("v1"), "/spec/network", &json!(network))]);
+        let private = with_value(horizon(), "/spec/network", &json!("My network"));
+        let on = |network: &str| Known(vec![with_value(validator("v1"), "/spec/network", &json!(network))]);
         assert_eq!(warnings(&private, &NoContext), [""; 0], "its validators may still come");
         assert_eq!(warnings(&private, &on("My network")), [""; 0]);
         let said = warnings(&private, &on("My netwrok")).join("\n");
         assert!(said.contains("no validator of this namespace is on"), "{said}");
-        let on_mainnet = with(horizon(), "/spec/network", &json!("mainnet"));
+        let on_mainnet = with_value(horizon(), "/spec/network", &json!("mainnet"));
         assert!(
             warnings(&on_mainnet, &NoContext)
                 .join("\n")
@@ -337,7 +340,7 @@ mod tests {
     fn the_http_port_of_a_validator_is_told() {
         let known = Known(vec![validator("v1")]);
         let told = |url: &str| {
-            let object = with(horizon(), "/spec/horizonConfig/stellarCoreUrl", &json!(url));
+            let object = with_value(horizon(), "/spec/horizonConfig/stellarCoreUrl", &json!(url));
             warnings(&object, &known).iter().any(|said| said.contains("localhost"))
         };
         for url in [

@@ -6,14 +6,14 @@ use serde_json::{Value, json};
 
 use super::{LAST_APPLIED, PROBLEM};
 use crate::admission::context::NoContext;
-use crate::admission::fixtures::{horizon, validate, validator, with};
+use crate::admission::fixtures::{horizon, validate, validator, with_value};
 use crate::admission::reviewer::{Reviewer as _, Rules};
 use crate::util::seeds::sample;
 
 const CORE: &str = "spec.validatorConfig.coreConfig";
 
 fn set(node: &Value, field: &str, value: impl Into<Value>) -> Value {
-    with(node.clone(), &format!("/{}", field.replace('.', "/")), &value.into())
+    with_value(node.clone(), &format!("/{}", field.replace('.', "/")), &value.into())
 }
 
 fn comment(number: u8) -> String {

@@ -11,7 +11,7 @@ use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use crate::admission::context::NoContext;
-use crate::admission::fixtures::{cases, horizon, validate, validator, with};
+use crate::admission::fixtures::{horizon, proptest_config, validate, validator, with_value};
 use crate::admission::verdict::Verdict;
 use crate::commands::check::schema;
 use crate::crd::{StellarNode, StellarNodeSpec};
@@ -120,7 +120,7 @@ fn judge(node: &Value) -> Verdict {
 }
 
 proptest! {
-    #![proptest_config(cases())]
+    #![proptest_config(proptest_config())]
 
     #[test]
     fn what_the_schema_takes_can_be_read(choices in vec(any::<u16>(), 200)) {
@@ -152,7 +152,8 @@ fn assert_read_the_same(spec: &Value) {
 
 #[test]
 fn a_borrowed_spec_gives_the_same_errors() {
-    let spec = |field: &str, value: Value| with(validator("v1"), &format!("/spec/{field}"), &value)["spec"].take();
+    let spec =
+        |field: &str, value: Value| with_value(validator("v1"), &format!("/spec/{field}"), &value)["spec"].take();
     for spec in [
         spec("suspended", json!("yes")),
         spec("suspended", json!(null)),
@@ -175,13 +176,13 @@ fn a_borrowed_spec_gives_the_same_errors() {
 #[test]
 fn what_cannot_be_read_is_refused_by_its_field() {
     let probe = |port: Value| {
-        with(
+        with_value(
             validator("v1"),
             "/spec/probes",
             &json!({ "readiness": { "tcpSocket": { "port": port } } }),
         )
     };
-    let spec = |field: &str, value: Value| with(validator("v1"), &format!("/spec/{field}"), &value);
+    let spec = |field: &str, value: Value| with_value(validator("v1"), &format!("/spec/{field}"), &value);
     for (node, field) in [
         (probe(json!(5_000_000_000_i64)), "spec.probes.readiness.tcpSocket.port"),
         (spec("replicas", json!(1_i64 << 40)), "spec.replicas"),
@@ -204,7 +205,7 @@ fn what_cannot_be_read_is_refused_by_its_field() {
             spec("validatorConfig/peersAs", json!("Both")),
             "spec.validatorConfig.peersAs",
         ),
-        (with(validator("v1"), "/spec", &json!("none")), "spec"),
+        (with_value(validator("v1"), "/spec", &json!("none")), "spec"),
     ] {
         let errors = judge(&node).errors;
         assert!(errors.iter().any(|error| error.field == field), "{field}: {errors:?}");
@@ -229,12 +230,12 @@ fn what_cannot_be_read_is_refused_by_its_field() {
 
 #[test]
 fn one_that_could_not_be_read_before_is_not_locked_in() {
-    let old = with(
+    let old = with_value(
         validator("v1"),
         "/spec/probes",
         &json!({ "readiness": { "tcpSocket": { "port": 5_000_000_000_i64 } } }),
     );
-    let new = with(old.clone(), "/spec/version", &json!("26.0.2"));
+    let new = with_value(old.clone(), "/spec/version", &json!("26.0.2"));
     let verdict = validate(&new, Some(&old), &NoContext);
     assert!(verdict.passes(), "{verdict:?}");
     assert!(
@@ -244,7 +245,7 @@ fn one_that_could_not_be_read_before_is_not_locked_in() {
             .any(|warning| warning.contains("tcpSocket.port")),
         "{verdict:?}"
     );
-    let worse = with(new, "/spec/replicas", &json!(1_i64 << 40));
+    let worse = with_value(new, "/spec/replicas", &json!(1_i64 << 40));
     let errors = validate(&worse, Some(&validator("v1")), &NoContext).errors;
     assert!(!errors.is_empty());
 }

@@ -76,12 +76,12 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::admission::fixtures::{Known, validate, validator, with};
+    use crate::admission::fixtures::{Known, validate, validator, with_value};
 
     fn node(name: &str, (network, id): (&str, Option<&str>)) -> Value {
-        let node = with(validator(name), "/spec/network", &json!(network));
+        let node = with_value(validator(name), "/spec/network", &json!(network));
         let annotations = id.map(|id| json!({ NETWORK_ID: id }));
-        with(node, "/spec/podAnnotations", &json!(annotations))
+        with_value(node, "/spec/podAnnotations", &json!(annotations))
     }
 
     #[test]
@@ -105,7 +105,7 @@ mod tests {
                 let expected = if passes { vec![] } else { vec![true] };
                 assert_eq!(warns.collect::<Vec<_>>(), expected, "{first:?} {second:?}");
             }
-            let apart = with(
+            let apart = with_value(
                 node("v5", second),
                 "/spec/validatorConfig/knownPeersRef/name",
                 &json!("own"),

@@ -107,15 +107,15 @@ fn keys_of_others(node: &Json<'_>, context: &dyn Context, state: State) -> Vec<T
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::admission::fixtures::{Known, validate, validator, with};
+    use crate::admission::fixtures::{Known, validate, validator, with_value};
 
     const FAST: &str = "ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING = true";
     const HIGH: &str = "TESTING_SOROBAN_HIGH_LIMIT_OVERRIDE=true";
 
     fn node(name: &str, core_config: &str, has_run: bool) -> Value {
-        let node = with(validator(name), "/spec/network", &json!("Orchard ; 2026"));
-        let node = with(node, "/spec/validatorConfig/coreConfig", &json!(core_config));
-        with(node, "/status/peers/publicKey", &json!(has_run.then_some("G")))
+        let node = with_value(validator(name), "/spec/network", &json!("Orchard ; 2026"));
+        let node = with_value(node, "/spec/validatorConfig/coreConfig", &json!(core_config));
+        with_value(node, "/status/peers/publicKey", &json!(has_run.then_some("G")))
     }
 
     #[test]

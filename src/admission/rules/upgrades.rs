@@ -176,12 +176,12 @@ mod tests {
     use serde_json::{Value, json};
 
     use crate::admission::context::{Context, NoContext, OnceComplete};
-    use crate::admission::fixtures::{horizon, validate, validator, with};
+    use crate::admission::fixtures::{horizon, validate, validator, with_value};
     use crate::crd::{Network, StellarNode};
 
     fn voter(network: &str, upgrades: &Value) -> Value {
-        let node = with(validator("a"), "/spec/network", &json!(network));
-        with(node, "/spec/validatorConfig/upgrades", upgrades)
+        let node = with_value(validator("a"), "/spec/network", &json!(network));
+        with_value(node, "/spec/validatorConfig/upgrades", upgrades)
     }
 
     fn refused(node: &Value, old: Option<&Value>) -> Vec<String> {
@@ -247,7 +247,7 @@ mod tests {
     #[test]
     fn a_vote_can_be_taken_back_and_a_ledger_cannot() {
         let asking = |protocol: u32| voter("A b", &json!({ "protocolVersion": protocol }));
-        let at_27 = |node| with(node, "/status/ledger/protocolVersion", &json!(27));
+        let at_27 = |node| with_value(node, "/status/ledger/protocolVersion", &json!(27));
         assert_eq!(refused(&asking(26), Some(&at_27(asking(27)))), [".protocolVersion"]);
         assert_eq!(refused(&asking(27), Some(&at_27(asking(28)))), [""; 0]);
         assert_eq!(refused(&asking(26), Some(&at_27(asking(26)))), [""; 0]);
@@ -279,8 +279,8 @@ mod tests {
                 ("latest", "testnet", false),
                 ("23.0.4", "futurenet", false),
             ] {
-                let node = with(node.clone(), "/spec/version", &json!(version));
-                let warnings = validate(&with(node, "/spec/network", &json!(network)), None, &context)
+                let node = with_value(node.clone(), "/spec/version", &json!(version));
+                let warnings = validate(&with_value(node, "/spec/network", &json!(network)), None, &context)
                     .warnings
                     .concat();
                 let words = "supports only protocol 23, but the network already uses protocol 27";
@@ -295,11 +295,11 @@ mod tests {
 
     fn node_of_each_type() -> [Value; 3] {
         let rpc_spec = json!({ "nodeType": "SorobanRpc", "network": "testnet", "sorobanConfig": {} });
-        [validator("a"), horizon(), with(horizon(), "/spec", &rpc_spec)]
+        [validator("a"), horizon(), with_value(horizon(), "/spec", &rpc_spec)]
     }
 
     fn with_version(node: &Value, version: &str) -> Value {
-        with(node.clone(), "/spec/version", &json!(version))
+        with_value(node.clone(), "/spec/version", &json!(version))
     }
 
     #[test]
@@ -353,8 +353,8 @@ mod tests {
                 ("/spec/network", json!("futurenet"), json!("futurenet"), false),
                 ("/spec/network", json!("mainnet"), json!("mainnet"), false),
             ] {
-                let old = with(with_version(&node, "30.0.0"), field, &old_value);
-                let new = with(with_version(&node, "26.0.1"), field, &new_value);
+                let old = with_value(with_version(&node, "30.0.0"), field, &old_value);
+                let new = with_value(with_version(&node, "26.0.1"), field, &new_value);
 
                 let errors = validate(&new, Some(&old), &At27).errors;
 
@@ -365,7 +365,7 @@ mod tests {
 
     #[test]
     fn the_stored_status_refuses_a_downgrade_without_the_caches() {
-        let node = with(validator("a"), "/status/ledger/protocolVersion", &json!(27));
+        let node = with_value(validator("a"), "/status/ledger/protocolVersion", &json!(27));
         let too_old = with_version(&node, "26.0.1");
 
         assert_eq!(
@@ -402,7 +402,7 @@ mod tests {
             (&horizon, "A b", 25, false),
             (&validator, "A b", 25, false),
         ] {
-            let node = with(with_version(node, "27.0.0"), "/spec/network", &json!(network));
+            let node = with_value(with_version(node, "27.0.0"), "/spec/network", &json!(network));
             let warnings = validate(&node, None, &AtProtocol(protocol)).warnings.concat();
             assert_eq!(warnings.contains("cannot simulate"), is_warned, "{node} {protocol}");
         }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::admission::fixtures::{horizon, validator, with};
+use crate::admission::fixtures::{horizon, validator, with_value};
 use crate::commands::check::schema::*;
 
 fn refused(object: &Value) -> Vec<(String, String)> {
@@ -18,28 +18,28 @@ fn sound_objects_pass() {
     for object in [
         validator("v1"),
         horizon(),
-        with(
+        with_value(
             validator("v1"),
             "/spec/storage",
             &json!({ "size": "1Gi", "storageClass": null }),
         ),
-        with(validator("v1"), "/spec/image", &Value::Null),
-        with(validator("v1"), "/spec/replicas", &json!(1.0)),
-        with(validator("v1"), "/spec/podAnnotations", &json!({ "a": "b" })),
-        with(
+        with_value(validator("v1"), "/spec/image", &Value::Null),
+        with_value(validator("v1"), "/spec/replicas", &json!(1.0)),
+        with_value(validator("v1"), "/spec/podAnnotations", &json!({ "a": "b" })),
+        with_value(
             validator("v1"),
             "/spec/resources",
             &json!({ "limits": { "cpu": 2, "memory": "4Gi" } }),
         ),
-        with(validator("v1"), "/spec/validatorConfig/peerPort", &json!(65535)),
-        with(
+        with_value(validator("v1"), "/spec/validatorConfig/peerPort", &json!(65535)),
+        with_value(
             validator("v1"),
             "/spec/sidecars",
             &json!([{ "name": "a", "image": "b", "fieldOfTomorrow": null }]),
         ),
-        with(validator("v1"), "/spec/affinity", &json!({ "fieldOfTomorrow": 1 })),
-        with(validator("v1"), "/metadata/anything", &json!([1])),
-        with(validator("v1"), "/status", &json!({ "replicas": "x" })),
+        with_value(validator("v1"), "/spec/affinity", &json!({ "fieldOfTomorrow": 1 })),
+        with_value(validator("v1"), "/metadata/anything", &json!([1])),
+        with_value(validator("v1"), "/status", &json!({ "replicas": "x" })),
     ] {
         assert_eq!(refused(&object), [], "{object}");
     }
@@ -48,21 +48,21 @@ fn sound_objects_pass() {
 #[test]
 fn a_null_is_removed_where_the_schema_allows_none() {
     let schema = crate::crd::schema().expect("the CRD has a schema");
-    let object = with(validator("v1"), "/spec/replicas", &Value::Null);
-    let object = with(object, "/spec/validatorConfig/knownPeers", &Value::Null);
-    let object = with(object, "/spec/resources", &json!({ "limits": null }));
-    let mut object = with(object, "/spec/image", &Value::Null);
+    let object = with_value(validator("v1"), "/spec/replicas", &Value::Null);
+    let object = with_value(object, "/spec/validatorConfig/knownPeers", &Value::Null);
+    let object = with_value(object, "/spec/resources", &json!({ "limits": null }));
+    let mut object = with_value(object, "/spec/image", &Value::Null);
     object["spec"]["unknown"] = Value::Null;
     prune(&schema, &mut object);
-    let expected = with(validator("v1"), "/spec/resources", &json!({}));
-    let mut expected = with(expected, "/spec/image", &Value::Null);
+    let expected = with_value(validator("v1"), "/spec/resources", &json!({}));
+    let mut expected = with_value(expected, "/spec/image", &Value::Null);
     expected["spec"]["unknown"] = Value::Null;
     assert_eq!(object, expected);
 }
 
 #[test]
 fn what_the_schema_refuses_is_named() {
-    let spec = |field: &str, value: Value| with(validator("v1"), &format!("/spec/{field}"), &value);
+    let spec = |field: &str, value: Value| with_value(validator("v1"), &format!("/spec/{field}"), &value);
     for (object, field, word) in [
         (json!({ "kind": "StellarNode" }), "spec", "is missing"),
         (spec("network", Value::Null), "spec.network", "is missing"),
@@ -171,7 +171,7 @@ fn what_the_schema_refuses_is_named() {
             "253",
         ),
         (
-            with(
+            with_value(
                 horizon(),
                 "/spec/horizonConfig",
                 &json!({ "stellarCoreUrl": "http://a" }),
@@ -179,7 +179,11 @@ fn what_the_schema_refuses_is_named() {
             "spec.horizonConfig.databaseSecretRef",
             "is missing",
         ),
-        (with(validator("v1"), "/spce", &json!({})), "spce", "unknown field"),
+        (
+            with_value(validator("v1"), "/spce", &json!({})),
+            "spce",
+            "unknown field",
+        ),
     ] {
         let errors = refused(&object);
         assert_eq!(errors.len(), 1, "{field}: {errors:?}");
@@ -200,7 +204,7 @@ fn lists_have_neither_too_few_nor_too_many_entries() {
     ] {
         let namespaces: Vec<String> = (0..count).map(|number| format!("n{number}")).collect();
         let group = json!({ "name": "all", "namespaces": namespaces });
-        let found = refused(&with(validator("v1"), field, &group));
+        let found = refused(&with_value(validator("v1"), field, &group));
         assert_eq!(found.len(), usize::from(message.is_some()), "{count}: {found:?}");
         assert!(message.is_none_or(|message| found[0].1.contains(message)), "{found:?}");
     }

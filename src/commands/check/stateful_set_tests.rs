@@ -3,12 +3,16 @@
 use serde_json::{Value, json};
 
 use super::mistakes_tests::{assert_warns, said};
-use crate::admission::join::fixtures::{chart, created, with};
+use crate::admission::join::fixtures::{admit_create, chart_stateful_set, merge_at};
 use crate::controller::resources::user_managed_disruption_budget;
 use crate::labels;
 
 fn protected() -> Value {
-    with(chart("a"), "/metadata/annotations", &json!({ labels::PROTECT: "true" }))
+    merge_at(
+        chart_stateful_set("a"),
+        "/metadata/annotations",
+        &json!({ labels::PROTECT: "true" }),
+    )
 }
 
 #[test]
@@ -30,7 +34,11 @@ fn a_setting_in_the_wrong_place_or_spelling_is_named() {
     ] {
         for place in ["/metadata", "/spec/template/metadata"] {
             assert_warns(
-                &[with(chart("a"), place, &json!({ map: { name: "true" } }))],
+                &[merge_at(
+                    chart_stateful_set("a"),
+                    place,
+                    &json!({ map: { name: "true" } }),
+                )],
                 words,
                 true,
             );
@@ -38,11 +46,15 @@ fn a_setting_in_the_wrong_place_or_spelling_is_named() {
     }
     let approved = json!({ labels::APPROVE_RESTART: "abc" });
     assert_warns(
-        &[with(chart("a"), "/spec/template/metadata/annotations", &approved)],
+        &[merge_at(
+            chart_stateful_set("a"),
+            "/spec/template/metadata/annotations",
+            &approved,
+        )],
         "StatefulSet itself",
         true,
     );
-    let unjoined = with(
+    let unjoined = merge_at(
         protected(),
         "/spec/template/metadata/labels",
         &json!({ labels::JOIN: null }),
@@ -54,7 +66,7 @@ fn a_setting_in_the_wrong_place_or_spelling_is_named() {
     );
     let own = json!({ "stellar.org/team": "a", "stellar.org/project": "b", "example.org/protect": "true" });
     assert_eq!(
-        said(&[created(&with(protected(), "/metadata/labels", &own))]),
+        said(&[admit_create(&merge_at(protected(), "/metadata/labels", &own))]),
         Default::default()
     );
 }
@@ -100,14 +112,14 @@ fn a_value_of_the_wrong_type_is_refused_in_each_place() {
             "without quotes",
         ),
     ] {
-        let (errors, _) = said(&[with(chart("a"), path, &value)]);
+        let (errors, _) = said(&[merge_at(chart_stateful_set("a"), path, &value)]);
         assert!(errors.contains(words), "{path} {value}: {errors}");
     }
 }
 
 #[test]
 fn a_strategy_that_protection_replaces_is_named() {
-    let set = |set, strategy: &Value| [with(set, "/spec/updateStrategy", strategy)];
+    let set = |set, strategy: &Value| [merge_at(set, "/spec/updateStrategy", strategy)];
     for (strategy, warns) in [
         (json!({ "type": "RollingUpdate" }), true),
         (json!({ "rollingUpdate": { "partition": 0 } }), true),
@@ -115,7 +127,7 @@ fn a_strategy_that_protection_replaces_is_named() {
         (json!({}), false),
     ] {
         assert_warns(&set(protected(), &strategy), "OutOfSync", warns);
-        assert_warns(&set(chart("a"), &strategy), "OutOfSync", false);
+        assert_warns(&set(chart_stateful_set("a"), &strategy), "OutOfSync", false);
     }
     let (errors, _) = said(&set(protected(), &json!({ "rollingUpdate": { "partition": 3 } })));
     assert!(errors.contains("rollingUpdate.partition"), "{errors}");
@@ -149,7 +161,7 @@ fn a_second_budget_for_protected_pods_is_named() {
             "metadata": { "name": "mine", "namespace": namespace }, "spec": { "selector": selector },
         });
         assert_warns(&[budget.clone(), protected()], "PodDisruptionBudget \"mine\"", warns);
-        assert_warns(&[budget, chart("a")], "PodDisruptionBudget", false);
+        assert_warns(&[budget, chart_stateful_set("a")], "PodDisruptionBudget", false);
     }
     let mut own = user_managed_disruption_budget("stellar-peers", 3);
     own["kind"] = json!("PodDisruptionBudget");

@@ -15,7 +15,7 @@ use crate::controller::model::consumer::{Consumer, PersistentData};
 use crate::controller::model::problems::{DiagnosticsTarget, Problem, ProblemReason};
 use crate::controller::model::snapshot::Blocked;
 use crate::controller::observe::observed::Observed;
-use crate::controller::samples::{at, list_id, member, pod, published, snapshot, workload};
+use crate::controller::samples::{at, list_id, member, pod_mut, published_list, snapshot, workload_mut};
 use crate::crd::Network;
 use crate::ledger::Ledger;
 use crate::ledger::diagnostics::{Diagnostics, StartupProgress, Step};
@@ -54,10 +54,10 @@ fn network(voters: &[&str]) -> Observed {
         let mut validator = member(name, ip);
         validator.network = Network::parse(PASSPHRASE);
         validator.spec_hash = Some("built".to_owned());
-        workload(&mut validator).spec_hash = validator.spec_hash.clone();
-        workload(&mut validator).history = Some(11629);
+        workload_mut(&mut validator).spec_hash = validator.spec_hash.clone();
+        workload_mut(&mut validator).history = Some(11629);
 
-        let pod = pod(&mut validator);
+        let pod = pod_mut(&mut validator);
         pod.rendered = Some(at(0));
         if voters.contains(&name) {
             pod.voting_since = Some(at(0));
@@ -71,7 +71,7 @@ fn network(voters: &[&str]) -> Observed {
 
 /// Makes the stellar-core of `a` exit with `error` at each start.
 fn crash(observed: &mut Observed, error: &str) {
-    let pod = pod(&mut observed.snapshot.validators[0]);
+    let pod = pod_mut(&mut observed.snapshot.validators[0]);
     pod.ready = false;
     pod.blocked = Some(Blocked {
         reason: PodBlocked::CrashLoopBackOff,
@@ -89,12 +89,12 @@ fn load_peers(observed: &mut Observed) {
     let plan = make_plan(observed, &Options::default());
     for validator in &mut observed.snapshot.validators {
         let view = plan.view(validator).unwrap().clone();
-        pod(validator).report = Some(Report::Loaded {
+        pod_mut(validator).report = Some(Report::Loaded {
             view,
             peers: None,
             version: None,
         });
-        pod(validator).started = Some(at(900));
+        pod_mut(validator).started = Some(at(900));
     }
 }
 
@@ -212,7 +212,7 @@ fn postgres_error_never_advises_a_wipe() {
 
 /// Publishes the peer list, and lets the sidecar of `name` report these `diagnostics`.
 fn report_diagnostics(observed: &mut Observed, name: &str, diagnostics: Diagnostics) {
-    let list = published(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
+    let list = published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
     observed.snapshot.lists.insert(list_id("stellar"), list.into());
 
     observed.roster.get_mut(&id(name)).diagnostics_target = Some(Arc::new(target(name)));
@@ -243,16 +243,16 @@ fn blocked_peer_port_names_the_member_and_the_port() {
 fn member_that_may_have_been_starting_is_not_reported_as_unreachable() {
     let cases: [(&str, Change); 4] = [
         ("new address", |observed| {
-            pod(&mut observed.snapshot.validators[1]).ip = Some("10.0.0.9".to_owned());
+            pod_mut(&mut observed.snapshot.validators[1]).ip = Some("10.0.0.9".to_owned());
         }),
         ("first vote just now", |observed| {
-            pod(&mut observed.snapshot.validators[1]).voting_since = Some(at(990));
+            pod_mut(&mut observed.snapshot.validators[1]).voting_since = Some(at(990));
         }),
         ("not voting, and without a report", |observed| {
-            pod(&mut observed.snapshot.validators[1]).voting_since = None;
+            pod_mut(&mut observed.snapshot.validators[1]).voting_since = None;
         }),
         ("terminating", |observed| {
-            pod(&mut observed.snapshot.validators[1]).deleting = true;
+            pod_mut(&mut observed.snapshot.validators[1]).deleting = true;
         }),
     ];
     for (case, change) in cases {
@@ -374,9 +374,9 @@ fn a_wipe_is_advised_only_while_the_ledger_is_safe_elsewhere() {
     #[rustfmt::skip]
     let cases: [(&str, Change, bool); 8] = [
         ("another validator votes", |_| {}, true),
-        ("no voter", |observed| pod(&mut observed.snapshot.validators[1]).voting_since = None, false),
-        ("a halt would not show yet", |observed| pod(&mut observed.snapshot.validators[0]).silent_since = Some(at(990)), false),
-        ("no archive", |observed| workload(&mut observed.snapshot.validators[1]).history = None, false),
+        ("no voter", |observed| pod_mut(&mut observed.snapshot.validators[1]).voting_since = None, false),
+        ("a halt would not show yet", |observed| pod_mut(&mut observed.snapshot.validators[0]).silent_since = Some(at(990)), false),
+        ("no archive", |observed| workload_mut(&mut observed.snapshot.validators[1]).history = None, false),
         ("no other PVC", |observed| observed.roster.get_mut(&id("b")).volume.is_ephemeral = true, false),
         ("another network", |observed| observed.snapshot.validators[1].network = Network::parse("Z z"), false),
         ("a fork", |observed| {
@@ -434,7 +434,7 @@ fn peers_does_not_repeat_outdated_advice_to_wipe() {
 fn discovery_wakes_when_a_wipe_can_be_advised() {
     let mut observed = network(&["b"]);
     crash(&mut observed, CORRUPT);
-    pod(&mut observed.snapshot.validators[0]).silent_since = Some(at(941));
+    pod_mut(&mut observed.snapshot.validators[0]).silent_since = Some(at(941));
     assert_eq!(make_plan(&observed, &Options::default()).wake, Some(at(1001)));
 }
 

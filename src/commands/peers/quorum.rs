@@ -306,7 +306,7 @@ mod tests {
 
     use super::*;
     use crate::controller::Options;
-    use crate::controller::samples::{at, member, pod, snapshot};
+    use crate::controller::samples::{at, member, pod_mut, snapshot};
     use crate::core_config::QuorumSet;
 
     /// Voting validators whose public keys are their names.
@@ -320,7 +320,7 @@ mod tests {
             let mut validator = member(name, "10.0.0.1");
             validator.public_key = Some((*name).to_owned());
             validator.quorum_set = Some(Arc::clone(&set));
-            pod(&mut validator).voting_since = (!away.contains(name)).then(|| at(10));
+            pod_mut(&mut validator).voting_since = (!away.contains(name)).then(|| at(10));
             validator
         });
         let state = OperatorState {

@@ -335,7 +335,7 @@ mod tests {
         ] {
             let mut validator = member("a", "10.0.0.1");
             validator.spec_hash = Some("built".to_owned());
-            crate::controller::samples::workload(&mut validator).spec_hash = validator.spec_hash.clone();
+            crate::controller::samples::workload_mut(&mut validator).spec_hash = validator.spec_hash.clone();
             let (id, options) = (validator.id.clone(), Options::default());
             let mut observed = Observed::from(snapshot(vec![validator]));
             let unread = (!may_read_claims).then(|| id.namespace.clone());

@@ -190,7 +190,7 @@ mod tests {
     use super::*;
     use crate::controller::RestartMode;
     use crate::controller::model::snapshot::{SlotLease, Snapshot};
-    use crate::controller::samples::{list_id, member, published, snapshot};
+    use crate::controller::samples::{list_id, member, published_list, snapshot};
 
     #[derive(Debug, Parser)]
     struct Line {
@@ -234,7 +234,7 @@ mod tests {
         let whole_cluster = settings("stellar", operator()).to_annotation();
         let own = settings("b", Options::default()).to_annotation();
         for (namespace, settings) in [("a", &whole_cluster), ("b", &own), ("c", &whole_cluster)] {
-            let mut list = published(&[]);
+            let mut list = published_list(&[]);
             list.settings = Some(settings.clone());
             snapshot.lists.insert(list_id(namespace), list.into());
         }
@@ -272,7 +272,7 @@ mod tests {
             parts[0].options.clone()
         };
         assert_eq!(options(&snapshot), Options::default());
-        let mut list = published(&[]);
+        let mut list = published_list(&[]);
         list.settings = Some("{}".to_owned());
         snapshot.lists.insert(list_id("stellar"), list.into());
         assert_eq!(options(&snapshot), Options::default());

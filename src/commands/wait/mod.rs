@@ -187,13 +187,13 @@ async fn read_namespace(client: &Client, name: &str) -> Result<Namespace, WaitEr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubernetes::mock::refusing;
+    use crate::kubernetes::mock::failing_api_server;
 
     #[tokio::test]
     async fn it_says_when_it_may_not_list_stateful_sets() {
         let mut out = Vec::new();
         assert!(
-            joined_peer_lists(&refusing(403), "stellar", &mut out)
+            joined_peer_lists(&failing_api_server(403), "stellar", &mut out)
                 .await
                 .unwrap()
                 .is_empty()

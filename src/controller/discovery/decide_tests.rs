@@ -3,14 +3,16 @@ use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{AssumedLoad, Cause, LastRestart, Slot, SlotLease, Snapshot, Validator};
 use crate::controller::model::template::Drift;
 use crate::controller::rollout::progress::is_triggered;
-use crate::controller::samples::{at, list_id, member, pod, published, slot, snapshot, with_list, workload};
+use crate::controller::samples::{
+    at, list_id, member, pod_mut, published_list, slot, snapshot, with_list, workload_mut,
+};
 use crate::peers::{NodeId, View};
 
 type Change = Box<dyn Fn(&mut Snapshot)>;
 
 /// The view that validator a should have: b at its port.
 fn present() -> View {
-    published(&[("a", "10.0.0.1"), ("b", "10.0.0.2")])
+    published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")])
         .list
         .unwrap()
         .view_of(&NodeId::new("stellar", "a"))
@@ -20,11 +22,11 @@ fn present() -> View {
 /// second 0.
 fn silent() -> Snapshot {
     let mut a = member("a", "10.0.0.1");
-    workload(&mut a).reports = false;
-    pod(&mut a).started = Some(at(500));
+    workload_mut(&mut a).reports = false;
+    pod_mut(&mut a).started = Some(at(500));
     with_list(
         snapshot(vec![a, member("b", "10.0.0.2")]),
-        published(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]),
+        published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]),
     )
 }
 
@@ -71,7 +73,7 @@ fn what_a_pod_that_cannot_tell_is_taken_to_have_loaded() {
             "the list is another by now",
             Box::new(|all| {
                 let others = [("a", "10.0.0.1"), ("b", "10.0.0.2"), ("c", "10.0.0.3")];
-                all.lists.insert(list_id("stellar"), published(&others).into());
+                all.lists.insert(list_id("stellar"), published_list(&others).into());
             }),
             View::empty(),
         ),
@@ -79,7 +81,7 @@ fn what_a_pod_that_cannot_tell_is_taken_to_have_loaded() {
             "we restarted it for this view",
             Box::new(move |all| {
                 set_version(all, 499);
-                workload(&mut all.validators[0]).last_restart = restarted(present(), 498);
+                workload_mut(&mut all.validators[0]).last_restart = restarted(present(), 498);
             }),
             present(),
         ),
@@ -87,7 +89,7 @@ fn what_a_pod_that_cannot_tell_is_taken_to_have_loaded() {
             "we restarted it for another view",
             Box::new(move |all| {
                 set_version(all, 499);
-                workload(&mut all.validators[0]).last_restart = restarted(View::empty(), 498);
+                workload_mut(&mut all.validators[0]).last_restart = restarted(View::empty(), 498);
             }),
             View::empty(),
         ),
@@ -95,7 +97,7 @@ fn what_a_pod_that_cannot_tell_is_taken_to_have_loaded() {
             "we restart it, and this is the pod before",
             Box::new(move |all| {
                 set_version(all, 499);
-                workload(&mut all.validators[0]).last_restart = restarted(present(), 501);
+                workload_mut(&mut all.validators[0]).last_restart = restarted(present(), 501);
             }),
             View::empty(),
         ),
@@ -121,23 +123,23 @@ fn it_is_settled_once_in_the_life_of_a_pod() {
         })
     };
     let mut snapshot = silent();
-    workload(&mut snapshot.validators[0]).assumed = noted("a-pod");
+    workload_mut(&mut snapshot.validators[0]).assumed = noted("a-pod");
     assert_eq!(record(&snapshot), None, "of this pod it is known");
     // A restart of the container does not change the record.
-    pod(&mut snapshot.validators[0]).started = Some(at(999));
+    pod_mut(&mut snapshot.validators[0]).started = Some(at(999));
     assert_eq!(record(&snapshot), None);
 
-    workload(&mut snapshot.validators[0]).assumed = noted("the pod before");
+    workload_mut(&mut snapshot.validators[0]).assumed = noted("the pod before");
     let anew = record(&snapshot).unwrap().assumed.unwrap();
     assert_eq!((anew.pod_uid.as_str(), anew.view), ("a-pod", present()), "another pod");
-    pod(&mut snapshot.validators[0]).started = None;
+    pod_mut(&mut snapshot.validators[0]).started = None;
     assert_eq!(
         record(&snapshot),
         None,
         "a pod that has not started has loaded nothing yet"
     );
 
-    workload(&mut snapshot.validators[0]).reports = true;
+    workload_mut(&mut snapshot.validators[0]).reports = true;
     let cleared = record(&snapshot).unwrap();
     assert_eq!(cleared.assumed, None, "one that can tell needs no note");
     assert!(cleared.member.is_some());
@@ -146,7 +148,7 @@ fn it_is_settled_once_in_the_life_of_a_pod() {
 #[test]
 fn only_on_a_stateful_set_of_ours() {
     let mut snapshot = silent();
-    workload(&mut snapshot.validators[0]).ours = false;
+    workload_mut(&mut snapshot.validators[0]).ours = false;
     assert_eq!(record(&snapshot), None);
 }
 
@@ -154,11 +156,11 @@ fn only_on_a_stateful_set_of_ours() {
 fn nobody_that_votes_goes_down_beside_one_whose_node_cannot_be_parsed() {
     let mut a = member("a", "10.0.0.1");
     a.spec_hash = Some("new".to_owned());
-    workload(&mut a).spec_hash = Some("old".to_owned());
-    pod(&mut a).voting_since = Some(at(0));
+    workload_mut(&mut a).spec_hash = Some("old".to_owned());
+    pod_mut(&mut a).voting_since = Some(at(0));
     let mut b = member("b", "10.0.0.2");
-    pod(&mut b).voting_since = Some(at(0));
-    let list = || published(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
+    pod_mut(&mut b).voting_since = Some(at(0));
+    let list = || published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
     let slots = |snapshot: &Snapshot| {
         let plan = decide(snapshot, &Options::default());
         let writes = plan.slots.into_values().filter_map(|slots| slots.write);
@@ -183,10 +185,10 @@ fn nobody_that_votes_goes_down_beside_one_whose_node_cannot_be_parsed() {
 fn a_spec_that_was_changed_back_before_its_pod_was_replaced_ends_its_slot() {
     let mut a = member("a", "10.0.0.1");
     let changed = |validator: &mut Validator, update_revision: &str| {
-        let workload = workload(validator);
+        let workload = workload_mut(validator);
         (workload.spec_hash, workload.update_revision) = (Some("now".to_owned()), Some(update_revision.to_owned()));
         validator.spec_hash = Some("now".to_owned());
-        let pod = pod(validator);
+        let pod = pod_mut(validator);
         (pod.revision, pod.voting_since) = (Some("1".to_owned()), Some(at(0)));
     };
     let slot = slot_of(&a, "a-pod");
@@ -213,7 +215,7 @@ fn slots_written(alone: &Validator, slot: &Slot) -> Option<usize> {
         slots: vec![slot.clone()],
         ..SlotLease::default()
     };
-    let mut all = with_list(snapshot(vec![alone.clone()]), published(&[("a", "10.0.0.1")]));
+    let mut all = with_list(snapshot(vec![alone.clone()]), published_list(&[("a", "10.0.0.1")]));
     all.slots.insert(alone.network.short_hash().to_owned(), lease);
     let plan = decide(&all, &Options::default());
     let write = plan.slots.into_values().find_map(|slots| slots.write);
@@ -225,8 +227,9 @@ fn slots_after(change: fn(&mut Validator)) -> Option<usize> {
     let mut a = member("a", "10.0.0.1");
     let slot = slot_of(&a, "the pod before");
     a.spec_hash = Some("now".to_owned());
-    (workload(&mut a).spec_hash, workload(&mut a).update_revision) = (Some("now".to_owned()), Some("2".to_owned()));
-    (pod(&mut a).revision, pod(&mut a).voting_since) = (Some("2".to_owned()), Some(at(995)));
+    (workload_mut(&mut a).spec_hash, workload_mut(&mut a).update_revision) =
+        (Some("now".to_owned()), Some("2".to_owned()));
+    (pod_mut(&mut a).revision, pod_mut(&mut a).voting_since) = (Some("2".to_owned()), Some(at(995)));
     change(&mut a);
     slots_written(&a, &slot)
 }
@@ -234,30 +237,33 @@ fn slots_after(change: fn(&mut Validator)) -> Option<usize> {
 #[test]
 fn a_used_slot_ends_when_its_holder_votes_for_long_or_is_ours_no_more() {
     assert_eq!(slots_after(|_| {}), None, "it votes for 5 s");
-    assert_eq!(slots_after(|node| pod(node).voting_since = Some(at(970))), Some(0));
+    assert_eq!(slots_after(|node| pod_mut(node).voting_since = Some(at(970))), Some(0));
     let ahead = "its kubelet's clock is an hour ahead: its time says nothing, and nobody waits for it";
     assert_eq!(
-        slots_after(|node| pod(node).voting_since = Some(at(4600))),
+        slots_after(|node| pod_mut(node).voting_since = Some(at(4600))),
         Some(0),
         "{ahead}"
     );
     let away: fn(&mut Validator) = |node| {
-        pod(node).voting_since = None;
-        pod(node).revision = Some("1".to_owned());
+        pod_mut(node).voting_since = None;
+        pod_mut(node).revision = Some("1".to_owned());
     };
     assert_eq!(slots_after(away), None, "it is down");
     let taken: fn(&mut Validator) = |node| {
-        pod(node).voting_since = None;
-        pod(node).revision = Some("1".to_owned());
-        workload(node).ours = false;
+        pod_mut(node).voting_since = None;
+        pod_mut(node).revision = Some("1".to_owned());
+        workload_mut(node).ours = false;
     };
     assert_eq!(slots_after(taken), Some(0), "what becomes of it is somebody else's");
 }
 
 #[test]
 fn a_record_of_another_slot_ends_none() {
-    assert_eq!(slots_after(|node| workload(node).given_back = Some(at(980))), None);
-    assert_eq!(slots_after(|node| workload(node).given_back = Some(at(990))), Some(0));
+    assert_eq!(slots_after(|node| workload_mut(node).given_back = Some(at(980))), None);
+    assert_eq!(
+        slots_after(|node| workload_mut(node).given_back = Some(at(990))),
+        Some(0)
+    );
     let mut a = member("a", "10.0.0.1");
     let slot = |cause| Slot {
         node: a.id.clone(),
@@ -277,7 +283,7 @@ fn a_record_of_another_slot_ends_none() {
             view: View::empty(),
             pod_uid: None,
         };
-        workload(&mut a).last_restart = Some(last);
+        workload_mut(&mut a).last_restart = Some(last);
         slots.each_ref().map(|slot| is_triggered(slot, &a))
     };
     assert_eq!(restarted(980), [false; 2]);
@@ -300,7 +306,7 @@ fn a_change_by_hand_after_the_write_of_a_slot_does_not_end_it() {
     };
     let mut is_written = |applied: i64| {
         let fields = "spec.x by kubectl-set".to_owned();
-        workload(&mut a).drift = Some(Drift {
+        workload_mut(&mut a).drift = Some(Drift {
             applied: at(applied),
             fields,
         });

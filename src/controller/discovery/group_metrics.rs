@@ -80,13 +80,13 @@ mod tests {
     use super::*;
     use crate::controller::model::options::Options;
     use crate::controller::peering::groups::form;
-    use crate::controller::samples::{member, new_validator, pod, published, snapshot};
+    use crate::controller::samples::{member, new_validator, pod_mut, published_list, snapshot};
     use crate::crd::Network;
 
     #[test]
     fn who_has_not_joined_and_a_list_of_somebody_else_are_seen() {
         let mut never_ready = new_validator("c", "10.0.0.3");
-        pod(&mut never_ready).ready = false;
+        pod_mut(&mut never_ready).ready = false;
         let mut other = new_validator("d", "10.0.0.4");
         other.network = Network::parse("mainnet");
         let mut suspended = new_validator("e", "10.0.0.5");
@@ -99,7 +99,7 @@ mod tests {
             suspended,
         ];
         let mut snapshot = snapshot(all);
-        let mut list = published(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
+        let mut list = published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
         list.ours = false;
         snapshot.lists.insert(snapshot.validators[0].list.clone(), list.into());
         let options = Options::default();

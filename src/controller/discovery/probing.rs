@@ -341,7 +341,7 @@ mod tests {
     use crate::controller::discovery::decide::make_plan;
     use crate::controller::model::options::Options;
     use crate::controller::observe::observed::Observed;
-    use crate::controller::samples::{member, pod, snapshot};
+    use crate::controller::samples::{member, pod_mut, snapshot};
     use crate::overlay::fixtures::fake_stellar_core;
 
     fn target(pod: &str, address: &str) -> Target {
@@ -453,7 +453,7 @@ mod tests {
     #[test]
     fn only_pods_that_serve_are_asked() {
         let mut starting = member("b", "10.0.0.2");
-        pod(&mut starting).ready = false;
+        pod_mut(&mut starting).ready = false;
         let mut gone = member("c", "10.0.0.3");
         gone.pod = None;
         let asked = targets(&snapshot(vec![member("a", "10.0.0.1"), starting, gone]));

@@ -75,7 +75,7 @@ fn budget_label(validator: &Validator) -> Option<Cow<'_, str>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::samples::{list_id, member, pod, snapshot, workload};
+    use crate::controller::samples::{list_id, member, pod_mut, snapshot, workload_mut};
 
     #[test]
     fn a_validator_counts_while_it_should_have_a_pod_that_the_budget_selects() {
@@ -88,18 +88,18 @@ mod tests {
                 |validator| validator.suspended = true,
                 1,
             ),
-            ("it is scaled to 0", |validator| workload(validator).replicas = 0, 0),
+            ("it is scaled to 0", |validator| workload_mut(validator).replicas = 0, 0),
             ("it is being deleted", |validator| validator.deleting = true, 0),
-            ("its pod has no label", |validator| pod(validator).list = None, 0),
+            ("its pod has no label", |validator| pod_mut(validator).list = None, 0),
             (
                 "its pod reads another list",
-                |validator| pod(validator).list = Some("other".to_owned()),
+                |validator| pod_mut(validator).list = Some("other".to_owned()),
                 0,
             ),
         ];
         for (what, change, expected) in cases {
             let mut validator = member("a", "10.0.0.1");
-            pod(&mut validator).list = Some(labels::DEFAULT_PEERS_CONFIG_MAP.to_owned());
+            pod_mut(&mut validator).list = Some(labels::DEFAULT_PEERS_CONFIG_MAP.to_owned());
             change(&mut validator);
             let snapshot = snapshot(vec![validator]);
             let counted = ExpectedPods::new(&snapshot.validators);

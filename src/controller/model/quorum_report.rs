@@ -128,7 +128,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::controller::samples::{at, key};
+    use crate::controller::samples::{at, public_key};
 
     fn report(set: &Value, missing: &[String]) -> Option<QuorumReport> {
         serde_json::from_value(json!({ "set": set, "missing": missing })).ok()
@@ -136,25 +136,25 @@ mod tests {
 
     #[test]
     fn silence_keeps_a_missed_key_and_an_answer_dates_its_return() {
-        let set = json!({ "t": 1, "v": [key(1), { "t": 1, "v": [key(2)] }] });
-        let missed = TrackedQuorumReport::after_poll(None, report(&set, &[key(2)]), at(0));
+        let set = json!({ "t": 1, "v": [public_key(1), { "t": 1, "v": [public_key(2)] }] });
+        let missed = TrackedQuorumReport::after_poll(None, report(&set, &[public_key(2)]), at(0));
         let silent = TrackedQuorumReport::after_poll(missed.as_ref(), None, at(1)).unwrap();
-        assert!(silent.stale_since.is_some() && silent.missing.contains(&key(2)));
+        assert!(silent.stale_since.is_some() && silent.missing.contains(&public_key(2)));
         let back = TrackedQuorumReport::after_poll(Some(&silent), report(&set, &[]), at(2)).unwrap();
-        assert_eq!((back.stale_since, back.returned_at[&key(2)]), (None, at(2)));
+        assert_eq!((back.stale_since, back.returned_at[&public_key(2)]), (None, at(2)));
         assert_eq!(TrackedQuorumReport::after_poll(Some(&back), None, at(3)), None);
     }
 
     #[test]
     fn a_report_that_no_stellar_core_gives_counts_as_none() {
-        let deep = (0..6).fold(json!(key(1)), |inner, _| json!({ "t": 1, "v": [inner] }));
+        let deep = (0..6).fold(json!(public_key(1)), |inner, _| json!({ "t": 1, "v": [inner] }));
         for (set, missing) in [
-            (json!({ "t": 2, "v": [key(1)] }), key(1)),
-            (json!({ "t": 0, "v": [key(1)] }), key(1)),
-            (json!({ "t": 1, "v": [key(1), key(1)] }), key(1)),
-            (json!({ "t": 1, "v": [key(1)] }), key(2)),
+            (json!({ "t": 2, "v": [public_key(1)] }), public_key(1)),
+            (json!({ "t": 0, "v": [public_key(1)] }), public_key(1)),
+            (json!({ "t": 1, "v": [public_key(1), public_key(1)] }), public_key(1)),
+            (json!({ "t": 1, "v": [public_key(1)] }), public_key(2)),
             (json!({ "t": 1, "v": ["run this"] }), "run this".to_owned()),
-            (deep, key(1)),
+            (deep, public_key(1)),
         ] {
             assert_eq!(
                 TrackedQuorumReport::after_poll(None, report(&set, &[missing]), at(0)),

@@ -72,10 +72,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::admission::fixtures::{validator, with};
+    use crate::admission::fixtures::{validator, with_value};
 
     fn node(uid: u8) -> CachedNode {
-        serde_json::from_value(with(validator("v"), "/metadata/uid", &json!(uid.to_string()))).unwrap()
+        serde_json::from_value(with_value(validator("v"), "/metadata/uid", &json!(uid.to_string()))).unwrap()
     }
 
     fn memos_of(node: &CachedNode) -> Memos {

@@ -45,7 +45,6 @@ use super::voting_timer::VotingTimer;
 use super::watches::Watches;
 use crate::controller::exclusivity::shared_keys::{self, SharedKey};
 use crate::controller::model::scope::{Scope, ScopePart};
-use crate::controller::model::snapshot::Snapshot;
 use crate::crd::{GuardedNode, StellarNode, ValidatorConfig};
 use crate::kubernetes::api::{ApiError, watch_config};
 use crate::kubernetes::join::split_pod_name;

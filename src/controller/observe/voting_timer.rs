@@ -53,7 +53,7 @@ mod tests {
 
     use super::*;
     use crate::controller::model::snapshot::SlotLease;
-    use crate::controller::samples::{at, member, pod, slot, snapshot};
+    use crate::controller::samples::{at, member, pod_mut, slot, snapshot};
 
     #[test]
     fn voting_time_counts_without_a_break() {
@@ -66,11 +66,13 @@ mod tests {
         snapshot.slots.insert("any".to_owned(), lease);
         let mut update = |votes: bool, uid: &str, second: u64| {
             // By its node's clock, it has voted for long.
-            pod(&mut snapshot.validators[0]).voting_since = votes.then(|| at(-100_000));
-            pod(&mut snapshot.validators[0]).uid = uid.to_owned();
-            pod(&mut snapshot.validators[0]).voted_for = None;
+            pod_mut(&mut snapshot.validators[0]).voting_since = votes.then(|| at(-100_000));
+            pod_mut(&mut snapshot.validators[0]).uid = uid.to_owned();
+            pod_mut(&mut snapshot.validators[0]).voted_for = None;
             timer.update(&mut snapshot, &[], start + Duration::from_secs(second));
-            pod(&mut snapshot.validators[0]).voted_for.map(|seen| seen.as_secs())
+            pod_mut(&mut snapshot.validators[0])
+                .voted_for
+                .map(|seen| seen.as_secs())
         };
         assert_eq!(update(true, "1", 0), Some(0));
         assert_eq!(update(true, "1", 7), Some(7));

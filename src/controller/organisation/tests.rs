@@ -9,7 +9,7 @@ use crate::controller::model::snapshot::{Blocked, PublishedBudget, SlotLease};
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::rollout::plan::Step;
-use crate::controller::samples::{at, list_id, member, pod, slot, snapshot, workload};
+use crate::controller::samples::{at, list_id, member, pod_mut, slot, snapshot, workload_mut};
 use crate::crd::Network;
 use crate::labels;
 use crate::ledger::maintenance::MaintenanceReport;
@@ -30,9 +30,9 @@ impl Cluster {
             let mut validator = member(&name.to_string(), &format!("10.0.0.{}", u32::from(name)));
             (validator.network, validator.public_key) = (Network::parse(network), Some(key(name)));
             validator.spec_hash = Some(if here.starts_with(name) { "new" } else { "old" }.to_owned());
-            workload(&mut validator).spec_hash = Some("old".to_owned());
-            pod(&mut validator).voting_since = Some(at(10));
-            pod(&mut validator).list = Some(labels::DEFAULT_PEERS_CONFIG_MAP.to_owned());
+            workload_mut(&mut validator).spec_hash = Some("old".to_owned());
+            pod_mut(&mut validator).voting_since = Some(at(10));
+            pod_mut(&mut validator).list = Some(labels::DEFAULT_PEERS_CONFIG_MAP.to_owned());
             validator
         });
         let mut observed = Observed::from(snapshot(validators.collect()));
@@ -182,10 +182,14 @@ fn alone_in_its_cluster_it_goes_early_in_its_window_while_the_others_take_part()
             |it| it.reports(48, &[]).affiliation().desired_members = Arc::default(),
             "changes the members of the organisation",
         ),
-        ("it does not vote", |it| pod(it.validator(0)).voting_since = None, ""),
+        (
+            "it does not vote",
+            |it| pod_mut(it.validator(0)).voting_since = None,
+            "",
+        ),
         (
             "it only looks unready",
-            |it| pod(it.reports(36, &[]).validator(0)).voting_since = None,
+            |it| pod_mut(it.reports(36, &[]).validator(0)).voting_since = None,
             "restart window",
         ),
     ];
@@ -229,7 +233,7 @@ fn across_operators_a_template_waits_for_a_spaced_window_and_for_steady_colleagu
             report.missed.extend(missed.map(|at| (key('c'), at)));
             assert_holds("a template", cluster.answers(Some(report)), expected);
             assert_eq!(cluster.holds_for(Cause::PeersChanged), "");
-            pod(cluster.answers(None).validator(0)).voting_since = None;
+            pod_mut(cluster.answers(None).validator(0)).voting_since = None;
             assert_holds("it does not vote", &cluster, "");
         }
     }
@@ -241,7 +245,7 @@ fn stopped_while_waiting(network: &str, here: &str) -> Cluster {
     cluster.0.spacing = Spacing::default();
     let validator = cluster.answers(None).validator(0);
     validator.changed = Some(at(500));
-    (pod(validator).voting_since, pod(validator).silent_since) = (None, Some(at(600)));
+    (pod_mut(validator).voting_since, pod_mut(validator).silent_since) = (None, Some(at(600)));
     cluster
 }
 
@@ -257,13 +261,13 @@ fn write(cluster: &mut Cluster, template: Option<&str>) {
 fn a_validator_that_stops_voting_skips_its_turn_only_for_a_repair() {
     fn loses_pod(validator: &mut Validator, second: i64) {
         validator.pod = None;
-        workload(validator).member.as_mut().unwrap().lost = Some(at(second));
+        workload_mut(validator).member.as_mut().unwrap().lost = Some(at(second));
     }
     let cases: [(&str, Change, bool); 13] = [
         ("it lost its quorum", |_| {}, true),
         (
             "it is being evicted",
-            |it| pod(it.validator(0)).silent_since = None,
+            |it| pod_mut(it.validator(0)).silent_since = None,
             true,
         ),
         ("it was evicted", |it| loses_pod(it.validator(0), 600), true),
@@ -287,10 +291,14 @@ fn a_validator_that_stops_voting_skips_its_turn_only_for_a_repair() {
             true,
         ),
         ("a change without a pod", |it| loses_pod(it.validator(0), 400), false),
-        ("it never joined", |it| workload(it.validator(0)).member = None, false),
+        (
+            "it never joined",
+            |it| workload_mut(it.validator(0)).member = None,
+            false,
+        ),
         (
             "it never voted",
-            |it| workload(it.validator(0)).member.as_mut().unwrap().never_voted = true,
+            |it| workload_mut(it.validator(0)).member.as_mut().unwrap().never_voted = true,
             false,
         ),
         ("drift", |it| it.validator(0).spec_hash = Some("old".to_owned()), false),
@@ -321,10 +329,10 @@ fn a_waiting_spec_is_on_record_from_before_the_stop_until_it_is_applied() {
     cluster.0.spacing = Spacing::default();
     cluster.store();
     let validator = cluster.validator(0);
-    (pod(validator).voting_since, pod(validator).silent_since) = (None, Some(at(600)));
+    (pod_mut(validator).voting_since, pod_mut(validator).silent_since) = (None, Some(at(600)));
     validator.changed = Some(at(700));
     assert_holds("a stop and a label without a leader", &cluster, "until it votes again");
-    workload(cluster.validator(0)).spec_hash = Some("new".to_owned());
+    workload_mut(cluster.validator(0)).spec_hash = Some("new".to_owned());
     assert_eq!(cluster.plan().organisations.statuses, BTreeMap::new());
 }
 
@@ -339,7 +347,7 @@ fn a_held_validator_that_does_not_come_back_needs_a_person() {
     ] {
         let mut cluster = stopped_while_waiting("mainnet", "b");
         cluster.0.snapshot.now = at(now);
-        pod(cluster.validator(0)).blocked = passes.map(|passes| Blocked {
+        pod_mut(cluster.validator(0)).blocked = passes.map(|passes| Blocked {
             reason: PodBlocked::ImagePullBackOff,
             message: "no such image".to_owned(),
             passes,
@@ -375,7 +383,7 @@ fn under_one_operator_a_template_waits_only_on_the_networks_of_sdf() {
     ] {
         let mut cluster = Cluster::new(network, "abc", "abc");
         cluster.0.spacing = Spacing { ledgers };
-        pod(cluster.validator(2)).voting_since = Some(at(voting_since));
+        pod_mut(cluster.validator(2)).voting_since = Some(at(voting_since));
         assert_holds(network, &cluster, expected);
         assert_eq!(cluster.plan().rollout.holds.is_empty(), expected.is_empty());
         assert_eq!(cluster.holds_for(Cause::PeersChanged), "");
@@ -457,7 +465,7 @@ fn the_named_command_restarts_this_pod_for_this_change_alone() {
     cluster.validator(0).spec_hash = Some("newer".to_owned());
     assert_eq!(slots(&cluster).waiting.len(), 1);
     cluster.validator(0).spec_hash = Some("new".to_owned());
-    pod(cluster.validator(0)).uid = "in another cluster".to_owned();
+    pod_mut(cluster.validator(0)).uid = "in another cluster".to_owned();
     assert_eq!(slots(&cluster).waiting.len(), 1);
 }
 
@@ -494,8 +502,8 @@ fn more_slots_take_no_two_of_one_organisation_down() {
 fn a_slot_ends_only_when_no_upload_is_pending() {
     let mut cluster = Cluster::new("mainnet", "a", "a");
     let holder = cluster.validator(0);
-    workload(holder).spec_hash = Some("new".to_owned());
-    (workload(holder).update_revision, pod(holder).revision) = (Some("2".to_owned()), Some("2".to_owned()));
+    workload_mut(holder).spec_hash = Some("new".to_owned());
+    (workload_mut(holder).update_revision, pod_mut(holder).revision) = (Some("2".to_owned()), Some("2".to_owned()));
     let slots = vec![slot(holder)];
     cluster.with_slots(slots);
     let mut ends = |uploads: Option<bool>, spec: &str| {
@@ -514,7 +522,7 @@ fn a_slot_ends_only_when_no_upload_is_pending() {
 
 #[test]
 fn no_drain_evicts_a_validator_while_another_is_missing() {
-    let stopped: Change = |it| pod(it.answers(Some(MaintenanceReport::default())).validator(0)).voting_since = None;
+    let stopped: Change = |it| pod_mut(it.answers(Some(MaintenanceReport::default())).validator(0)).voting_since = None;
     let new_leader: Change = |it| {
         it.reports(1, &[('c', Presence::Missing)]).store();
         it.details().polled.maintenance = MaintenancePoll::NotPolled;
@@ -530,13 +538,13 @@ fn no_drain_evicts_a_validator_while_another_is_missing() {
         (
             "and it looks unready",
             "a",
-            |it| pod(it.reports(1, &[('c', Presence::Missing)]).validator(0)).voting_since = None,
+            |it| pod_mut(it.reports(1, &[('c', Presence::Missing)]).validator(0)).voting_since = None,
             (0, true),
         ),
         (
             "its sidecar is flooded",
             "a",
-            |it| pod(it.answers(None).validator(0)).voting_since = None,
+            |it| pod_mut(it.answers(None).validator(0)).voting_since = None,
             (0, true),
         ),
         ("its stellar-core is stopped", "a", stopped, (1, false)),

@@ -43,11 +43,11 @@ fn one_config_map_has_one_network() {
         let more = on(member("d", "10.0.0.4"), "mainnet", 2);
         with_list(
             snapshot(vec![testnet_node, old_mainnet(), more]),
-            published(&[("a", "10.0.0.1")]),
+            published_list(&[("a", "10.0.0.1")]),
         )
     };
     assert_eq!(elected(&recorded(young_testnet())), testnet);
-    let gone = with_list(snapshot(vec![old_mainnet()]), published(&[("a", "10.0.0.1")]));
+    let gone = with_list(snapshot(vec![old_mainnet()]), published_list(&[("a", "10.0.0.1")]));
     assert_eq!(elected(&gone), mainnet);
 }
 
@@ -132,7 +132,7 @@ fn an_unreadable_node_keeps_the_network_of_its_list() {
     let mut other = member("b", "10.0.0.2");
     other.network = Network::parse("mainnet");
     let of = |unreadable: &[&str]| {
-        let mut snapshot = with_list(snapshot(vec![other.clone()]), published(&[("a", "10.0.0.1")]));
+        let mut snapshot = with_list(snapshot(vec![other.clone()]), published_list(&[("a", "10.0.0.1")]));
         snapshot.unreadable = unreadable.iter().map(|name| NodeId::new("stellar", *name)).collect();
         let group = form(&snapshot, &Options::default()).remove(0);
         (
@@ -170,7 +170,7 @@ fn an_unreadable_node_splits_no_group() {
         let mut seen = snapshot(all().into_iter().filter(|one| one.id.name != "w").collect());
         for namespace in ["n", "o"] {
             seen.lists
-                .insert(list_id(namespace), published_as(together.clone()).into());
+                .insert(list_id(namespace), config_map_for(together.clone()).into());
         }
         if unreadable {
             seen.unreadable.insert(NodeId::new("o", "w"));
@@ -205,12 +205,12 @@ fn a_forged_list_joins_no_namespace_that_did_not_ask() {
     asked.list = list_id("n");
     let theirs = asking("o", "x", "g", &["n"]);
     // A user with rights in o made one of its StellarNodes unreadable, and wrote n's validator into its list.
-    let mut forged = published(&[("v", "10.0.0.1"), ("w", "10.0.0.9")]).list.unwrap();
+    let mut forged = published_list(&[("v", "10.0.0.1"), ("w", "10.0.0.9")]).list.unwrap();
     for (record, namespace) in forged.members.iter_mut().zip(["n", "o"]) {
         namespace.clone_into(&mut record.node.namespace);
     }
     let mut seen = snapshot(vec![asked, theirs]);
-    seen.lists.insert(list_id("o"), published_as(forged).into());
+    seen.lists.insert(list_id("o"), config_map_for(forged).into());
     seen.unreadable.insert(NodeId::new("o", "w"));
     let groups = form(&seen, &options);
     assert!(groups.iter().all(|group| group.joined.is_empty()), "{groups:#?}");
@@ -233,9 +233,9 @@ fn a_forged_list_joins_no_namespace_that_did_not_ask() {
 fn an_unreadable_node_of_another_namespace_does_not_fix_the_network_of_a_list() {
     let mut own = member("b", "10.0.0.2");
     own.network = Network::parse("mainnet");
-    let mut list = published(&[("a", "10.0.0.1")]).list.unwrap();
+    let mut list = published_list(&[("a", "10.0.0.1")]).list.unwrap();
     list.members[0].node = NodeId::new("elsewhere", "a");
-    let mut seen = with_list(snapshot(vec![own]), published_as(list));
+    let mut seen = with_list(snapshot(vec![own]), config_map_for(list));
     seen.unreadable.insert(NodeId::new("elsewhere", "a"));
     assert_eq!(form(&seen, &Options::default())[0].network.display_name(), "mainnet");
 }

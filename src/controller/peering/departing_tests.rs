@@ -9,7 +9,7 @@ use super::tally::{recorded_set, threshold};
 use crate::controller::model::conditions::{ConditionType, PodBlocked};
 use crate::controller::model::snapshot::{Blocked, Validator};
 use crate::controller::model::volumes::Volumes;
-use crate::controller::samples::{at, pod, snapshot, workload};
+use crate::controller::samples::{at, pod_mut, snapshot, workload_mut};
 use crate::controller::status::peers::PeersReport;
 use crate::crd::QuorumStatus;
 use crate::util::exhaustive::case_count;
@@ -59,11 +59,11 @@ fn a_validator_that_helps_nobody_stops_at_once() {
     type Change = fn(&mut Vec<Validator>);
     let changes: [(&str, Change); 5] = [
         ("the network is halted", |all| all.iter_mut().for_each(stop_voting)),
-        ("a person scaled it to 0", |all| workload(&mut all[2]).replicas = 0),
+        ("a person scaled it to 0", |all| workload_mut(&mut all[2]).replicas = 0),
         ("it is being deleted", |all| all[2].deleting = true),
         ("its set is written by hand", |all| all[2].made_quorum = None),
         ("its pod cannot run", |all| {
-            pod(&mut all[2]).blocked = Some(Blocked {
+            pod_mut(&mut all[2]).blocked = Some(Blocked {
                 reason: PodBlocked::ImagePullBackOff,
                 message: String::new(),
                 passes: false,
@@ -126,8 +126,8 @@ impl World {
         }
         for (one, runs_with) in self.0.iter_mut().filter(|(one, _)| one.pod.is_some()) {
             let votes = quorum.iter().any(|(name, _)| *name == one.id.name);
-            pod(one).voting_since = votes.then(|| at(10));
-            pod(one).has_older_quorum_set = recorded_set(one) != Some(runs_with);
+            pod_mut(one).voting_since = votes.then(|| at(10));
+            pod_mut(one).has_older_quorum_set = recorded_set(one) != Some(runs_with);
         }
         !quorum.is_empty()
     }

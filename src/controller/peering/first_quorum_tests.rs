@@ -8,7 +8,7 @@ use super::first_quorum::pvc_namespaces;
 use super::quorum_samples::{approve, network, new_validators, outcome, set, validator};
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::volumes::{LedgerRecord, Volume, Volumes};
-use crate::controller::samples::{at, member, snapshot, workload};
+use crate::controller::samples::{at, member, snapshot, workload_mut};
 use crate::crd::Network;
 use crate::labels;
 
@@ -88,9 +88,9 @@ fn the_first_set_of_a_network_that_runs_has_its_validators_alone() {
 fn a_member_by_its_name_alone_has_not_run() {
     // With `--address-mode dns` a validator joins when its StatefulSet exists.
     let mut all = new_validators("abcd");
-    let mut record = workload(&mut member("a", "10.0.0.1")).member.take().unwrap();
+    let mut record = workload_mut(&mut member("a", "10.0.0.1")).member.take().unwrap();
     record.never_voted = true;
-    workload(&mut all[0]).member = Some(record);
+    workload_mut(&mut all[0]).member = Some(record);
     assert_eq!(first(all, empty("abcd")), "abcd");
 }
 

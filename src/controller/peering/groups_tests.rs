@@ -29,9 +29,9 @@ fn a_newcomer_may_have_to_answer_before_it_is_listed() {
             ..Options::default()
         };
         let members = |nodes: &[Validator]| form(&snapshot(nodes.to_vec()), &options)[0].members.len();
-        pod(&mut nodes[1]).answers = false;
+        pod_mut(&mut nodes[1]).answers = false;
         assert_eq!(members(&nodes), 1, "a member stays whatever it answers");
-        pod(&mut nodes[1]).answers = true;
+        pod_mut(&mut nodes[1]).answers = true;
         assert_eq!(members(&nodes), 2);
     }
 }
@@ -41,36 +41,40 @@ fn the_entries_of_a_list() {
     type Change = fn(&mut Validator);
     let cases: &[(&str, Change, &[&str])] = &[
         ("ready", |_| {}, &["10.0.0.1:11625", "10.0.0.2:11625"]),
-        ("never ready", |node| pod(node).ready = false, &["10.0.0.1:11625"]),
+        ("never ready", |node| pod_mut(node).ready = false, &["10.0.0.1:11625"]),
         (
             "not ready any more, and a member",
             |node| {
-                pod(node).ready = false;
-                workload(node).member = Some(record("10.0.0.2"));
+                pod_mut(node).ready = false;
+                workload_mut(node).member = Some(member_record("10.0.0.2"));
             },
             &["10.0.0.1:11625", "10.0.0.2:11625"],
         ),
         ("suspended", |node| node.suspended = true, &["10.0.0.1:11625"]),
         ("being deleted", |node| node.deleting = true, &["10.0.0.1:11625"]),
-        ("scaled to 0", |node| workload(node).replicas = 0, &["10.0.0.1:11625"]),
+        (
+            "scaled to 0",
+            |node| workload_mut(node).replicas = 0,
+            &["10.0.0.1:11625"],
+        ),
         (
             "its pod has no address",
-            |node| pod(node).ip = None,
+            |node| pod_mut(node).ip = None,
             &["10.0.0.1:11625"],
         ),
         (
             "a member between two pods keeps its last address",
             |node| {
                 node.pod = None;
-                workload(node).member = Some(record("10.0.0.9"));
+                workload_mut(node).member = Some(member_record("10.0.0.9"));
             },
             &["10.0.0.1:11625", "10.0.0.9:11625"],
         ),
         (
             "a member whose pod is ending, too",
             |node| {
-                pod(node).deleting = true;
-                workload(node).member = Some(record("10.0.0.2"));
+                pod_mut(node).deleting = true;
+                workload_mut(node).member = Some(member_record("10.0.0.2"));
             },
             &["10.0.0.1:11625", "10.0.0.2:11625"],
         ),
@@ -79,7 +83,7 @@ fn the_entries_of_a_list() {
             |node| {
                 node.workload = None;
                 node.pod = None;
-                node.mirror = Some(record("10.0.0.8"));
+                node.mirror = Some(member_record("10.0.0.8"));
             },
             &["10.0.0.1:11625", "10.0.0.8:11625"],
         ),
@@ -91,7 +95,7 @@ fn the_entries_of_a_list() {
         (
             "a pod that declares no port has that of the spec",
             |node| {
-                pod(node).port = None;
+                pod_mut(node).port = None;
                 node.spec_port = 11700;
             },
             &["10.0.0.1:11625", "10.0.0.2:11700"],
@@ -111,7 +115,7 @@ fn after_the_grace_period_the_address_goes_and_the_member_stays() {
     let lost_at = |second: i64| {
         let mut gone = member("b", "10.0.0.2");
         gone.pod = None;
-        workload(&mut gone).member.as_mut().unwrap().lost = Some(at(second));
+        workload_mut(&mut gone).member.as_mut().unwrap().lost = Some(at(second));
         snapshot(vec![member("a", "10.0.0.1"), gone])
     };
     only(&lost_at(701), |group| assert_eq!(addresses(group).len(), 2));
@@ -156,7 +160,7 @@ fn dns_names_are_published_once_the_stateful_set_exists() {
 fn a_node_that_cannot_be_read_neither_joins_nor_leaves() {
     let mut unreadable = with_list(
         snapshot(vec![member("a", "10.0.0.1")]),
-        published(&[("a", "10.0.0.1"), ("b", "10.0.0.2"), ("c", "10.0.0.3")]),
+        published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2"), ("c", "10.0.0.3")]),
     );
     unreadable.unreadable = ["b", "d"].map(|name| NodeId::new("stellar", name)).into();
     only(&unreadable, |group| {
@@ -168,7 +172,7 @@ fn a_node_that_cannot_be_read_neither_joins_nor_leaves() {
 #[test]
 fn the_write_that_a_config_map_needs() {
     let two = || vec![member("a", "10.0.0.1"), member("b", "10.0.0.2")];
-    let right = || published(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
+    let right = || published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
     let action = |list: PublishedList| {
         let snapshot = with_list(snapshot(two()), list);
         form(&snapshot, &Options::default()).remove(0).action
@@ -181,7 +185,7 @@ fn the_write_that_a_config_map_needs() {
     foreign.ours = false;
     assert_eq!(action(foreign), ListAction::NotOurs);
     assert!(
-        is_repair(&action(published(&[("a", "10.0.0.1")])), false),
+        is_repair(&action(published_list(&[("a", "10.0.0.1")])), false),
         "a member more"
     );
     let mut edited = right();
@@ -212,13 +216,13 @@ fn the_write_that_a_config_map_needs() {
 
 #[test]
 fn a_list_of_an_earlier_version_gets_its_network_and_keeps_its_version() {
-    let right = published(&[("a", "10.0.0.1")]);
+    let right = published_list(&[("a", "10.0.0.1")]);
     let earlier = PeerList {
         network: None,
         ..right.list.clone().unwrap()
     };
     only(
-        &with_list(snapshot(vec![member("a", "10.0.0.1")]), published_as(earlier)),
+        &with_list(snapshot(vec![member("a", "10.0.0.1")]), config_map_for(earlier)),
         |group| {
             let data = right.data.clone();
             assert_eq!(group.action, ListAction::Write { data, repair: false });
@@ -230,7 +234,7 @@ fn a_list_of_an_earlier_version_gets_its_network_and_keeps_its_version() {
 fn times_of_an_edited_list_are_ignored() {
     let future = at(500_000);
     let edited = |edit: fn(&mut PeerList), metadata_too: bool| {
-        let mut published = published(&[("a", "10.0.0.1")]);
+        let mut published = published_list(&[("a", "10.0.0.1")]);
         let list = published.list.as_mut().unwrap();
         edit(list);
         if metadata_too {
@@ -280,7 +284,7 @@ impl Snapshot {
 
 #[test]
 fn a_list_is_abandoned_without_references_and_unreadable_nodes() {
-    let empty = with_list(snapshot(vec![]), published(&[("a", "10.0.0.1")]));
+    let empty = with_list(snapshot(vec![]), published_list(&[("a", "10.0.0.1")]));
     assert_eq!(abandoned(&empty).len(), 1);
     let mut unreadable = empty.clone();
     unreadable.unreadable.insert(NodeId::new("stellar", "a"));

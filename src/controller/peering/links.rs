@@ -176,7 +176,7 @@ mod tests {
     use crate::controller::model::options::Options;
     use crate::controller::model::snapshot::Validator;
     use crate::controller::peering::groups::form;
-    use crate::controller::samples::{at, member, pod, published, snapshot, with_list};
+    use crate::controller::samples::{at, member, pod_mut, published_list, snapshot, with_list};
     use crate::peers::PeerList;
 
     const SIX: [(&str, &str); 6] = [
@@ -194,7 +194,7 @@ mod tests {
     fn unlinked(count: usize) -> Vec<Validator> {
         let lost = SIX[..count].iter().map(|(name, ip)| {
             let mut validator = member(name, ip);
-            pod(&mut validator).report = Some(Report::of_nothing());
+            pod_mut(&mut validator).report = Some(Report::of_nothing());
             validator
         });
         lost.collect()
@@ -202,20 +202,20 @@ mod tests {
 
     /// Lets the pod start with a list of these members.
     fn loads(validator: &mut Validator, members: &[(&str, &str)]) {
-        let list: PeerList = published(members).list.unwrap();
+        let list: PeerList = published_list(members).list.unwrap();
         let report = Report::of_list(&list, &validator.id);
-        pod(validator).report = Report::parse(&report.to_message("G"));
+        pod_mut(validator).report = Report::parse(&report.to_message("G"));
     }
 
     fn vote(validators: &mut [Validator]) {
         for validator in validators {
-            pod(validator).voting_since = Some(at(10));
+            pod_mut(validator).voting_since = Some(at(10));
         }
     }
 
     fn needy(validators: Vec<Validator>) -> Vec<usize> {
         let members = &SIX[..validators.len()];
-        let snapshot = with_list(snapshot(validators), published(members));
+        let snapshot = with_list(snapshot(validators), published_list(members));
         let groups = form(&snapshot, &Options::default());
         assess(&groups[0]).needy
     }
@@ -248,7 +248,7 @@ mod tests {
         // It found one of them: fewer than three links are too few.
         loads(&mut all[4], &SIX[..1]);
         assert_eq!(needy(all.clone()), [4]);
-        pod(&mut all[4]).report = Some(Report::of_nothing());
+        pod_mut(&mut all[4]).report = Some(Report::of_nothing());
         for other in &mut all[..3] {
             loads(other, &SIX);
         }
@@ -270,11 +270,11 @@ mod tests {
     fn a_terminating_pod_does_not_vote_and_disconnects_no_other() {
         let mut all = unlinked(4);
         vote(&mut all);
-        pod(&mut all[1]).deleting = true;
+        pod_mut(&mut all[1]).deleting = true;
         assert_eq!(needy(all.clone()), NONE, "what its next pod loads is not known");
         // Its next pod found no list.
-        pod(&mut all[1]).deleting = false;
-        pod(&mut all[1]).voting_since = None;
+        pod_mut(&mut all[1]).deleting = false;
+        pod_mut(&mut all[1]).voting_since = None;
         assert_eq!(needy(all), [1]);
     }
 
@@ -282,10 +282,10 @@ mod tests {
     fn an_unknown_link_counts_as_present() {
         let mut all = unlinked(6);
         for silent in &mut all[..4] {
-            pod(silent).report = None;
+            pod_mut(silent).report = None;
         }
         assert_eq!(needy(all.clone()), NONE);
-        pod(&mut all[0]).report = Some(Report::of_nothing());
+        pod_mut(&mut all[0]).report = Some(Report::of_nothing());
         vote(&mut all[1..4]);
         assert_eq!(
             needy(all),

@@ -12,7 +12,7 @@ use crate::controller::model::quorum::MadeQuorum;
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::model::volumes::Volumes;
 use crate::controller::observe::observed::Observed;
-use crate::controller::samples::{at, member, pod, workload};
+use crate::controller::samples::{at, member, pod_mut, workload_mut};
 use crate::crd::{PeersStatus, QuorumStatus};
 
 /// Returns a quorum set with one key for each letter.
@@ -32,7 +32,7 @@ pub(crate) fn validator(name: char, keys: Option<&str>) -> Validator {
         percent: 67,
         present: keys.map(set),
     });
-    pod(&mut validator).voting_since = Some(at(10));
+    pod_mut(&mut validator).voting_since = Some(at(10));
     validator
 }
 
@@ -48,22 +48,22 @@ pub(super) fn new_validators(names: &str) -> Vec<Validator> {
 
 fn new_validator(name: char) -> Validator {
     let mut validator = validator(name, None);
-    workload(&mut validator).member = None;
-    pod(&mut validator).voting_since = None;
-    pod(&mut validator).ready = false;
+    workload_mut(&mut validator).member = None;
+    pod_mut(&mut validator).voting_since = None;
+    pod_mut(&mut validator).ready = false;
     validator
 }
 
 pub(super) fn stop_voting(validator: &mut Validator) {
-    pod(validator).voting_since = None;
+    pod_mut(validator).voting_since = None;
 }
 
 /// Suspends a validator and removes its pod.
 pub(super) fn stop(validator: &mut Validator) {
     validator.suspended = true;
     validator.pod = None;
-    workload(validator).replicas = 0;
-    workload(validator).member = None;
+    workload_mut(validator).replicas = 0;
+    workload_mut(validator).member = None;
 }
 
 pub(super) fn plan(snapshot: &Snapshot, volumes: &Volumes) -> Plan {

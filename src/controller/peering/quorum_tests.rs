@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::controller::peering::quorum_samples::{network, outcome, plan, stop, stop_voting, validator};
-use crate::controller::samples::{pod, snapshot, workload};
+use crate::controller::samples::{pod_mut, snapshot, workload_mut};
 use crate::core_config::quorum::split::find_disjoint_quorums;
 
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
@@ -96,19 +96,19 @@ fn it_follows_who_joins_and_leaves_and_not_who_is_away() {
     assert_eq!(with(&silent), "abcd", "it does not vote yet");
     let older = |all: &mut Vec<Validator>| {
         all[1].suspended = true;
-        pod(&mut all[2]).has_older_quorum_set = true;
+        pod_mut(&mut all[2]).has_older_quorum_set = true;
     };
     assert_eq!(with(&older), "abcd", "one still runs with the set before");
     let stored = |all: &mut Vec<Validator>| {
         all[1].suspended = true;
-        workload(&mut all[2]).spec_hash = Some("old".to_owned());
+        workload_mut(&mut all[2]).spec_hash = Some("old".to_owned());
     };
     assert_eq!(with(&stored), "abcd", "one may start with the set before");
 }
 
 #[test]
 fn it_says_what_holds_it() {
-    let older = |all: &mut Vec<Validator>| pod(&mut all[2]).has_older_quorum_set = true;
+    let older = |all: &mut Vec<Validator>| pod_mut(&mut all[2]).has_older_quorum_set = true;
     assert_eq!(after("abcd", older).1, "", "it follows all");
     let leaves = |all: &mut Vec<Validator>| {
         all[1].suspended = true;

@@ -380,18 +380,18 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::controller::samples::{key, member};
+    use crate::controller::samples::{member, public_key};
 
     #[test]
     fn a_remote_validator_without_a_key_is_relevant_until_every_key_is_found() {
         let with_key = |number: Option<u8>| Validator {
-            public_key: number.map(key),
+            public_key: number.map(public_key),
             ..member("validator", "10.0.0.1")
         };
         let mut local = with_key(Some(1));
         local.quorum_set = Some(Arc::new(QuorumSet {
             threshold: 2,
-            validators: vec![key(1), key(2), key(3)],
+            validators: vec![public_key(1), public_key(2), public_key(3)],
             inner: Vec::new(),
         }));
 

@@ -8,7 +8,7 @@ use crate::controller::model::problems::{Problem, ProblemReason};
 use crate::controller::model::snapshot::Slot;
 use crate::controller::model::starts::StartState;
 use crate::controller::peering::groups;
-use crate::controller::samples::{at, list_id, member, pod, slot, snapshot, workload};
+use crate::controller::samples::{at, list_id, member, pod_mut, slot, snapshot, workload_mut};
 use crate::crd::Network;
 use crate::ledger::diagnostics::Diagnostics;
 use crate::ledger::start::Started;
@@ -129,7 +129,7 @@ fn a_confirmed_hang_restarts_the_validator() {
     #[rustfmt::skip]
     let cases: &[(&str, Edit)] = &[
         ("five minutes", |_| {}),
-        ("the peer port has closed", |cluster| pod(cluster.hung()).ready = false),
+        ("the peer port has closed", |cluster| pod_mut(cluster.hung()).ready = false),
         ("the network has halted", |cluster| cluster.set_ledger_condition(LedgerReason::Halted)),
         ("--restart live", |cluster| cluster.options.restart = RestartMode::Live),
         ("--restart unlinked", |cluster| cluster.options.restart = RestartMode::Unlinked),
@@ -154,11 +154,11 @@ fn other_failures_are_not_hangs() {
         ("a short pause", |cluster| cluster.report(Some(59))),
         ("not polled yet", |cluster| cluster.observed.diagnostics.clear()),
         ("unreachable sidecar", |cluster| _ = cluster.observed.diagnostics.insert("hung-pod".to_owned(), None)),
-        ("report of an earlier pod", |cluster| pod(cluster.hung()).uid = "new".to_owned()),
-        ("Ready again", |cluster| pod(cluster.hung()).voting_since = Some(at(999))),
-        ("terminating", |cluster| pod(cluster.hung()).deleting = true),
+        ("report of an earlier pod", |cluster| pod_mut(cluster.hung()).uid = "new".to_owned()),
+        ("Ready again", |cluster| pod_mut(cluster.hung()).voting_since = Some(at(999))),
+        ("terminating", |cluster| pod_mut(cluster.hung()).deleting = true),
         ("suspended", |cluster| cluster.hung().suspended = true),
-        ("foreign StatefulSet", |cluster| workload(cluster.hung()).ours = false),
+        ("foreign StatefulSet", |cluster| workload_mut(cluster.hung()).ours = false),
         ("lost machine", Cluster::lose_machine),
     ];
     for &(case, edit) in cases {
@@ -182,7 +182,7 @@ fn each_guard_blocks_the_restart_and_explains_itself() {
         ("--restart never", |cluster| cluster.options.restart = RestartMode::Never),
         ("approve-restart=", |cluster| cluster.options.restart = RestartMode::Manual),
         ("only the members", |cluster| cluster.hung().network = Network::parse("Another ; 2026")),
-        ("updateStrategy", |cluster| workload(cluster.hung()).waits_for_person = true),
+        ("updateStrategy", |cluster| workload_mut(cluster.hung()).waits_for_person = true),
         ("paused", |cluster| cluster.hung().paused = true),
         ("paused", |cluster| _ = cluster.observed.snapshot.paused_namespaces.insert("stellar".to_owned())),
         ("has happened before", |cluster| cluster.record_restart(899)),

@@ -7,7 +7,7 @@ use super::needs_tests::{FOUR, lost, needs_of, options, waits};
 use crate::controller::model::options::{Options, RestartMode};
 use crate::controller::model::snapshot::{Cause, LastRestart, Snapshot, Validator};
 use crate::controller::peering::groups::form;
-use crate::controller::samples::{at, pod, workload};
+use crate::controller::samples::{at, pod_mut, workload_mut};
 use crate::peers::NodeId;
 
 /// The need of a validator to restart for links.
@@ -29,23 +29,27 @@ fn linking_waits_for_a_starting_pod_and_for_no_crash_loop() {
         (
             "its core container is between two runs",
             |node| {
-                pod(node).started = None;
-                pod(node).ready = false;
+                pod_mut(node).started = None;
+                pod_mut(node).ready = false;
             },
             None,
         ),
         (
             "its core container runs again, for a moment",
-            |node| pod(node).started = Some(at(999)),
+            |node| pod_mut(node).started = Some(at(999)),
             None,
         ),
-        ("its pod is ending", |node| pod(node).deleting = true, on_its_way),
-        ("its pod has no address", |node| pod(node).ip = None, on_its_way),
-        ("its pod does not run yet", |node| pod(node).running = false, on_its_way),
+        ("its pod is ending", |node| pod_mut(node).deleting = true, on_its_way),
+        ("its pod has no address", |node| pod_mut(node).ip = None, on_its_way),
+        (
+            "its pod does not run yet",
+            |node| pod_mut(node).running = false,
+            on_its_way,
+        ),
         (
             "its pod has not read the list yet",
             |node| {
-                let pod = pod(node);
+                let pod = pod_mut(node);
                 (pod.rendered, pod.started, pod.report) = (None, None, None);
             },
             on_its_way,
@@ -55,7 +59,7 @@ fn linking_waits_for_a_starting_pod_and_for_no_crash_loop() {
             "it has had no pod for longer than the grace period",
             |node| {
                 node.pod = None;
-                let record = workload(node).member.as_mut().unwrap();
+                let record = workload_mut(node).member.as_mut().unwrap();
                 record.lost = Some(at(600));
             },
             // The list must drop its address first.
@@ -63,24 +67,24 @@ fn linking_waits_for_a_starting_pod_and_for_no_crash_loop() {
         ),
         (
             "its pod read the list a moment ago",
-            |node| pod(node).rendered = Some(at(990)),
+            |node| pod_mut(node).rendered = Some(at(990)),
             calm,
         ),
         (
             "its kubelet's clock is an hour ahead",
-            |node| pod(node).rendered = Some(at(4600)),
+            |node| pod_mut(node).rendered = Some(at(4600)),
             None,
         ),
         (
             "its kubelet's clock is a little ahead",
-            |node| pod(node).rendered = Some(at(1005)),
+            |node| pod_mut(node).rendered = Some(at(1005)),
             calm,
         ),
         (
             "we did not build its pod, which crashes",
             |node| {
-                workload(node).reports = false;
-                let pod = pod(node);
+                workload_mut(node).reports = false;
+                let pod = pod_mut(node);
                 (pod.rendered, pod.started, pod.report) = (None, None, None);
             },
             None,
@@ -88,8 +92,8 @@ fn linking_waits_for_a_starting_pod_and_for_no_crash_loop() {
         (
             "we did not build its pod, whose container started a moment ago",
             |node| {
-                workload(node).reports = false;
-                let pod = pod(node);
+                workload_mut(node).reports = false;
+                let pod = pod_mut(node);
                 (pod.rendered, pod.started, pod.report) = (None, Some(at(999)), None);
             },
             None,
@@ -128,7 +132,7 @@ fn a_list_of_the_future_holds_no_restart_back() {
 #[test]
 fn a_pod_that_does_not_serve_is_not_restarted_for_peers_and_blocks_no_other() {
     let mut snapshot = lost();
-    pod(&mut snapshot.validators[0]).ready = false;
+    pod_mut(&mut snapshot.validators[0]).ready = false;
     let reason = waits(&for_links(&snapshot, "a"));
     assert_eq!(
         reason.as_deref(),
@@ -159,13 +163,13 @@ fn only_a_member_that_does_not_vote_is_restarted_for_links() {
     };
     let mut snapshot = lost();
     for validator in &mut snapshot.validators {
-        pod(validator).voting_since = Some(at(100));
+        pod_mut(validator).voting_since = Some(at(100));
     }
     assert!(
         FOUR.iter().all(|(name, _)| linked(&snapshot, name)),
         "consensus connects them"
     );
-    pod(&mut snapshot.validators[2]).voting_since = None;
+    pod_mut(&mut snapshot.validators[2]).voting_since = None;
     assert_eq!(needs_of(&snapshot, &options(), "c"), [(Cause::NotLinked, None)]);
     assert!(["a", "b", "d"].iter().all(|name| linked(&snapshot, name)), "they vote");
 }
@@ -175,7 +179,7 @@ fn a_recent_restart_for_links_holds_back_only_that_member() {
     let mut snapshot = lost();
     let view = snapshot.lists.values().next().unwrap().list.as_ref().unwrap();
     let view = view.view_of(&NodeId::new("stellar", "a"));
-    workload(&mut snapshot.validators[0]).last_restart = Some(LastRestart {
+    workload_mut(&mut snapshot.validators[0]).last_restart = Some(LastRestart {
         at: at(900),
         view,
         pod_uid: None,
@@ -203,7 +207,7 @@ fn a_member_restarted_before_the_others_moved_is_linked_again_at_once() {
             view,
             pod_uid: Some("the pod before".to_owned()),
         };
-        workload(validator).last_restart = Some(last);
+        workload_mut(validator).last_restart = Some(last);
     }
     let waits = |snapshot: &Snapshot, name: &str| needs_of(snapshot, &options(), name)[0].1.clone();
     assert_eq!(waits(&snapshot, "d"), fuse());
@@ -211,16 +215,16 @@ fn a_member_restarted_before_the_others_moved_is_linked_again_at_once() {
     // fuse: the operator restarted the others after it.
     let mut cut = snapshot.clone();
     for validator in &mut cut.validators {
-        workload(validator).member.as_mut().unwrap().since = at(940);
+        workload_mut(validator).member.as_mut().unwrap().since = at(940);
     }
     assert_eq!(waits(&cut, "b"), None);
     assert_eq!(waits(&cut, "a"), fuse());
     // A member whose peers did not move keeps its fuse, although its own address is new.
-    workload(&mut snapshot.validators[3]).member.as_mut().unwrap().since = at(940);
+    workload_mut(&mut snapshot.validators[3]).member.as_mut().unwrap().since = at(940);
     assert_eq!(waits(&snapshot, "d"), fuse());
     // The pod that had to be replaced is still there.
-    let pod_uid = pod(&mut snapshot.validators[2]).uid.clone();
-    workload(&mut snapshot.validators[2])
+    let pod_uid = pod_mut(&mut snapshot.validators[2]).uid.clone();
+    workload_mut(&mut snapshot.validators[2])
         .last_restart
         .as_mut()
         .unwrap()
@@ -237,8 +241,8 @@ fn an_address_dated_in_the_future_does_not_reset_the_fuse() {
         view: list.view_of(&snapshot.validators[0].id),
         pod_uid: None,
     };
-    workload(&mut snapshot.validators[0]).last_restart = Some(last);
-    workload(&mut snapshot.validators[1]).member.as_mut().unwrap().since = at(5_000);
+    workload_mut(&mut snapshot.validators[0]).last_restart = Some(last);
+    workload_mut(&mut snapshot.validators[1]).member.as_mut().unwrap().since = at(5_000);
     let fuse =
         Some("the validator was recently restarted for the same peers; waiting to avoid a restart loop".to_owned());
     assert_eq!(needs_of(&snapshot, &options(), "a"), [(Cause::NotLinked, fuse)]);
@@ -255,9 +259,9 @@ fn members_that_dial_each_other_have_time_for_it_before_a_restart() {
     let wait = |dials_peers: bool, unchanged_since: i64| {
         let mut snapshot = lost();
         for validator in &mut snapshot.validators {
-            pod(validator).dials_peers = dials_peers;
+            pod_mut(validator).dials_peers = dials_peers;
         }
-        pod(&mut snapshot.validators[3]).rendered = Some(at(unchanged_since));
+        pod_mut(&mut snapshot.validators[3]).rendered = Some(at(unchanged_since));
         let [(Cause::NotLinked, wait)] = &needs_of(&snapshot, &live, "a")[..] else {
             panic!("it is not to be linked")
         };

@@ -4,7 +4,9 @@ use super::needs::{Need, loaded_view, of_group};
 use crate::controller::model::options::{AddressMode, Options, RestartMode};
 use crate::controller::model::snapshot::{AssumedLoad, Cause, Snapshot, Validator};
 use crate::controller::peering::groups::form;
-use crate::controller::samples::{at, member, pod, published, record, snapshot, with_list, workload};
+use crate::controller::samples::{
+    at, member, member_record, pod_mut, published_list, snapshot, with_list, workload_mut,
+};
 use crate::peers::{NodeId, Report, View};
 
 pub(super) const FOUR: [(&str, &str); 4] = [
@@ -18,11 +20,11 @@ pub(super) const FOUR: [(&str, &str); 4] = [
 pub(super) fn lost() -> Snapshot {
     let members = FOUR.map(|(name, ip)| {
         let mut validator = member(name, ip);
-        pod(&mut validator).rendered = Some(at(0));
-        pod(&mut validator).report = Some(Report::of_nothing());
+        pod_mut(&mut validator).rendered = Some(at(0));
+        pod_mut(&mut validator).report = Some(Report::of_nothing());
         validator
     });
-    with_list(snapshot(members.into()), published(&FOUR))
+    with_list(snapshot(members.into()), published_list(&FOUR))
 }
 
 pub(super) fn options() -> Options {
@@ -44,18 +46,18 @@ fn the_loaded_view_is_the_report_or_the_assumed_load_of_this_pod() {
         view: View::empty(),
     };
     let mut validator = member("a", "10.0.0.1");
-    workload(&mut validator).assumed = Some(noted("a-pod"));
+    workload_mut(&mut validator).assumed = Some(noted("a-pod"));
     assert_eq!(loaded_view(&validator), None, "it can report, and has not");
-    pod(&mut validator).report = Some(Report::of_nothing());
+    pod_mut(&mut validator).report = Some(Report::of_nothing());
     assert_eq!(loaded_view(&validator), Some(&View::empty()));
-    pod(&mut validator).report = Some(Report::Unreadable);
+    pod_mut(&mut validator).report = Some(Report::Unreadable);
     assert_eq!(loaded_view(&validator), None);
-    workload(&mut validator).reports = false;
+    workload_mut(&mut validator).reports = false;
     assert_eq!(loaded_view(&validator), Some(&View::empty()));
-    workload(&mut validator).assumed = Some(noted("the pod before"));
+    workload_mut(&mut validator).assumed = Some(noted("the pod before"));
     assert_eq!(loaded_view(&validator), None);
-    workload(&mut validator).assumed = Some(noted("a-pod"));
-    pod(&mut validator).deleting = true;
+    workload_mut(&mut validator).assumed = Some(noted("a-pod"));
+    pod_mut(&mut validator).deleting = true;
     assert_eq!(loaded_view(&validator), None);
 }
 
@@ -75,13 +77,13 @@ fn dns_addresses_keep_their_port_without_a_pod() {
     assert_eq!(port(|_| {}), 11625, "that of the pod");
     assert_eq!(port(|node| node.pod = None), 11625, "that of the pod that was lost");
     assert_eq!(
-        port(|node| pod(node).port = None),
+        port(|node| pod_mut(node).port = None),
         11700,
         "that of the spec, where the pod declares none"
     );
     let joins = |node: &mut Validator| {
         node.pod = None;
-        workload(node).member = None;
+        workload_mut(node).member = None;
     };
     assert_eq!(port(joins), 11700, "that of the spec, before there was a pod");
 }
@@ -92,9 +94,9 @@ fn the_grace_period_ends_where_only_the_status_remembers() {
     let members = |second: Option<i64>| {
         let mut foreign = member("b", "10.0.0.2");
         foreign.pod = None;
-        workload(&mut foreign).ours = false;
-        workload(&mut foreign).member = None;
-        foreign.mirror = Some(record("10.0.0.2"));
+        workload_mut(&mut foreign).ours = false;
+        workload_mut(&mut foreign).member = None;
+        foreign.mirror = Some(member_record("10.0.0.2"));
         foreign.mirror.as_mut().unwrap().lost = second.map(at);
         let snapshot = snapshot(vec![member("a", "10.0.0.1"), foreign]);
         let group = form(&snapshot, &options).remove(0);
@@ -104,7 +106,7 @@ fn the_grace_period_ends_where_only_the_status_remembers() {
     let lost_in_status = |ours: bool| {
         let mut foreign = member("b", "10.0.0.2");
         foreign.pod = None;
-        workload(&mut foreign).ours = ours;
+        workload_mut(&mut foreign).ours = ours;
         let plan = crate::controller::discovery::decide::decide(&snapshot(vec![foreign.clone()]), &options);
         let lost = plan.reports[&foreign.id].peers.lost.clone();
         lost.map(|lost| (lost.address, lost.since.0))
@@ -124,7 +126,7 @@ fn the_grace_period_ends_where_only_the_status_remembers() {
 /// Changes the spec of a validator.
 fn changed(validator: &mut Validator) {
     validator.spec_hash = Some("new".to_owned());
-    workload(validator).spec_hash = Some("old".to_owned());
+    workload_mut(validator).spec_hash = Some("old".to_owned());
 }
 
 pub(super) fn needs_of(snapshot: &Snapshot, options: &Options, name: &str) -> Vec<(Cause, Option<String>)> {
@@ -143,7 +145,7 @@ fn a_spec_waits_for_a_seed_that_another_pod_still_runs_with() {
     let held = Some("the new seed is still used by another validator's pod or pod template".to_owned());
     assert_eq!(needs_of(&snapshot, &options(), "a")[0], (Cause::SpecChanged, held));
     // A restart for its peers keeps its template.
-    workload(&mut snapshot.validators[0]).spec_hash = Some("new".to_owned());
+    workload_mut(&mut snapshot.validators[0]).spec_hash = Some("new".to_owned());
     assert_eq!(needs_of(&snapshot, &options(), "a"), [(Cause::NotLinked, None)]);
 }
 
@@ -152,9 +154,9 @@ fn a_pod_that_mounts_another_list_is_not_restarted_to_read_that_again() {
     for options in [options(), Options::default()] {
         let mut snapshot = lost();
         assert_ne!(needs_of(&snapshot, &options, "a"), []);
-        pod(&mut snapshot.validators[0]).list = Some("stellar-peers".to_owned());
+        pod_mut(&mut snapshot.validators[0]).list = Some("stellar-peers".to_owned());
         assert_ne!(needs_of(&snapshot, &options, "a"), []);
-        pod(&mut snapshot.validators[0]).list = Some("another".to_owned());
+        pod_mut(&mut snapshot.validators[0]).list = Some("another".to_owned());
         assert_eq!(needs_of(&snapshot, &options, "a"), []);
         assert_ne!(needs_of(&snapshot, &options, "b"), []);
         changed(&mut snapshot.validators[0]);
@@ -177,7 +179,7 @@ fn a_list_that_cannot_be_written_delays_a_new_version_only_for_a_while() {
         for validator in &mut snapshot.validators {
             changed(validator);
             validator.changed = Some(at(second));
-            pod(validator).voting_since = Some(at(0));
+            pod_mut(validator).voting_since = Some(at(0));
         }
         assert_eq!(needs_of(&snapshot, &options, "a")[0], (Cause::SpecChanged, expected));
     }
@@ -207,7 +209,7 @@ fn an_approval_is_for_one_exact_change() {
 fn a_new_validator_that_waits_for_a_seed_blocks_no_other() {
     let mut snapshot = lost();
     changed(&mut snapshot.validators[0]);
-    pod(&mut snapshot.validators[0]).voting_since = Some(at(0));
+    pod_mut(&mut snapshot.validators[0]).voting_since = Some(at(0));
     let mut comes = member("e", "10.0.0.5");
     comes.created = at(999);
     comes.pod = None;

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
     use crate::controller::model::volumes::LedgerRecord;
     use crate::controller::peering::quorum_samples::{set, validator};
-    use crate::controller::samples::{at, pod};
+    use crate::controller::samples::{at, pod_mut};
 
     fn volume(name: char, keys: &str) -> Volume {
         Volume {
@@ -112,7 +112,7 @@ mod tests {
         ] {
             let mut voting: Vec<Validator> = with_old.chars().map(|name| validator(name, Some(new))).collect();
             for one in &mut voting {
-                pod(one).has_older_quorum_set = true;
+                pod_mut(one).has_older_quorum_set = true;
             }
             voting.extend(with_new.chars().map(|name| validator(name, Some(new))));
             let voting: Vec<&Validator> = voting.iter().collect();

@@ -7,7 +7,7 @@ use super::plan::SlotPlan;
 use crate::controller::discovery::decide::{Plan, decide};
 use crate::controller::model::options::{Options, QuorumGuard};
 use crate::controller::model::snapshot::Validator;
-use crate::controller::samples::{at, list_id, member, pod, published, snapshot, with_list, workload};
+use crate::controller::samples::{at, list_id, member, pod_mut, published_list, snapshot, with_list, workload_mut};
 use crate::core_config::QuorumSet;
 use crate::peers::NodeId;
 
@@ -27,8 +27,8 @@ fn voting<const N: usize>(names: [&str; N], set: &Arc<QuorumSet>) -> Vec<Validat
         validator.public_key = Some((*name).to_owned());
         validator.quorum_set = Some(Arc::clone(set));
         validator.spec_hash = Some("new".to_owned());
-        workload(&mut validator).spec_hash = Some("new".to_owned());
-        pod(&mut validator).voting_since = Some(at(10));
+        workload_mut(&mut validator).spec_hash = Some("new".to_owned());
+        pod_mut(&mut validator).voting_since = Some(at(10));
         validator
     });
     members.collect()
@@ -43,12 +43,12 @@ fn options() -> Options {
 
 fn decided(mut all: Vec<Validator>, options: &Options) -> Plan {
     // Only the first one has a change.
-    workload(&mut all[0]).spec_hash = Some("old".to_owned());
+    workload_mut(&mut all[0]).spec_hash = Some("old".to_owned());
     let listed = all.iter().filter(|one| one.id.namespace == "stellar" && !one.suspended);
     let listed = listed.filter_map(|one| Some((one.id.name.clone(), one.pod.as_ref()?.ip.clone()?)));
     let listed: Vec<(String, String)> = listed.collect();
     let listed: Vec<(&str, &str)> = listed.iter().map(|(name, ip)| (name.as_str(), ip.as_str())).collect();
-    decide(&with_list(snapshot(all), published(&listed)), options)
+    decide(&with_list(snapshot(all), published_list(&listed)), options)
 }
 
 fn slots(all: Vec<Validator>, options: &Options) -> SlotPlan {
@@ -79,7 +79,7 @@ fn wait(all: Vec<Validator>) -> Option<String> {
 }
 
 fn goes_away(validator: &mut Validator) {
-    pod(validator).voting_since = None;
+    pod_mut(validator).voting_since = None;
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn a_newcomer_that_has_not_reported_its_key_may_be_any_that_is_missing() {
     let mut all = voting(["a", "b", "c", "d"], &set(3, "a b c d"));
     all[3].public_key = None;
     all[3].created = at(900);
-    workload(&mut all[3]).member = None;
+    workload_mut(&mut all[3]).member = None;
     all[3].pod = None;
     let waits = wait(all.clone()).unwrap();
     assert!(
@@ -201,7 +201,7 @@ fn members_are_counted_until_the_pods_have_the_new_quorum_sets() {
         let mut all = voting(["a", "b", "c", "d", "e"], &set(3, "a b c d"));
         goes_away(&mut all[4]);
         for validator in &mut all[..4] {
-            pod(validator).has_older_quorum_set = true;
+            pod_mut(validator).has_older_quorum_set = true;
             validator.changed = Some(at(changed));
         }
         wait(all)

@@ -8,7 +8,7 @@ use super::plan::{PlannedSlots, SlotPlan};
 use crate::controller::discovery::decide::decide;
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Slot, SlotLease, Snapshot, Validator};
-use crate::controller::samples::{self, at, list_id, member, pod, snapshot, workload};
+use crate::controller::samples::{self, at, list_id, member, pod_mut, snapshot, workload_mut};
 use crate::crd::PeerGroup;
 use crate::peers::NodeId;
 
@@ -19,20 +19,20 @@ fn changes(namespace: &str, name: &str) -> Validator {
     validator.uid = format!("{namespace}-{name}");
     validator.list = list_id(namespace);
     validator.spec_hash = Some("new".to_owned());
-    workload(&mut validator).spec_hash = Some("old".to_owned());
-    pod(&mut validator).uid = format!("{namespace}-{name}-pod");
-    pod(&mut validator).voting_since = Some(at(10));
+    workload_mut(&mut validator).spec_hash = Some("old".to_owned());
+    pod_mut(&mut validator).uid = format!("{namespace}-{name}-pod");
+    pod_mut(&mut validator).voting_since = Some(at(10));
     validator
 }
 
 /// The same validator, with a pod of its new spec that does not vote.
 fn down(namespace: &str, name: &str) -> Validator {
     let mut validator = changes(namespace, name);
-    workload(&mut validator).spec_hash = Some("new".to_owned());
-    workload(&mut validator).update_revision = Some("2".to_owned());
-    pod(&mut validator).revision = Some("2".to_owned());
-    pod(&mut validator).uid.push_str("-2");
-    pod(&mut validator).voting_since = None;
+    workload_mut(&mut validator).spec_hash = Some("new".to_owned());
+    workload_mut(&mut validator).update_revision = Some("2".to_owned());
+    pod_mut(&mut validator).revision = Some("2".to_owned());
+    pod_mut(&mut validator).uid.push_str("-2");
+    pod_mut(&mut validator).voting_since = None;
     validator
 }
 
@@ -106,7 +106,7 @@ fn the_namespace_whose_last_slot_is_the_longest_ago_goes_first() {
     // Validators that do not vote go first, but not repeatedly before those of another namespace.
     let silent = |namespace: &str| {
         let mut validator = changes(namespace, "v");
-        pod(&mut validator).voting_since = None;
+        pod_mut(&mut validator).voting_since = None;
         validator
     };
     let given = |served: &[(&str, i64)]| {
@@ -144,7 +144,7 @@ fn a_namespace_goes_last_after_a_slot_without_success() {
 #[test]
 fn a_voter_that_is_not_back_after_its_slot_counts_as_down_for_the_network() {
     let mut stuck = down("a", "v");
-    pod(&mut stuck).ready = false;
+    pod_mut(&mut stuck).ready = false;
     let held = |voting: bool| slot(&stuck, 300, voting);
     let waits = |plan: &SlotPlan| plan.waiting.get(&NodeId::new("b", "v")).cloned();
     let plan = with_slots(vec![stuck.clone(), changes("b", "v")], vec![held(true)]);
@@ -156,7 +156,7 @@ fn a_voter_that_is_not_back_after_its_slot_counts_as_down_for_the_network() {
     assert_eq!(holders(plan.write.as_ref()), ["a/v", "b/v"]);
     // A validator that does not vote may still be repaired.
     let mut silent = changes("b", "v");
-    pod(&mut silent).voting_since = None;
+    pod_mut(&mut silent).voting_since = None;
     let plan = with_slots(vec![stuck.clone(), silent], vec![held(true)]);
     assert_eq!(holders(plan.write.as_ref()), ["a/v", "b/v"]);
 }
@@ -164,10 +164,10 @@ fn a_voter_that_is_not_back_after_its_slot_counts_as_down_for_the_network() {
 #[test]
 fn a_stalled_slot_holds_its_own_group_even_where_no_vote_is_at_stake() {
     let mut stuck = down("a", "v");
-    pod(&mut stuck).ready = false;
+    pod_mut(&mut stuck).ready = false;
     for (namespace, goes) in [("a", false), ("b", true)] {
         let mut silent = changes(namespace, "w");
-        pod(&mut silent).voting_since = None;
+        pod_mut(&mut silent).voting_since = None;
         let plan = with_slots(vec![stuck.clone(), silent], vec![slot(&stuck, 300, false)]);
         assert_eq!(holders(plan.write.as_ref()).contains(&format!("{namespace}/w")), goes);
     }
@@ -177,9 +177,9 @@ fn a_stalled_slot_holds_its_own_group_even_where_no_vote_is_at_stake() {
 fn a_pod_about_to_be_replaced_without_a_known_slot_counts_as_down() {
     let with_lease_since = |created: Option<i64>, change: fn(&mut Validator)| {
         let mut other = changes("a", "v");
-        workload(&mut other).spec_hash = Some("new".to_owned());
-        workload(&mut other).update_revision = Some("2".to_owned());
-        pod(&mut other).revision = Some("2".to_owned());
+        workload_mut(&mut other).spec_hash = Some("new".to_owned());
+        workload_mut(&mut other).update_revision = Some("2".to_owned());
+        pod_mut(&mut other).revision = Some("2".to_owned());
         change(&mut other);
         let lease = SlotLease {
             created: created.map(at),
@@ -194,8 +194,8 @@ fn a_pod_about_to_be_replaced_without_a_known_slot_counts_as_down() {
     let about_to_go = |change| with_lease_since(None, change);
     assert_eq!(about_to_go(|_| {}).0, ["a/w"], "it has what it is to have");
     let pending: [fn(&mut Validator); 2] = [
-        |other| workload(other).observed = false,
-        |other| pod(other).revision = Some("1".to_owned()),
+        |other| workload_mut(other).observed = false,
+        |other| pod_mut(other).revision = Some("1".to_owned()),
     ];
     for pending in pending {
         let (given, waits) = about_to_go(pending);
@@ -206,8 +206,8 @@ fn a_pod_about_to_be_replaced_without_a_known_slot_counts_as_down() {
         );
     }
     let (given, _) = about_to_go(|other| {
-        pod(other).revision = Some("1".to_owned());
-        workload(other).waits_for_person = true;
+        pod_mut(other).revision = Some("1".to_owned());
+        workload_mut(other).waits_for_person = true;
     });
     assert_eq!(given, ["a/w"], "when it goes is up to a person");
     // An unsettled StatefulSet blocks its own namespace, and others only while the Lease is new.
@@ -222,8 +222,8 @@ fn a_slot_ends_only_after_this_process_saw_its_holder_vote_long_enough() {
     let ends = |voted_for: Option<u64>| {
         let mut back = down("a", "v");
         // By its node's clock, it has voted for hours.
-        pod(&mut back).voting_since = Some(at(-7_200));
-        pod(&mut back).voted_for = voted_for.map(Duration::from_secs);
+        pod_mut(&mut back).voting_since = Some(at(-7_200));
+        pod_mut(&mut back).voted_for = voted_for.map(Duration::from_secs);
         let held = slot(&back, 900, true);
         let plan = with_slots(vec![back], vec![held]);
         (plan.write.is_some(), plan.wake)
@@ -283,7 +283,7 @@ fn plan_for_two(snapshot: &Snapshot) -> SlotPlan {
 #[test]
 fn members_not_back_and_members_not_voting_are_added_up() {
     let mut stuck = down("a", "v");
-    pod(&mut stuck).ready = false;
+    pod_mut(&mut stuck).ready = false;
     let lease = || SlotLease {
         slots: vec![slot(&stuck, 300, true)],
         ..SlotLease::default()
@@ -293,7 +293,7 @@ fn members_not_back_and_members_not_voting_are_added_up() {
     silent.list = list_id("b");
     let mut all = vec![stuck.clone(), changes("b", "v"), silent];
     assert_eq!(plan_for_two(&seen(all.clone(), lease())).write, None, "two are down");
-    pod(&mut all[2]).voting_since = Some(at(10));
+    pod_mut(&mut all[2]).voting_since = Some(at(10));
     assert_eq!(
         holders(plan_for_two(&seen(all, lease())).write.as_ref()),
         ["a/v", "b/v"]
@@ -303,9 +303,9 @@ fn members_not_back_and_members_not_voting_are_added_up() {
 #[test]
 fn a_holder_about_to_be_replaced_counts_once() {
     let mut goes = changes("a", "v");
-    workload(&mut goes).spec_hash = Some("new".to_owned());
-    workload(&mut goes).update_revision = Some("2".to_owned());
-    pod(&mut goes).revision = Some("1".to_owned());
+    workload_mut(&mut goes).spec_hash = Some("new".to_owned());
+    workload_mut(&mut goes).update_revision = Some("2".to_owned());
+    pod_mut(&mut goes).revision = Some("1".to_owned());
     let lease = SlotLease {
         slots: vec![slot(&goes, 990, true)],
         ..SlotLease::default()
@@ -318,8 +318,8 @@ fn a_holder_about_to_be_replaced_counts_once() {
 fn a_missing_lease_is_created_so_that_its_age_ends_the_wait() {
     let written = |version: Option<&str>| {
         let mut goes = changes("a", "v");
-        workload(&mut goes).spec_hash = Some("new".to_owned());
-        workload(&mut goes).observed = false;
+        workload_mut(&mut goes).spec_hash = Some("new".to_owned());
+        workload_mut(&mut goes).observed = false;
         let lease = SlotLease {
             resource_version: version.map(str::to_owned),
             ..SlotLease::default()
@@ -333,9 +333,9 @@ fn a_missing_lease_is_created_so_that_its_age_ends_the_wait() {
 #[test]
 fn a_pod_that_does_not_vote_blocks_no_other_namespace() {
     let mut goes = changes("a", "v");
-    workload(&mut goes).spec_hash = Some("new".to_owned());
-    workload(&mut goes).observed = false;
-    pod(&mut goes).voting_since = None;
+    workload_mut(&mut goes).spec_hash = Some("new".to_owned());
+    workload_mut(&mut goes).observed = false;
+    pod_mut(&mut goes).voting_since = None;
     let plan = plan(&seen(vec![goes, changes("b", "v")], SlotLease::default()));
     assert_eq!(holders(plan.write.as_ref()), ["b/v"]);
 }

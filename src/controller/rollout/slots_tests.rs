@@ -4,7 +4,9 @@ use super::quorums_tests::without_override;
 use crate::controller::discovery::decide::{Plan, decide};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{Cause, MemberRecord, Slot, SlotLease, Snapshot, Validator};
-use crate::controller::samples::{at, member, new_validator, pod, published, snapshot, with_list, workload};
+use crate::controller::samples::{
+    at, member, new_validator, pod_mut, published_list, snapshot, with_list, workload_mut,
+};
 use crate::peers::NodeId;
 
 const FIVE: [(&str, &str); 5] = [
@@ -20,8 +22,8 @@ fn the_fifth_does_not_vote() -> Vec<Validator> {
     let members = FIVE.map(|(name, ip)| {
         let mut validator = member(name, ip);
         validator.spec_hash = Some("new".to_owned());
-        workload(&mut validator).spec_hash = Some("old".to_owned());
-        pod(&mut validator).voting_since = Some(at(10)).filter(|_| name != "e");
+        workload_mut(&mut validator).spec_hash = Some("old".to_owned());
+        pod_mut(&mut validator).voting_since = Some(at(10)).filter(|_| name != "e");
         validator
     });
     members.into()
@@ -30,13 +32,13 @@ fn the_fifth_does_not_vote() -> Vec<Validator> {
 /// Like [`the_fifth_does_not_vote`], without a change of the fifth itself.
 fn the_others_change() -> Vec<Validator> {
     let mut all = the_fifth_does_not_vote();
-    workload(&mut all[4]).spec_hash = Some("new".to_owned());
+    workload_mut(&mut all[4]).spec_hash = Some("new".to_owned());
     all
 }
 
 fn seen(validators: Vec<Validator>, slots: Vec<Slot>) -> Snapshot {
     let network = validators[0].network.short_hash().to_owned();
-    let mut snapshot = with_list(snapshot(validators), published(&FIVE));
+    let mut snapshot = with_list(snapshot(validators), published_list(&FIVE));
     let lease = SlotLease {
         readable: true,
         slots,
@@ -68,7 +70,7 @@ fn given(snapshot: &Snapshot) -> (Vec<String>, Option<String>) {
 }
 
 fn record(validator: &mut Validator) -> &mut MemberRecord {
-    workload(validator).member.as_mut().unwrap()
+    workload_mut(validator).member.as_mut().unwrap()
 }
 
 #[test]
@@ -85,7 +87,7 @@ fn others_wait_for_a_member_that_voted_once() {
 #[test]
 fn others_wait_for_a_member_that_catches_up() {
     let mut all = the_others_change();
-    pod(&mut all[4]).started = Some(at(900));
+    pod_mut(&mut all[4]).started = Some(at(900));
     let (given, waits) = given(&seen(all, Vec::new()));
     assert_eq!(given, [] as [&str; 0]);
     let expected = "waiting for stellar/e, which does not vote and may be catching up: stopping another validator could lose the quorum";
@@ -116,7 +118,7 @@ fn others_wait_a_limited_time_for_a_member_that_never_voted() {
 fn a_member_that_does_not_vote_gets_the_slot_first() {
     let mut all = the_others_change();
     record(&mut all[4]).never_voted = true;
-    pod(&mut all[3]).voting_since = None;
+    pod_mut(&mut all[3]).voting_since = None;
     let (given, waits) = given(&seen(all, Vec::new()));
     // A change of a validator that does not vote costs no vote.
     assert_eq!(given, ["d"]);
@@ -127,12 +129,12 @@ fn a_member_that_does_not_vote_gets_the_slot_first() {
 fn a_changed_view_alone_restarts_no_member_while_none_votes() {
     let mut all = the_others_change();
     for (index, validator) in all.iter_mut().enumerate() {
-        workload(validator).spec_hash = Some("new".to_owned());
+        workload_mut(validator).spec_hash = Some("new".to_owned());
         record(validator).never_voted = true;
-        pod(validator).rendered = Some(at(1));
-        let known = published(&FIVE).list.unwrap();
+        pod_mut(validator).rendered = Some(at(1));
+        let known = published_list(&FIVE).list.unwrap();
         let report = crate::peers::Report::of_list(&known, &validator.id);
-        pod(validator).report = Some(match report {
+        pod_mut(validator).report = Some(match report {
             // It found all of the others, at another port.
             crate::peers::Report::Loaded { peers, version, .. } => crate::peers::Report::Loaded {
                 view: crate::peers::View::empty(),
@@ -141,11 +143,11 @@ fn a_changed_view_alone_restarts_no_member_while_none_votes() {
             },
             crate::peers::Report::Unreadable => crate::peers::Report::Unreadable,
         });
-        pod(validator).voting_since = Some(at(10)).filter(|_| index == 3);
+        pod_mut(validator).voting_since = Some(at(10)).filter(|_| index == 3);
     }
     let snapshot = seen(all.clone(), Vec::new());
     assert_eq!(given(&snapshot).0, ["a"], "one of them votes");
-    pod(&mut all[3]).voting_since = None;
+    pod_mut(&mut all[3]).voting_since = None;
     let (given, waits) = given(&seen(all, Vec::new()));
     assert_eq!(given, [] as [&str; 0]);
     assert_eq!(
@@ -163,12 +165,12 @@ fn never_voted_is_recorded_at_the_join_and_cleared_at_the_first_vote() {
     let joins = new_validator("a", "10.0.0.1");
     assert_eq!(written(joins.clone()), Some(true));
     let mut votes = joins;
-    pod(&mut votes).voting_since = Some(at(10));
+    pod_mut(&mut votes).voting_since = Some(at(10));
     assert_eq!(written(votes), Some(false));
     let mut first = member("a", "10.0.0.1");
     record(&mut first).never_voted = true;
     assert_eq!(written(first.clone()), None, "nothing is new");
-    pod(&mut first).voting_since = Some(at(10));
+    pod_mut(&mut first).voting_since = Some(at(10));
     assert_eq!(written(first), Some(false));
     // An upgrade writes nothing, and an old record counts as that of a member that voted.
     assert_eq!(written(member("a", "10.0.0.1")), None);
@@ -188,9 +190,9 @@ fn catching_up_extends_a_slot_once() {
     let stalls = |since: i64, started: i64, change: fn(&mut Validator)| {
         let mut all = the_others_change();
         let holder = &mut all[4];
-        workload(holder).update_revision = Some("2".to_owned());
-        pod(holder).revision = Some("2".to_owned());
-        pod(holder).started = Some(at(started));
+        workload_mut(holder).update_revision = Some("2".to_owned());
+        pod_mut(holder).revision = Some("2".to_owned());
+        pod_mut(holder).started = Some(at(started));
         change(holder);
         let slot = Slot {
             node: holder.id.clone(),
@@ -215,8 +217,11 @@ fn catching_up_extends_a_slot_once() {
         "its stellar-core runs for 359 s"
     );
     assert!(stalls(600, 640, |_| {}).0, "for 360 s");
-    assert!(stalls(600, 900, |node| pod(node).ready = false).0, "it does not serve");
-    let old: fn(&mut Validator) = |node| pod(node).revision = Some("1".to_owned());
+    assert!(
+        stalls(600, 900, |node| pod_mut(node).ready = false).0,
+        "it does not serve"
+    );
+    let old: fn(&mut Validator) = |node| pod_mut(node).revision = Some("1".to_owned());
     assert!(stalls(600, 900, old).0, "its pod is the one that is to go");
     assert!(stalls(340, 999, |_| {}).0, "it was started again and again");
     assert!(!stalls(341, 999, |_| {}).0);
@@ -226,8 +231,8 @@ fn catching_up_extends_a_slot_once() {
 fn of_those_that_returned_their_slots_the_first_gets_the_next_one() {
     let mut all = the_fifth_does_not_vote();
     for (validator, time) in all.iter_mut().zip([900, 300, 500, 400, 600]) {
-        pod(validator).voting_since = Some(at(10));
-        workload(validator).given_back = Some(at(time));
+        pod_mut(validator).voting_since = Some(at(10));
+        workload_mut(validator).given_back = Some(at(time));
     }
     assert_eq!(given(&seen(all, Vec::new())).0, ["b"]);
 }
@@ -239,35 +244,35 @@ fn a_slot_does_not_wait_for_a_vote_that_needs_the_new_quorum_set_of_another() {
         let mut all = the_fifth_does_not_vote();
         all.truncate(2);
         for validator in &mut all {
-            pod(validator).voting_since = None;
+            pod_mut(validator).voting_since = None;
         }
         let holder = &mut all[0];
-        workload(holder).spec_hash = Some("new".to_owned());
-        workload(holder).update_revision = Some("2".to_owned());
-        pod(holder).revision = Some("2".to_owned());
+        workload_mut(holder).spec_hash = Some("new".to_owned());
+        workload_mut(holder).update_revision = Some("2".to_owned());
+        pod_mut(holder).revision = Some("2".to_owned());
         let slot = Slot {
             since: at(900),
             ..crate::controller::samples::slot(holder)
         };
-        pod(&mut all[1]).has_older_quorum_set = true;
+        pod_mut(&mut all[1]).has_older_quorum_set = true;
         change(&mut all);
         given(&seen(all, vec![slot])).0 != ["b"]
     };
     assert!(!keeps_its_slot(&|_| {}));
     assert!(
-        keeps_its_slot(&|all| pod(&mut all[0]).started = Some(at(990))),
+        keeps_its_slot(&|all| pod_mut(&mut all[0]).started = Some(at(990))),
         "it may vote in a moment"
     );
     assert!(
-        keeps_its_slot(&|all| pod(&mut all[0]).ready = false),
+        keeps_its_slot(&|all| pod_mut(&mut all[0]).ready = false),
         "its new pod is broken"
     );
     assert!(
-        keeps_its_slot(&|all| pod(&mut all[1]).voting_since = Some(at(10))),
+        keeps_its_slot(&|all| pod_mut(&mut all[1]).voting_since = Some(at(10))),
         "the network goes on"
     );
     assert!(
-        keeps_its_slot(&|all| pod(&mut all[1]).has_older_quorum_set = false),
+        keeps_its_slot(&|all| pod_mut(&mut all[1]).has_older_quorum_set = false),
         "a version must stop at the first"
     );
 }

@@ -12,7 +12,7 @@ use super::kubelet::{CONFIG, PROGRAM, Program};
 use super::world::{PRIVATE, Version, World, whole_second};
 use crate::admission::context::NoContext;
 use crate::admission::fixtures::mutate;
-use crate::admission::join::fixtures::{admit, chart, with};
+use crate::admission::join::fixtures::{admit, chart_stateful_set, merge_at};
 use crate::labels;
 use crate::peers::NodeId;
 
@@ -172,12 +172,12 @@ impl Values {
         });
 
         // `with` applies a JSON merge patch. Merging into an empty object drops the fields that are null.
-        with(json!({}), "", &node)
+        merge_at(json!({}), "", &node)
     }
 
     /// Renders the release as a user-managed StatefulSet. As in SDF's chart, only the pod template has the join label.
     fn stateful_set(&self) -> Value {
-        static CHART: LazyLock<Value> = LazyLock::new(|| chart("core"));
+        static CHART: LazyLock<Value> = LazyLock::new(|| chart_stateful_set("core"));
 
         let annotations = json!({
             PROGRAM: json!(self.program()).to_string(),
@@ -199,7 +199,7 @@ impl Values {
             changes["spec"]["volumeClaimTemplates"] = json!([]);
         }
 
-        with(CHART.clone(), "", &changes)
+        merge_at(CHART.clone(), "", &changes)
     }
 }
 
@@ -320,7 +320,7 @@ impl World {
         if kind == Kind::StellarNode {
             self.annotate_node(&id, &annotations);
         } else if let Some(stored) = self.api.sets.get(&id) {
-            assert!(self.replace_set(&id, with(stored.to_json(), "/metadata/annotations", &annotations)));
+            assert!(self.replace_set(&id, merge_at(stored.to_json(), "/metadata/annotations", &annotations)));
         }
     }
 

@@ -114,8 +114,8 @@ fn a_validator_of_another_network_reports_its_own_slots() {
 #[test]
 fn a_validator_catches_up_until_the_next_checkpoint_was_due() {
     let mut validators = [("a", "10.0.0.1"), ("b", "10.0.0.2")].map(|(name, ip)| samples::member(name, ip));
-    samples::pod(&mut validators[1]).voting_since = Some(samples::at(10));
-    let list = samples::published(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
+    samples::pod_mut(&mut validators[1]).voting_since = Some(samples::at(10));
+    let list = samples::published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
     let snapshot = samples::with_list(samples::snapshot(validators.into()), list);
     let voting = |change: fn(&mut Validator)| {
         let mut snapshot = snapshot.clone();
@@ -130,7 +130,7 @@ fn a_validator_catches_up_until_the_next_checkpoint_was_due() {
         (found.reason.as_str(), found.message, wake)
     };
     // The time is second 1000.
-    let (reason, message, wake) = voting(|node| samples::pod(node).started = Some(samples::at(641)));
+    let (reason, message, wake) = voting(|node| samples::pod_mut(node).started = Some(samples::at(641)));
     assert_eq!(reason, "CatchingUp");
     assert!(
         message.contains("checkpoint") && message.contains(&samples::at(1001).to_string()),
@@ -139,20 +139,20 @@ fn a_validator_catches_up_until_the_next_checkpoint_was_due() {
     assert_eq!(wake, Some(samples::at(1001)), "no event reports its end");
     let reason = |change| voting(change).0;
     assert_eq!(
-        reason(|node| samples::pod(node).started = Some(samples::at(640))),
+        reason(|node| samples::pod_mut(node).started = Some(samples::at(640))),
         "PodNotReady"
     );
     assert_eq!(
         reason(|node| {
-            samples::pod(node).started = Some(samples::at(999));
-            samples::pod(node).ready = false;
+            samples::pod_mut(node).started = Some(samples::at(999));
+            samples::pod_mut(node).ready = false;
         }),
         "PodNotReady",
         "it does not serve"
     );
     assert_eq!(reason(|node| node.pod = None), "PodNotReady");
     assert_eq!(
-        reason(|node| samples::pod(node).voting_since = Some(samples::at(999))),
+        reason(|node| samples::pod_mut(node).voting_since = Some(samples::at(999))),
         "PodReady"
     );
 }
@@ -171,8 +171,8 @@ type LeftBehind = (
 #[test]
 fn a_validator_left_behind_reports_causes_and_a_way_out() {
     let mut validators = [("a", "10.0.0.1"), ("b", "10.0.0.2")].map(|(name, ip)| samples::member(name, ip));
-    samples::pod(&mut validators[1]).voting_since = Some(samples::at(10));
-    let list = samples::published(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
+    samples::pod_mut(&mut validators[1]).voting_since = Some(samples::at(10));
+    let list = samples::published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
     let snapshot = samples::with_list(samples::snapshot(validators.into()), list);
     // The time is second 1000, and a checkpoint is due within 360 s.
     let (left_behind, other) = ("LeftBehind", "PodNotReady");
@@ -186,7 +186,7 @@ fn a_validator_left_behind_reports_causes_and_a_way_out() {
             "no member votes: no quorum",
             0,
             None,
-            |all| samples::pod(&mut all.validators[1]).voting_since = None,
+            |all| samples::pod_mut(&mut all.validators[1]).voting_since = None,
             other,
             None,
         ),
@@ -202,7 +202,7 @@ fn a_validator_left_behind_reports_causes_and_a_way_out() {
             "it does not serve",
             0,
             None,
-            |all| samples::pod(&mut all.validators[0]).ready = false,
+            |all| samples::pod_mut(&mut all.validators[0]).ready = false,
             other,
             None,
         ),
@@ -217,8 +217,8 @@ fn a_validator_left_behind_reports_causes_and_a_way_out() {
     ];
     for (what, started, silent, change, reason, wake) in rows {
         let mut snapshot = snapshot.clone();
-        samples::pod(&mut snapshot.validators[0]).started = Some(samples::at(started));
-        samples::pod(&mut snapshot.validators[0]).silent_since = silent.map(samples::at);
+        samples::pod_mut(&mut snapshot.validators[0]).started = Some(samples::at(started));
+        samples::pod_mut(&mut snapshot.validators[0]).silent_since = silent.map(samples::at);
         change(&mut snapshot);
         let plan = decide(&snapshot, &Options::default());
         let conditions = &plan.reports[&NodeId::new("stellar", "a")].conditions;
@@ -255,12 +255,12 @@ fn an_unconnected_group_reports_the_next_restart_and_its_wait() {
     ];
     let lost = names.map(|(name, ip)| {
         let mut validator = samples::member(name, ip);
-        samples::pod(&mut validator).report = Some(Report::of_nothing());
+        samples::pod_mut(&mut validator).report = Some(Report::of_nothing());
         validator
     });
-    let mut snapshot = samples::with_list(samples::snapshot(lost.into()), samples::published(&names));
+    let mut snapshot = samples::with_list(samples::snapshot(lost.into()), samples::published_list(&names));
     // A restart would not link the last member: it mounts another list.
-    samples::pod(&mut snapshot.validators[3]).list = Some("another".to_owned());
+    samples::pod_mut(&mut snapshot.validators[3]).list = Some("another".to_owned());
     let said = |snapshot: &Snapshot, restart: RestartMode| {
         let options = Options {
             restart,
@@ -296,7 +296,7 @@ fn an_unconnected_group_reports_the_next_restart_and_its_wait() {
             view,
             pod_uid: None,
         };
-        samples::workload(validator).last_restart = Some(last);
+        samples::workload_mut(validator).last_restart = Some(last);
     }
     let message = said(&snapshot, unlinked);
     let fused = "stellar/a will be restarted to reconnect the group; the validator was recently restarted for the same peers; waiting to avoid a restart loop";
@@ -355,7 +355,7 @@ fn a_shared_key_is_a_warning_and_counted_for_its_list() {
 #[test]
 fn a_longer_list_alone_is_told_from_another_change() {
     let members = [("a", "10.0.0.1"), ("b", "10.0.0.2")];
-    let list = samples::published(&members);
+    let list = samples::published_list(&members);
     let validators = members.map(|(name, ip)| samples::member(name, ip));
     let snapshot = samples::with_list(samples::snapshot(validators.into()), list);
     let mut report = decide(&snapshot, &Options::default()).reports[&NodeId::new("stellar", "a")].clone();
@@ -390,6 +390,6 @@ fn a_validator_that_is_listed_by_name_joins_in_its_status_only_after_its_record(
             conditions.any(|one| one.condition() == ConditionType::Joined && one.status),
             is_recorded
         );
-        samples::workload(&mut validator).member = plan.records.pop().and_then(|write| write.member);
+        samples::workload_mut(&mut validator).member = plan.records.pop().and_then(|write| write.member);
     }
 }

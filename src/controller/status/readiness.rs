@@ -165,14 +165,14 @@ mod tests {
     use crate::controller::model::conditions::PodBlocked;
     use crate::controller::model::options::Options;
     use crate::controller::model::snapshot::Blocked;
-    use crate::controller::samples::{at, member, pod, published, snapshot, with_list, workload};
+    use crate::controller::samples::{at, member, pod_mut, published_list, snapshot, with_list, workload_mut};
     use crate::peers::NodeId;
 
     type Case = (&'static str, fn(&mut Validator), Option<(&'static str, &'static str)>);
 
     fn change_spec(node: &mut Validator) {
         node.spec_hash = Some("new".to_owned());
-        workload(node).spec_hash = Some("old".to_owned());
+        workload_mut(node).spec_hash = Some("old".to_owned());
     }
 
     fn block(node: &mut Validator, passes: bool) {
@@ -181,11 +181,11 @@ mod tests {
             message: "no such image".to_owned(),
             passes,
         };
-        (pod(node).voting_since, pod(node).ready, pod(node).blocked) = (None, false, Some(blocked));
+        (pod_mut(node).voting_since, pod_mut(node).ready, pod_mut(node).blocked) = (None, false, Some(blocked));
     }
 
     fn revise(node: &mut Validator) {
-        (workload(node).update_revision, pod(node).revision) = (Some("2".to_owned()), Some("1".to_owned()));
+        (workload_mut(node).update_revision, pod_mut(node).revision) = (Some("2".to_owned()), Some("1".to_owned()));
     }
 
     fn told(node: &mut Validator, progress: Progress) {
@@ -259,7 +259,7 @@ mod tests {
                 "its Secret may still come",
                 |node| {
                     block(node, false);
-                    pod(node).silent_since = Some(at(900));
+                    pod_mut(node).silent_since = Some(at(900));
                 },
                 reconciling("Progressing"),
             ),
@@ -305,9 +305,10 @@ mod tests {
         ];
         for (what, change, expected) in cases {
             let mut all = [("a", "10.0.0.1"), ("b", "10.0.0.2")].map(|(name, ip)| member(name, ip));
-            all.iter_mut().for_each(|node| pod(node).voting_since = Some(at(10)));
+            all.iter_mut()
+                .for_each(|node| pod_mut(node).voting_since = Some(at(10)));
             change(&mut all[0]);
-            let list = published(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
+            let list = published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
             let plan = decide(&with_list(snapshot(all.into()), list), &Options::default());
             let conditions = &plan.reports[&NodeId::new("stellar", "a")].conditions;
             let found: Vec<_> = conditions

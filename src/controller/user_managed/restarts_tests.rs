@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::tests::{cached, pod_spec};
-use crate::admission::join::fixtures::{admit, chart, created, mounted_at, with};
+use crate::admission::join::fixtures::{admit, admit_create, chart_stateful_set, merge_at, mounted_at};
 use crate::controller::discovery::decide::{Plan, make_plan};
 use crate::controller::model::options::Options;
 use crate::controller::observe::assemble::Objects;
@@ -13,13 +13,13 @@ use crate::labels;
 use crate::peers::NodeId;
 
 fn annotated(set: Value, name: &str, value: &str) -> Value {
-    with(set, "/metadata/annotations", &json!({ name: value }))
+    merge_at(set, "/metadata/annotations", &json!({ name: value }))
 }
 
 /// The protected StatefulSet `a` with two pods, as its user wrote it.
 fn protected() -> Value {
     let set = annotated(
-        with(chart("a"), "/spec/replicas", &json!(2)),
+        merge_at(chart_stateful_set("a"), "/spec/replicas", &json!(2)),
         labels::DISTINCT_SEEDS,
         "true",
     );
@@ -29,7 +29,7 @@ fn protected() -> Value {
 /// The plan at second 1000 for a stored StatefulSet whose pods are still those of `earlier`, and Ready since second 0.
 fn plan(stored: &Value, earlier: &Value) -> Plan {
     let state = json!({ "metadata": { "uid": "a" }, "status": { "replicas": 2, "updateRevision": "new" } });
-    let (mut set, mut objects) = (with(stored.clone(), "", &state), Objects::default());
+    let (mut set, mut objects) = (merge_at(stored.clone(), "", &state), Objects::default());
     for ordinal in 0..2 {
         set = annotated(
             set,
@@ -64,11 +64,11 @@ fn said(plan: &Plan) -> &str {
 
 /// The same StatefulSet with its ledger on a volume of this source.
 fn on(source: Value) -> Value {
-    let set = with(protected(), "/spec/volumeClaimTemplates", &json!([]));
-    with(
+    let set = merge_at(protected(), "/spec/volumeClaimTemplates", &json!([]));
+    merge_at(
         set,
         "/spec/template/spec/volumes",
-        &json!([with(source, "/name", &json!("ledger"))]),
+        &json!([merge_at(source, "/name", &json!("ledger"))]),
     )
 }
 
@@ -77,7 +77,7 @@ fn a_template_that_looks_for_the_ledger_elsewhere_waits_for_approval() {
     let claim = |name: &str| on(json!({ "persistentVolumeClaim": { "claimName": name } }));
     let below = |field: &str| {
         let mounts = json!([{ "name": "ledger", "mountPath": "/var/lib/stellar", field: "core" }]);
-        with(protected(), "/spec/template/spec/containers/0/volumeMounts", &mounts)
+        merge_at(protected(), "/spec/template/spec/containers/0/volumeMounts", &mounts)
     };
     for (name, earlier, written, waits) in [
         ("the same PVC", claim("old"), claim("old"), false),
@@ -87,7 +87,7 @@ fn a_template_that_looks_for_the_ledger_elsewhere_waits_for_approval() {
         ("a new subPath", protected(), below("subPath"), true),
         ("a dropped subPathExpr", below("subPathExpr"), protected(), true),
     ] {
-        let stored = created(&written);
+        let stored = admit_create(&written);
         let first = plan(&stored, &earlier);
         assert_eq!(holder(&first), (!waits).then_some("a-0"), "{name}");
         if waits {
@@ -108,7 +108,7 @@ fn a_template_that_looks_for_the_ledger_elsewhere_waits_for_approval() {
 fn a_pod_is_judged_by_its_own_volumes() {
     let (vague, empty) = (mounted_at(protected(), "/mnt/one"), on(json!({ "emptyDir": {} })));
     let named = annotated(vague.clone(), labels::LEDGER_VOLUME, "ledger");
-    let renamed = with(
+    let renamed = merge_at(
         protected(),
         "/spec/template/spec/containers/0/name",
         &json!("stellar-core"),
@@ -139,11 +139,11 @@ fn a_pod_is_judged_by_its_own_volumes() {
         ("a read-only PVC", &read_only, &protected(), false),
         ("a PVC that held something else", &vague, &protected(), false),
         ("a template that drops the PVC", &protected(), &empty, false),
-        ("an earlier verdict of admission", &created(&named), &vague, false),
+        ("an earlier verdict of admission", &admit_create(&named), &vague, false),
         ("a named PVC", &vague, &named, true),
         (
             "a PVC that is named after its pod started",
-            &created(&vague),
+            &admit_create(&vague),
             &named,
             true,
         ),
@@ -155,7 +155,7 @@ fn a_pod_is_judged_by_its_own_volumes() {
             true,
         ),
     ] {
-        let plan = plan(&created(written), earlier);
+        let plan = plan(&admit_create(written), earlier);
         assert_eq!(
             said(&plan).contains(labels::ACCEPT_DATA_LOSS),
             !goes,
@@ -169,8 +169,8 @@ fn a_pod_is_judged_by_its_own_volumes() {
 #[test]
 fn the_named_volume_counts_until_the_last_pod_has_left() {
     let vague = mounted_at(protected(), "/mnt/one");
-    let mut stored = created(&annotated(vague.clone(), labels::LEDGER_VOLUME, "ledger"));
-    let leaving = with(
+    let mut stored = admit_create(&annotated(vague.clone(), labels::LEDGER_VOLUME, "ledger"));
+    let leaving = merge_at(
         vague.clone(),
         "/spec/template/metadata/labels",
         &json!({ labels::JOIN: null }),
@@ -184,7 +184,7 @@ fn the_named_volume_counts_until_the_last_pod_has_left() {
 #[test]
 fn a_pod_below_a_stored_partition_waits_for_approval() {
     let pinned = |partition: u8| {
-        created(&with(
+        admit_create(&merge_at(
             protected(),
             "/spec/updateStrategy/rollingUpdate/partition",
             &json!(partition),
@@ -205,7 +205,7 @@ fn a_pod_below_a_stored_partition_waits_for_approval() {
 fn a_pod_waits_for_the_min_ready_seconds_of_the_others() {
     let [over, waiting] = [1000, 1001].map(|seconds| {
         plan(
-            &created(&with(protected(), "/spec/minReadySeconds", &json!(seconds))),
+            &admit_create(&merge_at(protected(), "/spec/minReadySeconds", &json!(seconds))),
             &protected(),
         )
     });
@@ -216,7 +216,7 @@ fn a_pod_waits_for_the_min_ready_seconds_of_the_others() {
 
 #[test]
 fn the_command_that_skips_a_wait_warns_of_a_halt() {
-    let plan = plan(&created(&protected()), &protected());
+    let plan = plan(&admit_create(&protected()), &protected());
     let (waiting, _) = &plan.user_managed.statuses[&NodeId::new("stellar", "a-1")];
     let advice = "which can halt the network: kubectl delete pod a-1 --namespace stellar";
     assert!(waiting.message.contains(advice), "{waiting:?}");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::admission::join::fixtures::{chart, created, with};
+use crate::admission::join::fixtures::{admit_create, chart_stateful_set, merge_at};
 use crate::controller::discovery::decide::{Plan, make_plan};
 use crate::controller::model::options::{AddressMode, RestartMode};
 use crate::controller::model::quorum::MadeQuorum;
@@ -77,7 +77,7 @@ impl World {
             }),
         });
         let mut world = Self {
-            sets: ["g0", "g1", "g2"].map(chart),
+            sets: ["g0", "g1", "g2"].map(chart_stateful_set),
             standings,
             options: Options::default(),
         };
@@ -86,7 +86,7 @@ impl World {
     }
 
     fn set(&mut self, index: usize, path: &str, value: &Value) {
-        self.sets[index] = with(self.sets[index].take(), path, value);
+        self.sets[index] = merge_at(self.sets[index].take(), path, value);
     }
 
     fn annotate(&mut self, name: &str, value: &str) {
@@ -103,12 +103,12 @@ impl World {
             let (name, ip) = (format!("g{index}"), format!("10.0.0.{index}"));
             let member = json!({ "joined": at(0), "since": at(0), "port": 11625, "address": format!("{ip}:11625") });
             let annotations = json!({ labels::STANDING: to_text(standing), labels::MEMBER: member.to_string() });
-            let mut set = with(
-                created(set),
+            let mut set = merge_at(
+                admit_create(set),
                 "/metadata",
                 &json!({ "uid": name, "annotations": annotations }),
             );
-            set = with(
+            set = merge_at(
                 set,
                 "/spec/template/metadata/annotations",
                 &json!({ labels::RESTART: null }),
@@ -122,7 +122,7 @@ impl World {
                 "status": { "phase": "Running", "podIP": ip, "containerStatuses": statuses, "conditions": [{ "type": "Ready", "status": "True" }] },
             });
             objects.pods.extend(
-                (set["spec"]["replicas"] != 0).then(|| cached(with(set["spec"]["template"].clone(), "", &pod))),
+                (set["spec"]["replicas"] != 0).then(|| cached(merge_at(set["spec"]["template"].clone(), "", &pod))),
             );
             objects.stateful_sets.push(cached(set));
         }
@@ -132,7 +132,7 @@ impl World {
                 network: Some(write.network.short_hash().to_owned()),
                 list: PeerList::parse(&write.data[labels::PEERS_JSON]).ok(),
                 data: write.data,
-                ..samples::published(&[])
+                ..samples::published_list(&[])
             };
             observed.snapshot.lists.insert(write.id, list.into());
         }
@@ -159,7 +159,7 @@ impl World {
             validators: (0..4).map(key).collect(),
             inner: Vec::new(),
         }));
-        samples::pod(&mut node).ready = false;
+        samples::pod_mut(&mut node).ready = false;
         observed.snapshot.validators.push(node.into());
         let report = from_text(r#"{"ledger":"1:ab","isMarked":false,"claim":null,"earlierKeys":[]}"#).unwrap();
         observed.roster.get_mut(&id("node")).volume.start = Some(StartState {
@@ -424,9 +424,12 @@ fn a_pod_with_the_name_of_a_stateful_set_gets_a_longer_one() {
     let several =
         json!({ "metadata": { "annotations": { labels::DISTINCT_SEEDS: "true" } }, "spec": { "replicas": 2 } });
     let objects = Objects {
-        stateful_sets: [with(chart("core"), "", &several), chart("core-1")]
-            .map(|set| cached(created(&set)))
-            .into(),
+        stateful_sets: [
+            merge_at(chart_stateful_set("core"), "", &several),
+            chart_stateful_set("core-1"),
+        ]
+        .map(|set| cached(admit_create(&set)))
+        .into(),
         ..Objects::default()
     };
     let observed = objects.observe(at(0));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use test_kit::{Operator, Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Operator, Options, TestEnv, Validators, wait_for};
 
 use crate::world::{MOST, Spec, World, found_list_unreadable, pod_uid};
 use test_kit::random::Random;
@@ -19,7 +19,7 @@ const FOUNDERS: [usize; 4] = [1, 2, 3, 4];
 /// The fewest members of a group.
 const FEWEST: usize = 3;
 /// Time limit until the group is at rest.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// Longer than every wait of the operator in these tests, the fuse included.
 const CALM: Duration = Duration::from_secs(14);
 
@@ -97,7 +97,7 @@ async fn a_pod_that_read_a_damaged_list_says_so_and_its_successor_loads_the_list
     // Without the operator, the list stays damaged until the pod has read it.
     play.operator.kill_now();
     play.take(Step::DamageList).await;
-    wait_for("a pod to read the damaged list", SOON, async || {
+    wait_for("a pod to read the damaged list", DEFAULT_TIMEOUT, async || {
         // The kubelet may still hand out the list from before.
         match found_list_unreadable(&play.env, 4) {
             Some(true) => return Some(()),
@@ -108,16 +108,16 @@ async fn a_pod_that_read_a_damaged_list_says_so_and_its_successor_loads_the_list
     })
     .await;
     play.restart_operator(&[]).await;
-    wait_for("the status to say so", SOON, async || {
+    wait_for("the status to say so", DEFAULT_TIMEOUT, async || {
         play.asks_for_deletion(4).then_some(())
     })
     .await;
 
-    let lives = play.env.recorder().history().lives();
+    let lives = play.env.recorder().history().pod_counts();
     tokio::time::sleep(CALM).await;
     let history = play.env.recorder().history();
     assert_eq!(
-        history.lives(),
+        history.pod_counts(),
         lives,
         "the operator restarts nobody for it:\n{history}"
     );
@@ -128,7 +128,7 @@ async fn a_pod_that_read_a_damaged_list_says_so_and_its_successor_loads_the_list
 impl<'a> Play<'a> {
     /// Starts the operator and creates four validators.
     async fn begin(random: &'a mut Random) -> Self {
-        let env = TestEnv::installed("history").await;
+        let env = TestEnv::without_operator("history").await;
         let options = Options::default()
             .with("--restart-fuse", "10s")
             // A restarted operator keeps its name and so stays the leader.
@@ -195,7 +195,7 @@ impl<'a> Play<'a> {
                 self.world.all_have_a_reason();
                 self.world.specs.remove(&number);
                 let node = format!("stellarnode/{}", Validators::name(number));
-                self.env.kubectl(&["delete", &node]).ok("delete");
+                self.env.kubectl(&["delete", &node]).expect_success("delete");
                 self.world.goes_down_by_hand(&self.env, number);
                 done(&number)
             }
@@ -227,7 +227,7 @@ impl<'a> Play<'a> {
             }
             Step::DeleteList => {
                 let delete = ["delete", "configmap/stellar-peers", "--ignore-not-found"];
-                self.env.kubectl(&delete).ok("delete");
+                self.env.kubectl(&delete).expect_success("delete");
                 done(&"")
             }
             Step::DamageList => {
@@ -285,7 +285,7 @@ impl<'a> Play<'a> {
             .collect();
         let mut delete = vec!["delete", "--wait=false", "--ignore-not-found"];
         delete.extend(pods.iter().map(String::as_str));
-        self.env.kubectl(&delete).ok("delete");
+        self.env.kubectl(&delete).expect_success("delete");
     }
 
     async fn restart_operator(&mut self, lost_meanwhile: &[usize]) {
@@ -331,7 +331,7 @@ impl<'a> Play<'a> {
     async fn converge(&mut self) {
         let begin = std::time::Instant::now();
         let mut amiss = None;
-        wait_for("the cluster to converge", PATIENCE, async || {
+        wait_for("the cluster to converge", TIMEOUT, async || {
             self.delete_pods_that_read_a_damaged_list();
             self.approve_what_a_removed_validator_holds();
             let (env, world) = (&self.env, &self.world);
@@ -344,7 +344,7 @@ impl<'a> Play<'a> {
             now.is_none().then_some(())
         })
         .await;
-        self.env.all_slots_free_within(PATIENCE).await;
+        self.env.wait_for_free_slots_within(TIMEOUT).await;
     }
 
     /// Types the command of each change that waits for a person, which only a removed validator may cause (rules R17 and R18).
@@ -363,7 +363,7 @@ impl<'a> Play<'a> {
             if let Some((_, command)) = held.and_then(|one| one["message"].as_str()?.rsplit_once("kubectl ")) {
                 self.env
                     .kubectl(&command.split(' ').collect::<Vec<_>>())
-                    .ok("an approval");
+                    .expect_success("an approval");
             }
         }
     }
@@ -372,11 +372,11 @@ impl<'a> Play<'a> {
     async fn end(mut self) {
         self.converge().await;
         let Self { env, world, .. } = &self;
-        let lives = env.recorder().history().lives();
+        let lives = env.recorder().history().pod_counts();
         // Nothing more may happen.
         tokio::time::sleep(CALM).await;
         let history = env.recorder().history();
-        assert_eq!(history.lives(), lives, "there was no restart at rest:\n{history}");
+        assert_eq!(history.pod_counts(), lives, "there was no restart at rest:\n{history}");
         assert_eq!(world.amiss(env), None, "the cluster stays converged");
         world.judge(env);
     }

@@ -26,7 +26,7 @@ fn assert_accepted_in(alone: &Alone, manifests: &str) {
     let apply = |arguments: &[&str]| {
         let output = alone.kubectl(&[&["apply", "--server-side", "-f", "-"], arguments].concat(), manifests);
         assert!(!output.stderr.contains("Warning"), "{}", output.stderr);
-        let applied = output.ok("apply");
+        let applied = output.expect_success("apply");
         assert_eq!(applied.lines().count(), objects(manifests).len(), "{applied}");
     };
     // Objects of earlier tests do not conflict.
@@ -84,14 +84,18 @@ pub(crate) fn with_kinds<const N: usize>(
     });
     let definitions = json!({ "apiVersion": "v1", "kind": "List", "items": definitions.to_vec() }).to_string();
     // Create and do not apply, so that an installed CRD is not changed.
-    cluster.kubectl(&["create", "-f", "-"], &definitions).ok(group);
+    cluster
+        .kubectl(&["create", "-f", "-"], &definitions)
+        .expect_success(group);
     for (_, plural) in kinds {
-        cluster.established(&format!("{plural}.{group}")).ok(plural);
+        cluster
+            .wait_until_established(&format!("{plural}.{group}"))
+            .expect_success(plural);
     }
     let result = std::panic::catch_unwind(test);
     cluster
         .kubectl(&["delete", "-f", "-"], &definitions)
-        .ok("delete the CRDs");
+        .expect_success("delete the CRDs");
     if let Err(failure) = result {
         std::panic::resume_unwind(failure);
     }
@@ -104,7 +108,7 @@ fn the_one_file() {
     // It also works without --server-side.
     alone
         .kubectl(&["apply", "--dry-run=server", "-f", &file], "")
-        .ok("apply");
+        .expect_success("apply");
     assert_accepted_in(&alone, &std::fs::read_to_string(&file).expect("it is generated"));
 }
 
@@ -142,5 +146,5 @@ fn the_pod_of_the_charts_test() {
     let rendered = chart(NAMESPACE, &["--show-only", "templates/tests/check.yaml"]);
     let output = alone.kubectl(&["apply", "--server-side", "--dry-run=server", "-f", "-"], &rendered);
     assert!(!output.stderr.contains("Warning"), "{}", output.stderr);
-    output.ok("apply");
+    output.expect_success("apply");
 }

@@ -37,7 +37,7 @@ impl Alone {
             "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": NAMESPACE, "labels": labels },
         });
         self.kubectl(&["create", "-f", "-"], &namespace.to_string())
-            .ok("the namespace");
+            .expect_success("the namespace");
     }
 
     /// Runs kubectl as the administrator.
@@ -48,7 +48,7 @@ impl Alone {
     /// An object as the API server returns it.
     pub(crate) fn get(&self, object: &str) -> Value {
         let text = self.kubectl(&["get", object, "--namespace", NAMESPACE, "-o", "json"], "");
-        serde_json::from_str(&text.ok(object)).expect("JSON")
+        serde_json::from_str(&text.expect_success(object)).expect("JSON")
     }
 
     /// The names, as `kind/name`, of the install's cluster-scoped objects.
@@ -67,7 +67,7 @@ impl Alone {
             NAMESPACE,
             "--timeout=180s",
         ];
-        self.kubectl(&rollout, "").ok("the rollout");
+        self.kubectl(&rollout, "").expect_success("the rollout");
     }
 
     /// Waits until Kubernetes has checked the policies, and asserts that it has no warning about an expression.
@@ -83,7 +83,7 @@ impl Alone {
                 policy,
                 "--timeout=90s",
             ];
-            self.kubectl(&read, "").ok("the policy is read");
+            self.kubectl(&read, "").expect_success("the policy is read");
             let warnings = &self.get(policy)["status"]["typeChecking"]["expressionWarnings"];
             assert!(warnings.is_null(), "{warnings}");
         }
@@ -102,7 +102,7 @@ impl Alone {
             "-p",
             &patch,
         ];
-        self.kubectl(&patch, "").ok("caBundle");
+        self.kubectl(&patch, "").expect_success("caBundle");
     }
 
     /// The CAs in a configuration, one for each webhook.
@@ -138,7 +138,7 @@ impl Drop for Alone {
 fn cluster_scoped(cluster: &Cluster) -> Vec<String> {
     let label = format!("{}={}", labels::NAME, labels::OPERATOR);
     let names = cluster.kubectl(&["get", CLUSTER_SCOPED, "-l", &label, "-o", "name"], "");
-    names.ok("names").lines().map(str::to_owned).collect()
+    names.expect_success("names").lines().map(str::to_owned).collect()
 }
 
 /// A CA in the format of caBundle.

@@ -7,7 +7,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
-use test_kit::{Output, PATIENCE, SOON, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Output, TIMEOUT_FACTOR, Validators, wait_for};
 
 use crate::alone::Alone;
 use crate::documented_commands::UNINSTALL;
@@ -53,7 +53,7 @@ impl Deployed {
     pub(crate) fn on(alone: Alone, objects: Objects) -> Self {
         let manifests = running(objects);
         let apply = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
-        alone.kubectl(&apply, &manifests).ok("apply");
+        alone.kubectl(&apply, &manifests).expect_success("apply");
         alone.rolled_out();
         Self { alone, manifests }
     }
@@ -77,7 +77,7 @@ impl Deployed {
 
     /// Runs a command that must succeed; returns its output.
     fn types(&self, line: &str) -> String {
-        self.tries(line).ok(line)
+        self.tries(line).expect_success(line)
     }
 
     /// Runs a command that does not end by itself, until it prints a line for which `is` holds.
@@ -98,7 +98,7 @@ impl Deployed {
                 .map_while(Result::ok)
                 .any(|line| is(&line))
         });
-        let found = tokio::time::timeout(SOON * PATIENCE, reading).await;
+        let found = tokio::time::timeout(DEFAULT_TIMEOUT * TIMEOUT_FACTOR, reading).await;
         assert!(found.is_ok_and(|found| found.expect("it reads")), "{line}");
     }
 
@@ -116,7 +116,7 @@ impl Deployed {
     pub(crate) async fn both_know_each_other(&self) {
         let reasons =
             "kubectl get stellarnodes -o jsonpath={.items[*].status.conditions[?(@.type==\"PeersReady\")].reason}";
-        wait_for("both to have loaded each other", SOON, async || {
+        wait_for("both to have loaded each other", DEFAULT_TIMEOUT, async || {
             (self.types(reasons) == "Loaded Loaded").then_some(())
         })
         .await;
@@ -128,7 +128,7 @@ impl Deployed {
     }
 
     async fn has_peers(&self, count: usize) {
-        wait_for("the list of peers", SOON, async || {
+        wait_for("the list of peers", DEFAULT_TIMEOUT, async || {
             let list = self.tries("kubectl get configmap stellar-peers -o json");
             let list: Value = serde_json::from_str(&list.stdout).ok()?;
             (list["data"]["KNOWN_PEERS"].as_str()?.lines().count() == count).then_some(())
@@ -178,7 +178,7 @@ async fn commands_of_the_guide_work_verbatim() {
             &["apply", "--namespace", NAMESPACE, "-f", "-"],
             &validators.manifests(1..=2),
         )
-        .ok("apply");
+        .expect_success("apply");
     deployed.has_peers(2).await;
 
     deployed.types("kubectl set env deployment/stellar-operator RUST_LOG=stellar_k8s=debug");
@@ -197,7 +197,7 @@ async fn commands_of_the_guide_work_verbatim() {
     let names = deployed.types("kubectl get stellarnodes -o jsonpath='{.items[*].metadata.name}'");
     assert_eq!(names, "validator-1 validator-2");
     // A validator that restarts for its peers has no pod for a moment.
-    wait_for("a line for each pod", SOON, async || {
+    wait_for("a line for each pod", DEFAULT_TIMEOUT, async || {
         let wide = deployed.types("kubectl get pods -l app.kubernetes.io/name=stellar-node -o wide");
         (wide.contains("validator-1-0") && wide.contains("validator-2-0")).then_some(())
     })
@@ -215,7 +215,7 @@ async fn commands_of_the_guide_work_verbatim() {
         deployed
             .alone
             .kubectl(&["apply", "--namespace", NAMESPACE, "-f", "-"], &manifests)
-            .ok("apply");
+            .expect_success("apply");
     };
     tokio::join!(list, pods, join);
     deployed.has_peers(3).await;
@@ -231,7 +231,7 @@ async fn replacing_replicas_one_by_one_restarts_no_validator() {
             &["apply", "--namespace", NAMESPACE, "-f", "-"],
             &validators.manifests(1..=2),
         )
-        .ok("apply");
+        .expect_success("apply");
     deployed.has_peers(2).await;
     deployed.both_know_each_other().await;
     let (before, restarts) = (deployed.pods(), deployed.restarts());
@@ -252,9 +252,9 @@ async fn replacing_replicas_one_by_one_restarts_no_validator() {
             rollout.join().expect("it ends")
         })
     });
-    replaced.ok("the rollout");
+    replaced.expect_success("the rollout");
     assert!(admitted > 0);
-    wait_for("the replaced pods to be gone", SOON, async || {
+    wait_for("the replaced pods to be gone", DEFAULT_TIMEOUT, async || {
         let now = deployed.pods();
         (now.len() == 2 && before.iter().all(|name| !now.contains(name))).then_some(())
     })
@@ -273,7 +273,10 @@ async fn reinstalling_the_operator_restarts_no_validator() {
     let deployed = Deployed::of(all);
     let validators = Validators::new(2);
     let apply = ["apply", "--namespace", NAMESPACE, "-f", "-"];
-    deployed.alone.kubectl(&apply, &validators.manifests(1..=2)).ok("apply");
+    deployed
+        .alone
+        .kubectl(&apply, &validators.manifests(1..=2))
+        .expect_success("apply");
     deployed.has_peers(2).await;
     deployed.both_know_each_other().await;
     let (pods, restarts) = (deployed.validators_pods(), deployed.restarts());
@@ -284,7 +287,7 @@ async fn reinstalling_the_operator_restarts_no_validator() {
     }
     deployed.types("kubectl label stellarnode/validator-1 seen=without-operator");
     deployed.types("kubectl delete pod validator-1-0");
-    wait_for("Kubernetes to replace it", SOON, async || {
+    wait_for("Kubernetes to replace it", DEFAULT_TIMEOUT, async || {
         let phase = deployed.tries("kubectl get pod validator-1-0 -o jsonpath={.status.phase}");
         (phase.stdout == "Running").then_some(())
     })
@@ -293,10 +296,13 @@ async fn reinstalling_the_operator_restarts_no_validator() {
     assert_ne!(pods_without, pods);
 
     let again = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
-    deployed.alone.kubectl(&again, &deployed.manifests).ok("apply again");
+    deployed
+        .alone
+        .kubectl(&again, &deployed.manifests)
+        .expect_success("apply again");
     deployed.alone.rolled_out();
     // The reinstalled operator finds its objects unchanged, and one address that changed meanwhile.
-    wait_for("the list to follow", SOON, async || {
+    wait_for("the list to follow", DEFAULT_TIMEOUT, async || {
         let ips = deployed
             .types("kubectl get pods -l app.kubernetes.io/name=stellar-node -o jsonpath={.items[*].status.podIP}");
         let list = deployed
@@ -311,7 +317,7 @@ async fn reinstalling_the_operator_restarts_no_validator() {
 
     // Remove everything: first the StellarNodes, while the operator runs.
     deployed.types("kubectl delete stellarnodes --all --timeout=180s");
-    wait_for("their StatefulSets to be gone", SOON, async || {
+    wait_for("their StatefulSets to be gone", DEFAULT_TIMEOUT, async || {
         deployed
             .types("kubectl get statefulsets -o name")
             .is_empty()

@@ -16,7 +16,7 @@ impl Validator {
         let file = |name: &str| chart.path().join(name);
         std::fs::write(file("Chart.yaml"), "{ apiVersion: v2, name: schema, version: 1.0.0 }").expect("written");
         let command = "stellar-operator crd --output json-schema";
-        let schema = run(env!("CARGO_BIN_EXE_stellar-operator"), command.split(' ').skip(1)).ok(command);
+        let schema = run(env!("CARGO_BIN_EXE_stellar-operator"), command.split(' ').skip(1)).expect_success(command);
         std::fs::write(file("values.schema.json"), schema).expect("written");
         Self(chart)
     }

@@ -39,7 +39,7 @@ fn the_documented_kustomization_leaves_out_the_namespace_and_nothing_else() {
         "kubectl",
         [Path::new("kustomize").as_os_str(), directory.path().as_os_str()],
     )
-    .ok("kustomize");
+    .expect_success("kustomize");
     let mut all = objects(&kustomize("overlays/namespace"));
     all.retain(|[kind, ..], _| kind != "Namespace");
     assert_eq!(objects(&rendered), all);

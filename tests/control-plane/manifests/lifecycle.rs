@@ -13,7 +13,7 @@ const CONFIGURATION: &str = "mutatingwebhookconfiguration/stellar-operator-stell
 fn helm(arguments: &[&str]) -> String {
     let kubeconfig = std::env::var("STELLAR_TEST_KUBECONFIG").expect("run this with: make e2e");
     let place = ["--kubeconfig", kubeconfig.as_str(), "--namespace", NAMESPACE];
-    run("helm", [arguments, &place].concat()).ok(arguments[0])
+    run("helm", [arguments, &place].concat()).expect_success(arguments[0])
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn upgrade_installs_the_crd_and_uninstall_keeps_it() {
     let older = json!([{ "op": "remove", "path": MAXIMUM }]).to_string();
     alone
         .kubectl(&["patch", CRD, "--type=json", "-p", &older], "")
-        .ok("an older CRD");
+        .expect_success("an older CRD");
 
     helm(&["upgrade", "operator", &chart, "--set", "replicas=3", "--wait"]);
     assert_eq!(alone.get("deployment/stellar-operator")["spec"]["replicas"], 3);

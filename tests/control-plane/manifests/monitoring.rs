@@ -29,13 +29,13 @@ fn promtool_accepts_the_rules() {
         "promtool",
         ["check", "rules", "--lint-fatal", "--lint=all", &path(RULES)],
     )
-    .ok("promtool check rules");
+    .expect_success("promtool check rules");
 }
 
 #[test]
 fn each_alert_fires_only_when_it_should() {
     let tests = path("monitoring/rules_test.yaml");
-    run("promtool", ["test", "rules", &tests]).ok("promtool test rules");
+    run("promtool", ["test", "rules", &tests]).expect_success("promtool test rules");
     let tests: Value = serde_saphyr::from_str(&fs::read_to_string(tests).unwrap()).unwrap();
     let tested = |fires: bool| -> BTreeSet<String> {
         let all = tests["tests"].as_array().unwrap().iter();
@@ -91,5 +91,5 @@ fn each_dashboard_panel_has_a_description_and_valid_queries() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let rules = json!({ "groups": [{ "name": "dashboard", "rules": queries }] });
     fs::write(&file, rules.to_string()).unwrap();
-    run("promtool", ["check", "rules", file.path().to_str().unwrap()]).ok(&rules.to_string());
+    run("promtool", ["check", "rules", file.path().to_str().unwrap()]).expect_success(&rules.to_string());
 }

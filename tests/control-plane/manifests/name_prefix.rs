@@ -15,7 +15,7 @@ fn renamed(overlay: &str, field: &str, value: &str) -> Objects {
     let kustomization = json!({ field: value, "resources": [format!("../../manifests/overlays/{overlay}")] });
     fs::write(directory.path().join("kustomization.yaml"), kustomization.to_string()).expect("a kustomization");
     let directory = directory.path().to_str().expect("UTF-8");
-    objects(&run("kubectl", ["kustomize", directory]).ok(overlay))
+    objects(&run("kubectl", ["kustomize", directory]).expect_success(overlay))
 }
 
 #[test]

@@ -43,14 +43,14 @@ fn file(end: &str) -> PathBuf {
 fn unpacked(archive: &Path) -> tempfile::TempDir {
     let directory = tempfile::tempdir().expect("a directory");
     let arguments = [Path::new("-xf"), archive, Path::new("-C"), directory.path()];
-    run("tar", arguments).ok("tar");
+    run("tar", arguments).expect_success("tar");
     directory
 }
 
 #[test]
 fn checksums_hold_and_a_second_build_has_the_same() {
     let script = "cd \"$0\" && sha256sum --check --strict --quiet SHA256SUMS && ls | grep -cv SHA256SUMS";
-    let count = run("sh", [Path::new("-c"), Path::new(script), RELEASE.as_path()]).ok("sha256sum");
+    let count = run("sh", [Path::new("-c"), Path::new(script), RELEASE.as_path()]).expect_success("sha256sum");
     let sums = |directory: &Path| std::fs::read_to_string(directory.join("SHA256SUMS")).expect("checksums");
     assert_eq!(sums(&RELEASE).lines().count().to_string(), count.trim());
     assert_eq!(sums(&build("release-again")), sums(&RELEASE));
@@ -60,7 +60,7 @@ fn checksums_hold_and_a_second_build_has_the_same() {
 fn archive_has_the_program_with_its_manual_and_completions() {
     let content = unpacked(&file(".tar.gz"));
     let program = content.path().join("stellar-operator").display().to_string();
-    let help = run(&program, ["--help"]).ok("--help");
+    let help = run(&program, ["--help"]).expect_success("--help");
     let subcommands: Vec<&str> = help
         .lines()
         .skip_while(|line| *line != "Commands:")
@@ -76,7 +76,7 @@ fn archive_has_the_program_with_its_manual_and_completions() {
     }
     assert!(formatted(&content.path().join("man/stellar-operator.1")).contains("stellar-operator-peers(1)"));
     let completion = content.path().join("completions/stellar-operator.bash");
-    run("bash", [Path::new("-n"), &completion]).ok("bash");
+    run("bash", [Path::new("-n"), &completion]).expect_success("bash");
 }
 
 /// A page as `man` shows it. It has no error of the formatter. Without a formatter on this machine: the source.
@@ -99,7 +99,7 @@ fn formatted(page: &Path) -> String {
 
 /// A program that `tests/harness/packaging` pins.
 fn tool(name: &str) -> String {
-    let path = run(&format!("{ROOT}/tests/harness/packaging/build"), [name]).ok(name);
+    let path = run(&format!("{ROOT}/tests/harness/packaging/build"), [name]).expect_success(name);
     path.trim().to_owned()
 }
 
@@ -129,13 +129,13 @@ fn krew_installs_the_plugin_and_kubectl_finds_it() {
         "--archive",
         &files[1],
     ];
-    run("env", arguments).ok("krew");
+    run("env", arguments).expect_success("krew");
     let path = format!(
         "PATH={}/bin:{}",
         root.path().display(),
         std::env::var("PATH").expect("a path")
     );
-    let help = run("env", [path.as_str(), "kubectl", "stellar-peers", "--help"]).ok("kubectl");
+    let help = run("env", [path.as_str(), "kubectl", "stellar-peers", "--help"]).expect_success("kubectl");
     assert!(help.contains("--dry-run"), "{help}");
 }
 
@@ -143,7 +143,7 @@ fn krew_installs_the_plugin_and_kubectl_finds_it() {
 fn packaged_chart_and_install_file_name_the_published_image() {
     let package = file(".tgz");
     let arguments = ["template", "operator", "--namespace", NAMESPACE].map(Path::new);
-    let rendered = run("helm", arguments.into_iter().chain([package.as_path()])).ok("helm template");
+    let rendered = run("helm", arguments.into_iter().chain([package.as_path()])).expect_success("helm template");
     let set = format!("image.repository={IMAGE}");
     assert_eq!(objects(&rendered), objects(&chart(NAMESPACE, &["--set", &set])));
 
@@ -199,11 +199,11 @@ fn publish_pushes_the_image_and_the_chart() {
     let image = format!("{}/stellar/stellar-operator", registry.address);
     let publish = format!("{ROOT}/release/publish");
     let release = RELEASE.display().to_string();
-    run("env", [&format!("RELEASE_IMAGE={image}"), &publish, &release]).ok("publish");
-    let config = run(&crane, ["config", &format!("{image}:{VERSION}")]).ok("the image");
+    run("env", [&format!("RELEASE_IMAGE={image}"), &publish, &release]).expect_success("publish");
+    let config = run(&crane, ["config", &format!("{image}:{VERSION}")]).expect_success("the image");
     assert!(config.contains(r#""Entrypoint":["stellar-operator"]"#), "{config}");
     let chart = format!("oci://{}/stellar/charts/stellar-operator", registry.address);
     let arguments = ["template", "operator", &chart, "--version", VERSION, "--plain-http"];
-    let rendered = objects(&run("helm", arguments).ok("the chart"));
+    let rendered = objects(&run("helm", arguments).expect_success("the chart"));
     assert_eq!(container(&rendered)["image"], format!("{IMAGE}:{VERSION}"));
 }

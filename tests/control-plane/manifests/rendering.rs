@@ -37,7 +37,7 @@ pub(crate) fn run<I: AsRef<OsStr>>(program: &str, arguments: impl IntoIterator<I
 
 /// Runs `kubectl kustomize`.
 pub(crate) fn kustomize(directory: &str) -> String {
-    run("kubectl", ["kustomize", &path(directory)]).ok(directory)
+    run("kubectl", ["kustomize", &path(directory)]).expect_success(directory)
 }
 
 /// Runs `kubectl kustomize` on the first kustomization that a page of the documentation shows. It expects the project
@@ -49,7 +49,7 @@ pub(crate) fn documented_kustomization(page: &str) -> String {
     let (_, rest) = text.split_once("```yaml\n").expect("a kustomization");
     let (own, _) = rest.split_once("```").expect("its end");
     std::fs::write(directory.path().join("kustomization.yaml"), own).expect("written");
-    run("kubectl", ["kustomize".as_ref(), directory.path().as_os_str()]).ok("kustomize")
+    run("kubectl", ["kustomize".as_ref(), directory.path().as_os_str()]).expect_success("kustomize")
 }
 
 /// Runs `helm template` for the chart in a namespace, with arguments such as `--set`.
@@ -61,7 +61,7 @@ pub(crate) fn template(namespace: &str, arguments: &[&str]) -> Output {
 
 /// Runs `helm template`, which must succeed; returns the manifests.
 pub(crate) fn chart(namespace: &str, arguments: &[&str]) -> String {
-    template(namespace, arguments).ok("helm template")
+    template(namespace, arguments).expect_success("helm template")
 }
 
 /// Parses the objects in a YAML text; a duplicate fails the test.

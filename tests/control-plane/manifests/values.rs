@@ -22,7 +22,7 @@ fn refusal(arguments: &[&str]) -> String {
 
 #[test]
 fn chart_passes_lint() {
-    run("helm", ["lint", "--strict", &path("chart")]).ok("helm lint");
+    run("helm", ["lint", "--strict", &path("chart")]).expect_success("helm lint");
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn alerts_link_to_the_runbooks_of_the_release() {
 
 #[test]
 fn program_knows_every_environment_variable_of_the_deployment() {
-    let help = run(env!("CARGO_BIN_EXE_stellar-operator"), ["run", "--help"]).ok("--help");
+    let help = run(env!("CARGO_BIN_EXE_stellar-operator"), ["run", "--help"]).expect_success("--help");
     let all = json!({
         "watch": { "allNamespaces": true }, "certManager": { "enabled": true }, "podSecurity": "platform",
         "webhookPort": 1, "probePort": 2, "logFormat": "json",
@@ -252,5 +252,5 @@ fn helm_test_passes_while_the_program_runs() {
     let here = directory.path().display().to_string();
     let arguments = container["args"].as_array().unwrap().iter();
     let arguments = arguments.map(|argument| argument.as_str().unwrap().replace(mounted, &here));
-    run(env!("CARGO_BIN_EXE_stellar-operator"), arguments).ok("the sample passes `check`");
+    run(env!("CARGO_BIN_EXE_stellar-operator"), arguments).expect_success("the sample passes `check`");
 }

@@ -12,7 +12,7 @@ use crate::deployed::Deployed;
 use crate::rendering::{objects, path};
 
 const NAMESPACES: [&str; 2] = ["north", "south"];
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Two namespaces with validators of one network; dropping the value deletes them.
 struct Watched<'a>(&'a Alone);
@@ -20,7 +20,9 @@ struct Watched<'a>(&'a Alone);
 impl<'a> Watched<'a> {
     fn new(alone: &'a Alone) -> Self {
         for namespace in NAMESPACES {
-            alone.kubectl(&["create", "namespace", namespace], "").ok(namespace);
+            alone
+                .kubectl(&["create", "namespace", namespace], "")
+                .expect_success(namespace);
         }
         Self(alone)
     }
@@ -28,7 +30,7 @@ impl<'a> Watched<'a> {
     fn apply(&self, namespace: &str, manifests: &str) {
         self.0
             .kubectl(&["apply", "--namespace", namespace, "-f", "-"], manifests)
-            .ok("apply");
+            .expect_success("apply");
     }
 
     fn get(&self, namespace: &str, object: &str) -> Option<Value> {
@@ -59,7 +61,7 @@ impl<'a> Watched<'a> {
     }
 
     async fn all_loaded(&self, namespace: &str, count: usize) {
-        wait_for("all to have loaded the others' addresses", SOON, async || {
+        wait_for("all to have loaded the others' addresses", TIMEOUT, async || {
             let conditions = self.peers_ready(namespace);
             let loaded = conditions.iter().filter(|(reason, _)| reason == "Loaded").count();
             (loaded == count && self.peers(namespace) == count).then_some(())
@@ -133,12 +135,12 @@ async fn install_yaml_manages_every_namespace() {
     deployed
         .alone()
         .kubectl(&["annotate", "namespace", north, "stellar.org/pause-restarts=true"], "")
-        .ok("pause");
+        .expect_success("pause");
     let before = watched.pods(north);
     watched.apply(north, &validators.manifests([5]));
     watched.apply(south, &validators.manifests([6]));
     watched.all_loaded(south, 3).await;
-    wait_for("the validators of the paused namespace to wait", SOON, async || {
+    wait_for("the validators of the paused namespace to wait", TIMEOUT, async || {
         let conditions = watched.peers_ready(north);
         let held = conditions
             .iter()
@@ -152,6 +154,6 @@ async fn install_yaml_manages_every_namespace() {
     deployed
         .alone()
         .kubectl(&["annotate", "namespace", north, "stellar.org/pause-restarts-"], "")
-        .ok("go on");
+        .expect_success("go on");
     watched.all_loaded(north, 3).await;
 }

@@ -39,7 +39,7 @@ fn end(pem: &[u8]) -> Timestamp {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_that_expired_during_a_stop_are_renewed() {
-    let env = TestEnv::installed("expired").await;
+    let env = TestEnv::without_operator("expired").await;
     let options = Options::default()
         .with("--certificate-lifetime", "9s")
         .with("--ca-lifetime", "15s");

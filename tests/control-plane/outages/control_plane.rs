@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use test_kit::{FOUR, Options, SOON, TestEnv, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, wait_for};
 
 use crate::component::Component;
 use crate::four::{a_fifth_joins, assert_lives, at_rest, lose};
@@ -15,14 +15,14 @@ const LEASES_OF_NODES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node
 /// Waits until the API server answers and the simulated kubelets have renewed the Leases of their nodes. They renew
 /// them every 50 s; the faults of several tests in a row could exceed the 200 s after which a node counts as lost.
 pub(crate) async fn answers(env: &TestEnv) {
-    wait_for("the API server to answer", SOON, async || {
+    wait_for("the API server to answer", DEFAULT_TIMEOUT, async || {
         env.kubectl(&["get", "--raw", "/readyz", "--request-timeout=2s"])
             .success
             .then_some(())
     })
     .await;
     let before = renewals(env).expect("it answers");
-    wait_for("the kubelets to renew their leases", SOON * 2, async || {
+    wait_for("the kubelets to renew their leases", DEFAULT_TIMEOUT * 2, async || {
         let now = renewals(env)?;
         now.iter().all(|renewal| !before.contains(renewal)).then_some(())
     })
@@ -54,7 +54,7 @@ async fn through(name: &str, fault: impl AsyncFnOnce(&TestEnv)) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_api_server_is_killed_and_started_again() {
     through("api-killed", async |env| {
-        env.recorder().may_break_off();
+        env.recorder().allow_watch_errors();
         Component::of_cluster("kube-apiserver").kill_and_start();
     })
     .await;

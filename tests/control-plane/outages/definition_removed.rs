@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use serde_json::json;
-use test_kit::{FOUR, Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, Validators, wait_for};
 
 use crate::four::{at_rest, logged};
 
@@ -16,9 +16,13 @@ async fn collected(env: &TestEnv, validators: &Validators) {
     let mut fifth = validators.node(5);
     fifth["spec"]["suspended"] = json!(true);
     env.apply(&fifth.to_string());
-    wait_for("its StatefulSet", SOON, async || env.get("statefulset/validator-5")).await;
-    env.kubectl(&["delete", "stellarnode/validator-5"]).ok("delete");
-    wait_for("its StatefulSet to be deleted as well", SOON, async || {
+    wait_for("its StatefulSet", DEFAULT_TIMEOUT, async || {
+        env.get("statefulset/validator-5")
+    })
+    .await;
+    env.kubectl(&["delete", "stellarnode/validator-5"])
+        .expect_success("delete");
+    wait_for("its StatefulSet to be deleted as well", DEFAULT_TIMEOUT, async || {
         env.get("statefulset/validator-5").is_none().then_some(())
     })
     .await;
@@ -27,11 +31,15 @@ async fn collected(env: &TestEnv, validators: &Validators) {
 /// Confirms the plan if the operator asks. The operator asks if the empty volume reports before the others start,
 /// because the lost volume may have held a later ledger.
 async fn confirm_if_asked(env: &TestEnv) {
-    let is_asked = wait_for("a vote, or the status to name the command", SOON, async || {
-        let status = env.get("stellarnode/validator-4")?["status"].to_string();
-        let is_asked = status.contains("stellar-operator recover");
-        (is_asked || env.recorder().history().voting().contains("validator-4")).then_some(is_asked)
-    })
+    let is_asked = wait_for(
+        "a vote, or the status to name the command",
+        DEFAULT_TIMEOUT,
+        async || {
+            let status = env.get("stellarnode/validator-4")?["status"].to_string();
+            let is_asked = status.contains("stellar-operator recover");
+            (is_asked || env.recorder().history().voting().contains("validator-4")).then_some(is_asked)
+        },
+    )
     .await;
     if !is_asked {
         return;
@@ -45,7 +53,7 @@ async fn confirm_if_asked(env: &TestEnv) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_crd_is_put_back() {
-    let env = TestEnv::installed("crd-removed").await;
+    let env = TestEnv::without_operator("crd-removed").await;
     let mut operator = env.ready_replica(&Options::default()).await;
     let (validators, _) = at_rest(&env).await;
     collected(&env, &validators).await;
@@ -59,7 +67,8 @@ async fn a_removed_crd_is_put_back() {
     for (name, policy) in asked {
         let change = json!({ "spec": { "storage": { "retentionPolicy": policy } } }).to_string();
         let node = format!("stellarnode/{name}");
-        env.kubectl(&["patch", &node, "--type=merge", "-p", &change]).ok(name);
+        env.kubectl(&["patch", &node, "--type=merge", "-p", &change])
+            .expect_success(name);
     }
     let volume = |name: &str| {
         let claim = env.get(&format!("persistentvolumeclaim/data-{name}-0"))?;
@@ -68,7 +77,7 @@ async fn a_removed_crd_is_put_back() {
             claim["metadata"]["ownerReferences"].is_array(),
         ))
     };
-    wait_for("the retained claims to have no owner", SOON, async || {
+    wait_for("the retained claims to have no owner", DEFAULT_TIMEOUT, async || {
         let owned = |name: &&str| volume(name).is_some_and(|(_, owned)| owned);
         (!kept.iter().any(owned) && goes.iter().all(owned)).then_some(())
     })
@@ -76,8 +85,8 @@ async fn a_removed_crd_is_put_back() {
     let volumes = || -> Vec<_> { kept.iter().map(|name| volume(name)).collect() };
     let before = volumes();
 
-    env.kubectl(&["delete", CRD, "--timeout=60s"]).ok("delete");
-    wait_for("their pods to be gone", SOON, async || {
+    env.kubectl(&["delete", CRD, "--timeout=60s"]).expect_success("delete");
+    wait_for("their pods to be gone", DEFAULT_TIMEOUT, async || {
         FOUR.iter()
             .all(|name| env.get(&format!("pod/{name}-0")).is_none())
             .then_some(())
@@ -99,12 +108,12 @@ async fn a_removed_crd_is_put_back() {
 
     let definition = concat!(env!("CARGO_MANIFEST_DIR"), "/manifests/crd");
     env.kubectl(&["apply", "--server-side", "-k", definition])
-        .ok("put it back");
-    wait_for("the API server to serve the CRD", SOON, async || {
+        .expect_success("put it back");
+    wait_for("the API server to serve the CRD", DEFAULT_TIMEOUT, async || {
         env.kubectl(&["get", "stellarnodes"]).success.then_some(())
     })
     .await;
-    wait_for("the validators to be stored again", SOON, async || {
+    wait_for("the validators to be stored again", DEFAULT_TIMEOUT, async || {
         let manifests = validators.manifests(1..=4);
         env.kubectl_with(&["apply", "-f", "-"], &manifests)
             .success
@@ -112,8 +121,8 @@ async fn a_removed_crd_is_put_back() {
     })
     .await;
     confirm_if_asked(&env).await;
-    env.settled_within(&FOUR, SOON * 2).await;
-    env.all_slots_free().await;
+    env.wait_until_converged_within(&FOUR, DEFAULT_TIMEOUT * 2).await;
+    env.wait_for_free_slots().await;
     let names = |volumes: Vec<Option<(serde_json::Value, bool)>>| -> Vec<_> {
         volumes.into_iter().map(|volume| volume.map(|(name, _)| name)).collect()
     };

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::json;
-use test_kit::{FOUR, Options, SOON, THREE, TestEnv, free_port, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, THREE, TestEnv, free_port, wait_for};
 
 use crate::component::Component;
 use crate::control_plane::answers;
@@ -49,7 +49,7 @@ async fn restore(env: &TestEnv, directory: &Path) {
         kubelet.start();
     }
     // A restarted kwok has a new identity and would wait until the Leases of its predecessor expire.
-    wait_for("the Leases of the nodes to be deleted", SOON, async || {
+    wait_for("the Leases of the nodes to be deleted", DEFAULT_TIMEOUT, async || {
         let delete = [
             "delete",
             "leases",
@@ -79,24 +79,24 @@ fn uids(env: &TestEnv) -> BTreeMap<&'static str, Option<serde_json::Value>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn operator_restarts_and_no_validator_does() {
     let options = Options::default().with("--lease-duration", "5s");
-    let env = TestEnv::installed("etcd-restored").await;
+    let env = TestEnv::without_operator("etcd-restored").await;
     let mut replicas = [env.ready_replica(&options).await, env.replica(&options, free_port())];
     at_rest(&env).await;
-    env.recorder().may_break_off();
+    env.recorder().allow_watch_errors();
     let backups = tempfile::tempdir().expect("a directory");
     let backup_of_etcd = backups.path().join("etcd");
     backup(&env, &backup_of_etcd).await;
-    env.settled(&FOUR).await;
+    env.wait_until_converged(&FOUR).await;
     let (pods, list) = (uids(&env), env.peers());
 
     let suspended = json!({ "spec": { "suspended": true } }).to_string();
     env.kubectl(&["patch", "stellarnode/validator-4", "--type", "merge", "-p", &suspended])
-        .ok("suspend");
-    env.settled_within(&THREE, SOON * 2).await;
+        .expect_success("suspend");
+    env.wait_until_converged_within(&THREE, DEFAULT_TIMEOUT * 2).await;
 
     restore(&env, &backup_of_etcd).await;
     logged(&env, "", "has an earlier state than before").await;
-    wait_for("both replicas to end", SOON, async || {
+    wait_for("both replicas to end", DEFAULT_TIMEOUT, async || {
         let mut alive = replicas
             .iter_mut()
             .filter_map(|replica| replica.is_alive().then_some(()));
@@ -106,13 +106,17 @@ async fn operator_restarts_and_no_validator_does() {
     // The kubelets of their pods restart them.
     let _anew = env.ready_replica(&options).await;
     // Do not use the recorder: its watch belongs to the discarded history.
-    wait_for("all four to vote and to have loaded the list", SOON * 2, async || {
-        let is = |name: &str, condition: &str, reason: &str| env.reason(name, condition).as_deref() == Some(reason);
-        let rests = |name: &&str| is(name, "Voting", "PodReady") && is(name, "PeersReady", "Loaded");
-        (FOUR.iter().all(rests) && Some(env.peers()) == env.addresses(&FOUR)).then_some(())
-    })
+    wait_for(
+        "all four to vote and to have loaded the list",
+        DEFAULT_TIMEOUT * 2,
+        async || {
+            let is = |name: &str, condition: &str, reason: &str| env.reason(name, condition).as_deref() == Some(reason);
+            let rests = |name: &&str| is(name, "Voting", "PodReady") && is(name, "PeersReady", "Loaded");
+            (FOUR.iter().all(rests) && Some(env.peers()) == env.addresses(&FOUR)).then_some(())
+        },
+    )
     .await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     assert_eq!(env.peers(), list);
     assert_eq!(uids(&env), pods, "no validator was restarted");
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use test_kit::{FOUR, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, TestEnv, Validators, wait_for};
 
 use crate::component::supervise;
 
@@ -14,8 +14,8 @@ pub(crate) async fn at_rest(env: &TestEnv) -> (Validators, Lives) {
     supervise();
     let validators = Validators::new(5);
     env.cold_start(&validators, 4).await;
-    env.all_slots_free().await;
-    let lives = env.recorder().history().lives();
+    env.wait_for_free_slots().await;
+    let lives = env.recorder().history().pod_counts();
     (validators, lives)
 }
 
@@ -23,11 +23,11 @@ pub(crate) async fn at_rest(env: &TestEnv) -> (Validators, Lives) {
 pub(crate) async fn lose(env: &TestEnv, name: &str, lives: &mut Lives) {
     let before = env.pod_ip(name);
     env.kubectl(&["delete", &format!("pod/{name}-0"), "--wait=false"])
-        .ok("delete");
+        .expect_success("delete");
     *lives.entry(name.to_owned()).or_default() += 1;
-    wait_for("the list to follow", SOON, async || {
+    wait_for("the list to follow", DEFAULT_TIMEOUT, async || {
         let moved = env.pod_ip(name).is_some_and(|ip| Some(ip) != before);
-        let seen = env.recorder().history().lives().get(name) >= lives.get(name);
+        let seen = env.recorder().history().pod_counts().get(name) >= lives.get(name);
         (moved && seen && Some(env.peers()) == env.addresses(&FOUR)).then_some(())
     })
     .await;
@@ -35,7 +35,7 @@ pub(crate) async fn lose(env: &TestEnv, name: &str, lives: &mut Lives) {
 }
 
 async fn all_vote(env: &TestEnv, lives: &Lives) {
-    wait_for("all to vote", SOON, async || {
+    wait_for("all to vote", DEFAULT_TIMEOUT, async || {
         (env.recorder().history().voting().len() == lives.len()).then_some(())
     })
     .await;
@@ -44,17 +44,17 @@ async fn all_vote(env: &TestEnv, lives: &Lives) {
 /// Asserts that all vote, no slot is in use, and each validator had exactly these pods.
 pub(crate) async fn assert_lives(env: &TestEnv, lives: &Lives) {
     all_vote(env, lives).await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     let history = env.recorder().history();
-    assert_eq!(history.lives(), *lives, "{history}");
-    let down = history.down_at_once(&[]);
+    assert_eq!(history.pod_counts(), *lives, "{history}");
+    let down = history.max_concurrent_outages(&[]);
     assert!(down.len() <= 1, "down at once: {down:?}\n{history}");
 }
 
 /// Waits until a create passes the webhook: the API server refuses a create if no trusted webhook answers.
 pub(crate) async fn is_reviewed(env: &TestEnv, validators: &Validators) {
     let fifth = validators.manifests([5]);
-    wait_for("a review", SOON, async || {
+    wait_for("a review", DEFAULT_TIMEOUT, async || {
         let create = ["create", "--dry-run=server", "-f", "-"];
         env.kubectl_with(&create, &fifth).success.then_some(())
     })
@@ -63,7 +63,7 @@ pub(crate) async fn is_reviewed(env: &TestEnv, validators: &Validators) {
 
 /// Waits until the operator has logged these words at this level.
 pub(crate) async fn logged(env: &TestEnv, level: &str, words: &str) {
-    wait_for(&format!("the log to say: {words}"), SOON, async || {
+    wait_for(&format!("the log to say: {words}"), DEFAULT_TIMEOUT, async || {
         let log = env.log();
         log.lines()
             .any(|line| line.contains(level) && line.contains(words))
@@ -76,7 +76,7 @@ pub(crate) async fn logged(env: &TestEnv, level: &str, words: &str) {
 pub(crate) async fn a_fifth_joins(env: &TestEnv, validators: &Validators, mut lives: Lives) {
     env.apply(&validators.manifests([5]));
     let five: Vec<&str> = FOUR.into_iter().chain(["validator-5"]).collect();
-    env.settled_within(&five, SOON * 2).await;
+    env.wait_until_converged_within(&five, DEFAULT_TIMEOUT * 2).await;
     for count in lives.values_mut() {
         *count += 1;
     }

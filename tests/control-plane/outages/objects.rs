@@ -1,7 +1,7 @@
 //! A user deletes objects of the operator: it recreates them and restarts no validator.
 
 use crate::four::{a_fifth_joins, assert_lives, at_rest, is_reviewed};
-use test_kit::{Options, SOON, TestEnv, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_objects_are_restored() {
@@ -14,8 +14,8 @@ async fn deleted_objects_are_restored() {
         "configmap/stellar-peers",
     ] {
         let before = env.get(object).unwrap_or_else(|| panic!("there is no {object}"))["metadata"]["uid"].clone();
-        env.kubectl(&["delete", object]).ok(object);
-        wait_for(&format!("another {object}"), SOON, async || {
+        env.kubectl(&["delete", object]).expect_success(object);
+        wait_for(&format!("another {object}"), DEFAULT_TIMEOUT, async || {
             (env.get(object)?["metadata"]["uid"] != before).then_some(())
         })
         .await;
@@ -29,8 +29,8 @@ async fn a_deleted_certificate_secret_is_replaced() {
     let (validators, lives) = at_rest(&env).await;
     let secret = "secret/stellar-operator-webhook-cert";
     let before = env.get(secret).expect("it is there")["metadata"]["uid"].clone();
-    env.kubectl(&["delete", secret]).ok("delete");
-    wait_for("another", SOON, async || {
+    env.kubectl(&["delete", secret]).expect_success("delete");
+    wait_for("another", DEFAULT_TIMEOUT, async || {
         (env.get(secret)?["metadata"]["uid"] != before).then_some(())
     })
     .await;

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
-use test_kit::{FOUR, Operator, Options, SOON, TestEnv, Validators, free_port, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Operator, Options, TestEnv, Validators, free_port, wait_for};
 
 use crate::four::{Lives, assert_lives, at_rest};
 
@@ -23,8 +23,8 @@ fn change(env: &TestEnv, validators: &Validators) {
 
 /// Waits until the first validator is down for the new version.
 async fn first_is_down(env: &TestEnv, before: &Lives) {
-    wait_for("the first restart", SOON, async || {
-        (env.recorder().history().downs().values().sum::<usize>() > downs(before)).then_some(())
+    wait_for("the first restart", DEFAULT_TIMEOUT, async || {
+        (env.recorder().history().outage_counts().values().sum::<usize>() > downs(before)).then_some(())
     })
     .await;
 }
@@ -34,7 +34,7 @@ fn downs(lives: &Lives) -> usize {
 }
 
 async fn each_once(env: &TestEnv, mut lives: Lives) {
-    wait_for("all to have the new version", SOON * 2, async || {
+    wait_for("all to have the new version", DEFAULT_TIMEOUT * 2, async || {
         let new = |name: &&str| {
             let pod = env.get(&format!("pod/{name}-0"));
             pod.is_some_and(|pod| {
@@ -64,7 +64,7 @@ fn signal(operator: &Operator, signal: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn terminated_in_the_middle_of_a_rollout() {
-    let env = TestEnv::installed("term").await;
+    let env = TestEnv::without_operator("term").await;
     let first = env.ready_replica(&Options::default()).await;
     let (validators, lives) = at_rest(&env).await;
     change(&env, &validators);
@@ -76,7 +76,7 @@ async fn terminated_in_the_middle_of_a_rollout() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_for_longer_than_its_lease() {
-    let env = TestEnv::installed("stopped").await;
+    let env = TestEnv::without_operator("stopped").await;
     let options = Options::default().with("--lease-duration", "3s");
     let first = env.ready_replica(&options).await;
     let (validators, lives) = at_rest(&env).await;
@@ -85,14 +85,17 @@ async fn paused_for_longer_than_its_lease() {
     first_is_down(&env, &lives).await;
     // The API server calls the webhook of the first operator, so the test creates nothing while that is paused.
     signal(&first, "-STOP");
-    wait_for("the second to lead", SOON, async || second.leads().await.then_some(())).await;
+    wait_for("the second to lead", DEFAULT_TIMEOUT, async || {
+        second.is_leader().await.then_some(())
+    })
+    .await;
     // The first operator resumes in the middle of the second one's work and believes to lead until its Lease write
     // fails.
     tokio::time::sleep(Duration::from_secs(1)).await;
     signal(&first, "-CONT");
     each_once(&env, lives).await;
-    wait_for("the first to stop leading", SOON, async || {
-        (!first.leads().await).then_some(())
+    wait_for("the first to stop leading", DEFAULT_TIMEOUT, async || {
+        (!first.is_leader().await).then_some(())
     })
     .await;
 }

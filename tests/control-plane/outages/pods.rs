@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
-use test_kit::{FOUR, Options, SOON, TestEnv, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, wait_for};
 
 use crate::four::{assert_lives, at_rest, lose};
 
@@ -28,7 +28,7 @@ async fn flapping_readiness_causes_no_write() {
                 "-p",
                 &patch,
             ])
-            .ok("readiness");
+            .expect_success("readiness");
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
     }
@@ -44,14 +44,16 @@ async fn losing_a_node_restarts_no_other_pod() {
         .as_str()
         .expect("bound")
         .to_owned();
-    let object = env.kubectl(&["get", "node", &node, "-o", "json"]).ok("the node");
+    let object = env
+        .kubectl(&["get", "node", &node, "-o", "json"])
+        .expect_success("the node");
     for name in FOUR {
         let there = env.get(&format!("pod/{name}-0")).expect("it runs")["spec"]["nodeName"] == *node;
         *lives.get_mut(name).expect("it is there") += usize::from(there);
     }
-    env.kubectl(&["delete", "node", &node]).ok("the node");
+    env.kubectl(&["delete", "node", &node]).expect_success("the node");
     // Kubernetes takes a minute to replace its pods.
-    wait_for("its pods to be on other nodes", SOON * 2, async || {
+    wait_for("its pods to be on other nodes", DEFAULT_TIMEOUT * 2, async || {
         let elsewhere = |name: &&str| {
             env.get(&format!("pod/{name}-0")).is_some_and(|pod| {
                 let bound = pod["spec"]["nodeName"].as_str();
@@ -66,11 +68,11 @@ async fn losing_a_node_restarts_no_other_pod() {
         "name": node, "labels": object["metadata"]["labels"], "annotations": object["metadata"]["annotations"],
     });
     env.kubectl_with(&["create", "-f", "-"], &object.to_string())
-        .ok("the node again");
+        .expect_success("the node again");
     // The loss of the node may take several validators down at once; the operator restarts none.
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     let history = env.recorder().history();
-    assert_eq!(history.lives(), lives, "{history}");
+    assert_eq!(history.pod_counts(), lives, "{history}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -89,8 +91,9 @@ async fn an_address_reused_by_another_pod_leaves_the_list() {
             }],
         },
     });
-    env.kubectl_with(&["create", "-f", "-"], &other.to_string()).ok("a pod");
-    wait_for("the other pod to run", SOON, async || {
+    env.kubectl_with(&["create", "-f", "-"], &other.to_string())
+        .expect_success("a pod");
+    wait_for("the other pod to run", DEFAULT_TIMEOUT, async || {
         let pod = env.get("pod/stranger")?;
         (pod["status"]["phase"] == "Running").then_some(())
     })
@@ -104,7 +107,7 @@ async fn an_address_reused_by_another_pod_leaves_the_list() {
         "-p",
         &patch,
     ])
-    .ok("its address");
+    .expect_success("its address");
     lose(&env, FOUR[1], &mut lives).await;
     assert!(!env.peers().contains(&format!("{address}:11625")));
     assert_lives(&env, &lives).await;

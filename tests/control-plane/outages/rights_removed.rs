@@ -2,7 +2,7 @@
 //! restarts no validator because of it.
 
 use serde_json::{Value, json};
-use test_kit::{FOUR, Options, SOON, TestEnv, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, wait_for};
 
 use crate::four::{a_fifth_joins, assert_lives, at_rest, logged, lose};
 
@@ -27,7 +27,7 @@ fn without_writes(env: &TestEnv, resource: &str) -> Value {
 fn write(env: &TestEnv, rules: &Value) {
     let patch = json!([{ "op": "replace", "path": "/rules", "value": rules }]).to_string();
     env.kubectl(&["patch", ROLE, "--type=json", "-p", &patch])
-        .ok("the role");
+        .expect_success("the role");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,7 +38,7 @@ async fn right_to_write_lists_removed() {
     let list = env.peers();
     write(&env, &without_writes(&env, "configmaps"));
     env.kubectl(&["delete", "pod/validator-1-0", "--wait=false"])
-        .ok("a pod");
+        .expect_success("a pod");
     *lives.get_mut("validator-1").expect("it is there") += 1;
     logged(&env, "ERROR", "failed to write the peer list").await;
     assert_eq!(env.peers(), list);
@@ -62,15 +62,15 @@ async fn right_to_change_stateful_sets_removed() {
         "-p",
         r#"{"spec":{"version":"27.0.0"}}"#,
     ])
-    .ok("a new version");
+    .expect_success("a new version");
     logged(&env, "WARN", "rolling update failed").await;
     // The operator still updates lists.
     lose(&env, FOUR[1], &mut lives).await;
     let history = env.recorder().history();
-    assert_eq!(history.lives(), lives, "{history}");
+    assert_eq!(history.pod_counts(), lives, "{history}");
     write(&env, &rules);
     *lives.get_mut("validator-1").expect("it is there") += 1;
-    wait_for("the new version", SOON, async || {
+    wait_for("the new version", DEFAULT_TIMEOUT, async || {
         let pod = env.get("pod/validator-1-0")?;
         pod["spec"]["containers"][0]["image"]
             .as_str()?

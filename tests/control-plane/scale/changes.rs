@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use crate::lists;
 
 /// Time limit for one change.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The observations of one change.
 #[derive(Clone, Debug, Default)]
@@ -53,7 +53,7 @@ impl Changes {
             ),
         ];
         // A change while a thousand pods are listed would not be seen.
-        wait_for("both watches to begin", PATIENCE, async || {
+        wait_for("both watches to begin", TIMEOUT, async || {
             (begun.load(Ordering::Relaxed) >= watches.len()).then_some(())
         })
         .await;
@@ -67,8 +67,8 @@ impl Changes {
                 ..Change::default()
             };
             env.kubectl(&["delete", &format!("pod/{pod}"), "--wait=false"])
-                .ok("delete");
-            let took = wait_for("the list to follow the pod", PATIENCE, async || {
+                .expect_success("delete");
+            let took = wait_for("the list to follow the pod", TIMEOUT, async || {
                 let change = present.lock().expect("the lock is not poisoned").clone();
                 let (_, seen) = change.address?;
                 Some(change.listed?.saturating_duration_since(seen))

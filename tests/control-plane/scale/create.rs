@@ -11,7 +11,7 @@ use stellar_k8s::crd::StellarNode;
 use stellar_k8s::labels;
 use test_kit::{TestEnv, Validators, wait_for};
 
-use crate::{PATIENCE, lists};
+use crate::{TIMEOUT, lists};
 
 /// The number of concurrent creates.
 const AT_ONCE: usize = 16;
@@ -40,7 +40,7 @@ pub(crate) async fn validators(env: &TestEnv, count: usize, groups: usize) {
         creates.try_collect::<()>().await.expect("each validator is created");
     };
     create_all(1..=TRUSTED).await;
-    wait_for("the trusted validators to be listed", PATIENCE, async || {
+    wait_for("the trusted validators to be listed", TIMEOUT, async || {
         (lists::listed(env).await.iter().sum::<usize>() == TRUSTED).then_some(())
     })
     .await;

@@ -35,7 +35,7 @@ const REST: Duration = Duration::from_secs(60);
 /// After this time without a write all is done. Numbers of known peers are written every 5 s.
 const QUIET: Duration = Duration::from_secs(12);
 /// Time limit until all work for the last change is done.
-const PATIENCE: Duration = Duration::from_secs(2400);
+const TIMEOUT: Duration = Duration::from_secs(2400);
 
 fn number(variable: &str, default: usize) -> usize {
     std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
@@ -67,7 +67,7 @@ fn nodes(env: &TestEnv, validators: usize) {
 /// Waits until the lists have these lengths. Prints the progress, so that a size that is too large shows where it ends.
 async fn wait_until_listed(env: &TestEnv, operator: &Operator, lengths: &[usize], start: Instant) {
     let mut printed = 0;
-    wait_for("all validators to be in a list", PATIENCE, async || {
+    wait_for("all validators to be in a list", TIMEOUT, async || {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let (listed, minutes) = (lists::listed(env).await, start.elapsed().as_secs() / 60);
         if std::mem::replace(&mut printed, minutes) < minutes {
@@ -86,7 +86,7 @@ async fn wait_until_listed(env: &TestEnv, operator: &Operator, lengths: &[usize]
 /// Starts a second replica, and prints what its caches cost. Returns its resident memory in MiB.
 async fn standby(env: &TestEnv, options: &Options) -> u32 {
     let mut second = env.replica(options, free_port());
-    wait_for("the second replica to be ready", PATIENCE, async || {
+    wait_for("the second replica to be ready", TIMEOUT, async || {
         second.is_ready().await.then_some(())
     })
     .await;
@@ -104,9 +104,9 @@ async fn figures() {
     let (groups, each) = size(&std::env::var("SCALE_VALIDATORS").unwrap_or("10".to_owned()));
     let count = groups * each;
     let options = Options::as_shipped().with("--restart", "never");
-    let env = TestEnv::installed("scale").await;
+    let env = TestEnv::without_operator("scale").await;
     let operator = env.ready_replica(&options).await;
-    let audit = Audit::of(&env);
+    let audit = Audit::new(&env);
     nodes(&env, count);
     println!("| {count} validators, groups: {groups} | |\n|---|---|");
     println!("| memory before | {} |", Usage::of(&operator).memory());
@@ -117,7 +117,7 @@ async fn figures() {
     wait_until_listed(&env, &operator, &[each].repeat(groups), start).await;
     let until_listed = start.elapsed().as_secs_f64();
     println!("| from the first one to all in a list | {until_listed:.1} s |");
-    wait_for("all to be at rest", PATIENCE, async || {
+    wait_for("all to be at rest", TIMEOUT, async || {
         let before = audit.writes();
         tokio::time::sleep(QUIET).await;
         (audit.writes() == before).then_some(())
@@ -140,7 +140,7 @@ async fn figures() {
     println!("| CPU in {} s of rest | {idle_cpu:.2} s |", REST.as_secs());
     println!("| memory after that rest | {} |", Usage::of(&operator).memory());
     // The API server keeps no cache of Events: their watch begins with a list again after some minutes.
-    let lists = rest.count("list") - rest.of("list events");
+    let lists = rest.count("list") - rest.count_matching("list events");
     assert_eq!(lists, 0, "nothing is listed at rest: {rest}");
     assert_eq!(
         rest.writes(),

@@ -11,7 +11,7 @@ use kube::{Api, ResourceExt as _};
 use stellar_k8s::labels;
 use test_kit::{Options, TestEnv, Validators, wait_for};
 
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 const NEWCOMER: &str = "validator-11";
 
 /// The times of the steps.
@@ -44,8 +44,8 @@ async fn an_eleventh_joins_ten() {
     env.apply(&validators.manifests(1..=10));
     let names: Vec<String> = (1..=11).map(Validators::name).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    env.settled_within(&names[..10], PATIENCE).await;
-    env.all_slots_free_within(PATIENCE).await;
+    env.wait_until_converged_within(&names[..10], TIMEOUT).await;
+    env.wait_for_free_slots_within(TIMEOUT).await;
 
     let steps: Arc<Mutex<Steps>> = Arc::default();
     let client = env.cluster().client().await;
@@ -86,7 +86,7 @@ async fn an_eleventh_joins_ten() {
         }
     });
     env.apply(&validators.manifests([11]));
-    let [to_list, to_restart, to_end] = wait_for("the first to have loaded the list", PATIENCE, async || {
+    let [to_list, to_restart, to_end] = wait_for("the first to have loaded the list", TIMEOUT, async || {
         let steps = *steps.lock().expect("the lock is not poisoned");
         let ready = steps.ready?;
         Some([

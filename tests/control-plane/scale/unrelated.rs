@@ -9,10 +9,10 @@ use futures::{StreamExt as _, stream};
 use kube::Client;
 use serde_json::{Value, json};
 use stellar_k8s::labels;
-use test_kit::{Audit, FOUR, Fate, Operator, Options, Proxy, TestEnv, Validators, operator_binary, wait_for};
+use test_kit::{Audit, FOUR, Operator, Options, Proxy, RequestAction, TestEnv, Validators, operator_binary, wait_for};
 
 use crate::usage::Usage;
-use crate::{PATIENCE, lists, number};
+use crate::{TIMEOUT, lists, number};
 
 const IN_A_NAMESPACE: usize = 100;
 const LATENCY: Duration = Duration::from_millis(35);
@@ -94,10 +94,10 @@ async fn cycles(operator: &Operator) -> usize {
 
 /// Starts a leader, and prints what it costs until it rests. Also returns its list calls.
 async fn start(env: &TestEnv, options: &Options, what: &str) -> (Operator, usize) {
-    let audit = Audit::of(env);
+    let audit = Audit::new(env);
     let before = audit.calls();
     let operator = env.ready_replica(options).await;
-    wait_for("its first cycle", PATIENCE, async || {
+    wait_for("its first cycle", TIMEOUT, async || {
         (cycles(&operator).await > 0).then_some(())
     })
     .await;
@@ -114,17 +114,17 @@ async fn start(env: &TestEnv, options: &Options, what: &str) -> (Operator, usize
 #[tokio::test(flavor = "multi_thread")]
 async fn among_unrelated_objects() {
     let count = number("SCALE_UNRELATED", 5000);
-    let env = TestEnv::installed("unrelated").await;
+    let env = TestEnv::without_operator("unrelated").await;
     let client = env.cluster().client().await;
     allow_all_namespaces(&env);
     let mut options = Options::as_shipped().with("--restart", "never");
     let first = env.run(&options).await;
-    wait_for("the validators to be accepted", test_kit::SOON, async || {
+    wait_for("the validators to be accepted", test_kit::DEFAULT_TIMEOUT, async || {
         let applied = env.kubectl_with(&["apply", "-f", "-"], &Validators::new(4).manifests(1..=4));
         applied.success.then_some(())
     })
     .await;
-    wait_for("their list", PATIENCE, async || {
+    wait_for("their list", TIMEOUT, async || {
         (lists::listed(&env).await == [4]).then_some(())
     })
     .await;
@@ -145,7 +145,7 @@ async fn among_unrelated_objects() {
     );
     env.cluster()
         .kubectl(&change.split(' ').collect::<Vec<_>>(), "")
-        .ok("the changes");
+        .expect_success("the changes");
     println!(
         "| {} unrelated changes in {:.0?} | {} cycles, {:.2} s of CPU |",
         3 * IN_A_NAMESPACE,
@@ -155,7 +155,7 @@ async fn among_unrelated_objects() {
     );
 
     let proxy = Proxy::start(env.cluster()).await;
-    proxy.judge(|_| Fate::Late(LATENCY));
+    proxy.set_handler(|_| RequestAction::Late(LATENCY));
     let mut peers = tokio::process::Command::new(operator_binary());
     peers
         .args(["peers", "-A"])

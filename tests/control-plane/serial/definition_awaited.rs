@@ -2,7 +2,7 @@
 //! the install command. Then it starts by itself.
 
 use serde_json::json;
-use test_kit::{Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
 
 const CRD: &str = "crd/stellarnodes.stellar.org";
 /// The beginning of the command in the log.
@@ -47,23 +47,24 @@ fn is_established(env: &TestEnv) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operator_waits_for_its_crd_and_names_the_install_command() {
-    let env = TestEnv::installed("awaited").await;
-    env.kubectl(&["delete", CRD, "--timeout=180s"]).ok("delete");
+    let env = TestEnv::without_operator("awaited").await;
+    env.kubectl(&["delete", CRD, "--timeout=180s"]).expect_success("delete");
     let _put_back = PutBack(&env);
-    env.kubectl_with(&["create", "-f", "-"], &rival()).ok("the rival");
+    env.kubectl_with(&["create", "-f", "-"], &rival())
+        .expect_success("the rival");
     env.cluster()
-        .established("rivals.stellar.org")
-        .ok("the rival is established first");
+        .wait_until_established("rivals.stellar.org")
+        .expect_success("the rival is established first");
 
     let mut operator = env.replica(&Options::default(), env.webhook_port());
-    wait_for("/readyz to name what it waits for", SOON, async || {
+    wait_for("/readyz to name what it waits for", DEFAULT_TIMEOUT, async || {
         let answer = operator.readyz().await;
         let waits =
             answer.starts_with("HTTP/1.1 503 ") && answer.contains("the CustomResourceDefinition is not installed");
         waits.then_some(())
     })
     .await;
-    let command = wait_for("the log to name the command", SOON, async || {
+    let command = wait_for("the log to name the command", DEFAULT_TIMEOUT, async || {
         let log = env.log();
         let line = log
             .lines()
@@ -80,16 +81,19 @@ async fn operator_waits_for_its_crd_and_names_the_install_command() {
         .map(|word| word.replace("manifests/", concat!(env!("CARGO_MANIFEST_DIR"), "/manifests/")))
         .collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    env.kubectl(&words).ok(&command);
-    wait_for("the log to say that the CRD is not established", SOON, async || {
-        env.log().contains("installed, not established yet").then_some(())
-    })
+    env.kubectl(&words).expect_success(&command);
+    wait_for(
+        "the log to say that the CRD is not established",
+        DEFAULT_TIMEOUT,
+        async || env.log().contains("installed, not established yet").then_some(()),
+    )
     .await;
     assert!(!is_established(&env));
     assert!(!operator.is_ready().await, "the operator is not ready yet");
 
-    env.kubectl(&["delete", "crd/rivals.stellar.org"]).ok("the rival");
-    wait_for("the operator to start by itself", SOON, async || {
+    env.kubectl(&["delete", "crd/rivals.stellar.org"])
+        .expect_success("the rival");
+    wait_for("the operator to start by itself", DEFAULT_TIMEOUT, async || {
         operator.is_ready().await.then_some(())
     })
     .await;

@@ -2,7 +2,7 @@
 //! request for a pod names. Its addresses are reserved for documentation, and its names exist nowhere.
 
 use serde_json::{Value, json};
-use test_kit::{Cluster, SOON, wait_for};
+use test_kit::{Cluster, DEFAULT_TIMEOUT, wait_for};
 
 const NAMESPACE: &str = "contained";
 const REFUSED: &str = "the test cluster connects to nothing outside this machine";
@@ -30,7 +30,7 @@ impl Contained {
         let all = json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string();
         let contained = Self(cluster);
         // Kubernetes admits a pod only once its namespace has a ServiceAccount.
-        wait_for("the pod to be admitted", SOON, async || {
+        wait_for("the pod to be admitted", DEFAULT_TIMEOUT, async || {
             contained.0.kubectl(&["apply", "-f", "-"], &all).success.then_some(())
         })
         .await;
@@ -42,7 +42,7 @@ impl Contained {
             NAMESPACE,
             "--timeout=270s",
         ];
-        contained.0.kubectl(&ready, "").ok("the pod has an address");
+        contained.0.kubectl(&ready, "").expect_success("the pod has an address");
         contained
     }
 
@@ -60,7 +60,9 @@ impl Contained {
             }],
         });
         let registration = registration.to_string();
-        self.0.kubectl(&["apply", "-f", "-"], &registration).ok("register");
+        self.0
+            .kubectl(&["apply", "-f", "-"], &registration)
+            .expect_success("register");
         let create = [
             "create",
             "configmap",
@@ -69,7 +71,7 @@ impl Contained {
             "--namespace",
             NAMESPACE,
         ];
-        wait_for("the API server to call the webhook", SOON, async || {
+        wait_for("the API server to call the webhook", DEFAULT_TIMEOUT, async || {
             let created = self.0.kubectl(&create, "");
             created.stderr.contains(webhook).then_some(created.stderr)
         })

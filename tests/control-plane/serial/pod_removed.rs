@@ -2,7 +2,7 @@
 //! started.
 
 use serde_json::json;
-use test_kit::{Cluster, SOON, wait_for};
+use test_kit::{Cluster, DEFAULT_TIMEOUT, wait_for};
 
 const NAMESPACE: &str = "pod-removed";
 
@@ -19,9 +19,9 @@ async fn a_deleted_pod_whose_program_never_started_is_removed() {
     });
     cluster
         .kubectl(&["create", "namespace", NAMESPACE], "")
-        .ok("the namespace");
+        .expect_success("the namespace");
     let create = ["create", "-f", "-"];
-    wait_for("the pod to be admitted", SOON, async || {
+    wait_for("the pod to be admitted", DEFAULT_TIMEOUT, async || {
         cluster.kubectl(&create, &pod.to_string()).success.then_some(())
     })
     .await;
@@ -33,7 +33,7 @@ async fn a_deleted_pod_whose_program_never_started_is_removed() {
         NAMESPACE,
         "--timeout=270s",
     ];
-    cluster.kubectl(&has_address, "").ok("its address");
+    cluster.kubectl(&has_address, "").expect_success("its address");
     let delete = ["delete", "namespace", NAMESPACE, "--timeout=270s"];
-    cluster.kubectl(&delete, "").ok("the namespace ends");
+    cluster.kubectl(&delete, "").expect_success("the namespace ends");
 }

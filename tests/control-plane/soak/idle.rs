@@ -11,7 +11,7 @@ const VALIDATORS: usize = 12;
 const SERVERS: usize = 4;
 /// The reads of every reconcile.
 const ASKED: [&str; 3] = ["get statefulsets", "get deployments", "get services"];
-const PATIENCE: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_secs(900);
 
 fn server(number: usize, node_type: &str, block: &str, settings: &Value) -> Value {
     json!({
@@ -26,7 +26,7 @@ fn server(number: usize, node_type: &str, block: &str, settings: &Value) -> Valu
 async fn a_minute_of_rest_costs_no_write_and_no_reconcile() {
     let options = Options::as_shipped().with("--min-ready", "5s");
     let env = TestEnv::start("idle", options).await;
-    let audit = Audit::of(&env);
+    let audit = Audit::new(&env);
     env.apply(&Validators::new(VALIDATORS).manifests(1..=VALIDATORS));
     let servers: Vec<Value> = (1..=SERVERS)
         .flat_map(|number| {
@@ -44,10 +44,12 @@ async fn a_minute_of_rest_costs_no_write_and_no_reconcile() {
     env.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": servers }).to_string());
     let names: Vec<String> = (1..=VALIDATORS).map(Validators::name).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    env.settled_within(&names, PATIENCE).await;
-    env.all_slots_free_within(PATIENCE).await;
-    wait_for("twenty nodes to be Ready", PATIENCE, async || {
-        let text = env.kubectl(&["get", "stellarnodes", "-o", "json"]).ok("nodes");
+    env.wait_until_converged_within(&names, TIMEOUT).await;
+    env.wait_for_free_slots_within(TIMEOUT).await;
+    wait_for("twenty nodes to be Ready", TIMEOUT, async || {
+        let text = env
+            .kubectl(&["get", "stellarnodes", "-o", "json"])
+            .expect_success("nodes");
         let list: Value = serde_json::from_str(&text).expect("JSON");
         let nodes = list["items"].as_array().expect("a list").clone();
         let is_ready = |node: &Value| {
@@ -59,7 +61,7 @@ async fn a_minute_of_rest_costs_no_write_and_no_reconcile() {
     })
     .await;
     // All work for the last change is done when nothing was written for a while.
-    wait_for("all to be at rest", PATIENCE, async || {
+    wait_for("all to be at rest", TIMEOUT, async || {
         let before = audit.writes();
         tokio::time::sleep(Duration::from_secs(10)).await;
         (audit.writes() == before).then_some(())
@@ -74,6 +76,6 @@ async fn a_minute_of_rest_costs_no_write_and_no_reconcile() {
     assert_eq!(calls.writes(), 0, "{calls}");
     assert_eq!(calls.count("list"), 0, "{calls}");
     for asked in ASKED {
-        assert_eq!(calls.of(asked), 0, "{calls}");
+        assert_eq!(calls.count_matching(asked), 0, "{calls}");
     }
 }

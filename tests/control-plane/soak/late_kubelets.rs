@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use test_kit::{Loss, Options};
+use test_kit::{Options, PodLoss};
 
 async fn losing_all(name: &str, read_late: Option<&'static str>) {
     // Short fuse, because the validators were restarted when the network was new, and a short deadline for each
@@ -11,7 +11,7 @@ async fn losing_all(name: &str, read_late: Option<&'static str>) {
     let options = Options::as_shipped()
         .with("--restart-fuse", "60s")
         .with("--min-ready", "5s");
-    let loss = Loss {
+    let loss = PodLoss {
         lost: 6,
         dials_peers: false,
         read_late,
@@ -19,7 +19,7 @@ async fn losing_all(name: &str, read_late: Option<&'static str>) {
         calm: Duration::from_secs(90),
         patience: Duration::from_secs(600),
     };
-    loss.costs(name, options, 1..=3).await;
+    loss.assert_restart_count(name, options, 1..=3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

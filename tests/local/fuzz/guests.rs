@@ -97,7 +97,7 @@ fn mutated(rules: &Rules, object: &Value, old: &Value) -> Result<Option<Value>, 
 
 /// A create, or an update that merges or replaces. The stored StatefulSet has an outdated pod.
 pub(crate) fn inputs() -> BoxedStrategy<Body> {
-    let mut manifest = test_kit::Guests::stateful_set(1);
+    let mut manifest = test_kit::UserManagedNodes::stateful_set(1);
     manifest["metadata"]["namespace"] = json!("stellar");
     manifest["status"] = json!({ "replicas": 1 });
     let edits = || prop::collection::vec(edit(), 0..4);

@@ -14,7 +14,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// Time limit of an answer; a test that reaches it has found a hang.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(crate) struct Response {
@@ -68,7 +68,7 @@ impl Client {
         tcp.set_nodelay(true)?;
         let name = ServerName::try_from("webhook.ns.svc").unwrap();
         let connecting = TlsConnector::from(Arc::clone(&trust.0)).connect(name, tcp);
-        let stream = tokio::time::timeout(PATIENCE, connecting).await??;
+        let stream = tokio::time::timeout(TIMEOUT, connecting).await??;
         Ok(Self { stream })
     }
 
@@ -83,13 +83,13 @@ impl Client {
     }
 
     pub(crate) async fn response(&mut self) -> io::Result<Response> {
-        tokio::time::timeout(PATIENCE, self.read_response()).await?
+        tokio::time::timeout(TIMEOUT, self.read_response()).await?
     }
 
     /// Waits until the server closes the connection.
     pub(crate) async fn closed(&mut self) {
         let mut rest = Vec::new();
-        let end = tokio::time::timeout(PATIENCE, self.stream.read_to_end(&mut rest)).await;
+        let end = tokio::time::timeout(TIMEOUT, self.stream.read_to_end(&mut rest)).await;
         assert!(end.is_ok(), "the server keeps the connection open");
     }
 

@@ -5,18 +5,18 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use test_kit::{FOUR, Guests};
+use test_kit::{FOUR, UserManagedNodes};
 
 use crate::gate::stellar_nodes::{at_rest, generated};
 use crate::hashes::Hashes;
 use crate::network::{Network, signal};
 
 /// Runs the `kubectl` command that repairs a validator, and waits until the validator votes in a new pod.
-async fn repair(guests: &Guests, name: &str, command: &str, network_size: usize) {
+async fn repair(guests: &UserManagedNodes, name: &str, command: &str, network_size: usize) {
     let mut pods = guests.pods();
     pods.retain(|pod, _| *pod == format!("{name}-0"));
 
-    guests.kubectl(command, "").ok(command);
+    guests.kubectl(command, "").expect_success(command);
     at_rest(guests, network_size, &pods).await;
 }
 
@@ -103,7 +103,9 @@ async fn corrupt_data_is_wiped() {
         ("validator-3", delete_buckets),
     ] {
         crash_with_corrupt_data(&network, name, corrupt).await;
-        let wipe = guests.way_out(name, "you can wipe this volume").await;
+        let wipe = guests
+            .wait_for_suggested_command(name, "you can wipe this volume")
+            .await;
         repair(&guests, name, &wipe, 4).await;
         hashes.agree_again(&network).await;
     }

@@ -3,14 +3,17 @@
 use std::process::Command;
 
 use serde_json::json;
-use test_kit::{Guests, operator_binary};
+use test_kit::{UserManagedNodes, operator_binary};
 
 use crate::{NAMESPACE, install};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_its_ledger_on_a_second_claim() {
     let cluster = install().await;
-    let (guests, directory) = (Guests::new(&cluster, NAMESPACE, 4), tempfile::tempdir().unwrap());
+    let (guests, directory) = (
+        UserManagedNodes::new(&cluster, NAMESPACE, 4),
+        tempfile::tempdir().unwrap(),
+    );
     let types = |commands: &str| {
         let output = Command::new("bash")
             .args([
@@ -28,7 +31,7 @@ async fn with_its_ledger_on_a_second_claim() {
         String::from_utf8(output.stdout).unwrap()
     };
 
-    let mut set = Guests::stateful_set(4);
+    let mut set = UserManagedNodes::stateful_set(4);
     let logs = json!({ "metadata": { "name": "logs" }, "spec": set["spec"]["volumeClaimTemplates"][0]["spec"] });
     for (list, first) in [
         ("/spec/volumeClaimTemplates", logs),
@@ -44,17 +47,19 @@ async fn with_its_ledger_on_a_second_claim() {
     guests.apply(4, &json!({ "BUCKET_DIR_PATH": "/var/lib/stellar/old-buckets" }));
     guests
         .kubectl("delete statefulset core-4 --cascade=foreground", "")
-        .ok("the first one");
+        .expect_success("the first one");
     guests
         .kubectl("delete pvc ledger-core-4-0 --ignore-not-found", "")
-        .ok("its PVC");
-    guests.kubectl("apply -f -", &set.to_string()).ok("the StatefulSet");
+        .expect_success("its PVC");
+    guests
+        .kubectl("apply -f -", &set.to_string())
+        .expect_success("the StatefulSet");
     (1..=3).for_each(|number| guests.apply(number, &json!({})));
-    guests.wait_until("Voting", &[1, 2, 3, 4]).await;
+    guests.wait_for_status("Voting", &[1, 2, 3, 4]).await;
     let volume = |claim| {
         guests
             .kubectl(&format!("get pvc {claim} -o jsonpath={{.spec.volumeName}}"), "")
-            .ok(claim)
+            .expect_success(claim)
     };
     let before = ["ledger-core-4-0", "logs-core-4-0"].map(volume);
     types("kubectl -n stellar exec core-4-0 -c core -- touch /var/lib/stellar/old-buckets/mark");

@@ -117,13 +117,15 @@ async fn captive_core_that_is_silent_during_a_catch_up_is_not_restarted() {
                 "env": [{ "name": "STAND_IN_CAPTIVE_MODE", "value": mode }],
             },
         });
-        cluster.kubectl(&["apply", "-f", "-"], &node.to_string()).ok(name);
+        cluster
+            .kubectl(&["apply", "-f", "-"], &node.to_string())
+            .expect_success(name);
     }
     let network = Network::in_namespace(cluster, NAMESPACE, "--validators 1");
     let set_mode = |name: &str, mode: &str| {
         let (deployment, script) = (format!("deployment/{name}"), format!("echo {mode} >captive-mode"));
         let arguments = ["exec", "--namespace", NAMESPACE, &deployment, "--", "sh", "-c", &script];
-        Cluster::connect().kubectl(&arguments, "").ok(name);
+        Cluster::connect().kubectl(&arguments, "").expect_success(name);
     };
     network.kubectl("wait stellarnode/later stellarnode/restarted stellarnode/hung --for=condition=Ready --timeout=5m");
     sleep(Duration::from_secs(30)).await;

@@ -28,7 +28,7 @@ mod refill;
 mod stellar_upgrades;
 mod store;
 
-use test_kit::{Cluster, SOON, Validators, root, wait_for};
+use test_kit::{Cluster, DEFAULT_TIMEOUT, Validators, root, wait_for};
 
 const NAMESPACE: &str = "stellar";
 
@@ -41,16 +41,18 @@ async fn install_overlay(overlay: &str) -> Cluster {
     let cluster = Cluster::connect();
     cluster
         .kubectl(&["create", "namespace", NAMESPACE], "")
-        .ok("the namespace");
+        .expect_success("the namespace");
     for part in ["manifests/crd", &format!("manifests/overlays/{overlay}")] {
         let path = root().join(part).display().to_string();
-        cluster.kubectl(&["apply", "--server-side", "-k", &path], "").ok(part);
+        cluster
+            .kubectl(&["apply", "--server-side", "-k", &path], "")
+            .expect_success(part);
     }
     let (review, node) = (
         ["--namespace", NAMESPACE, "create", "--dry-run=server", "-f", "-"],
         Validators::new(4).node(1).to_string(),
     );
-    wait_for("the webhook", SOON, async || {
+    wait_for("the webhook", DEFAULT_TIMEOUT, async || {
         cluster.kubectl(&review, &node).success.then_some(())
     })
     .await;

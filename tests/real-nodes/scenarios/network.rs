@@ -250,7 +250,7 @@ impl Network {
     }
 
     pub(crate) fn kubectl(&self, command: &str) -> String {
-        self.try_kubectl(command).ok(command)
+        self.try_kubectl(command).expect_success(command)
     }
 
     pub(crate) fn try_kubectl(&self, command: &str) -> Output {
@@ -262,7 +262,7 @@ impl Network {
     }
 
     pub(crate) fn directory(&self, verb: &str) {
-        self.try_directory(verb).ok(verb);
+        self.try_directory(verb).expect_success(verb);
     }
 
     pub(crate) fn try_directory(&self, verb: &str) -> Output {

@@ -6,7 +6,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use test_kit::{Cluster, Guests, Release, SOON, wait_for};
+use test_kit::{Cluster, DEFAULT_TIMEOUT, Release, UserManagedNodes, wait_for};
 
 use crate::{NAMESPACE, install};
 
@@ -15,10 +15,10 @@ const LAG: u64 = 2;
 
 /// Without an archive, a pod must come back within the ledgers that its peers remember.
 pub(crate) fn release(name: &str, seeds: impl IntoIterator<Item = usize>) -> Release {
-    let release = Release::new(name, seeds).with("PUBLIC_HTTP_PORT", true);
+    let release = Release::new(name, seeds).with_config("PUBLIC_HTTP_PORT", true);
     release
-        .with("MAX_SLOTS_TO_REMEMBER", 120)
-        .with("PARALLEL_LEDGER_APPLY", false)
+        .with_config("MAX_SLOTS_TO_REMEMBER", 120)
+        .with_config("PARALLEL_LEDGER_APPLY", false)
 }
 
 /// The last ledger of a pod; 0 without an answer.
@@ -35,7 +35,7 @@ fn ledger(cluster: &Cluster, pod: &str) -> u64 {
 struct Witness(Arc<AtomicBool>, JoinHandle<()>);
 
 impl Witness {
-    fn start(guests: &Guests) -> Self {
+    fn start(guests: &UserManagedNodes) -> Self {
         let (pods, done) = (guests.pods(), Arc::new(AtomicBool::new(false)));
         let is_done = Arc::clone(&done);
         let watch = move || {
@@ -71,34 +71,36 @@ impl Witness {
 async fn ledgers_go_on(pod: &str, count: u64) {
     let cluster = Cluster::connect();
     let goal = ledger(&cluster, pod) + count;
-    wait_for("more ledgers", SOON, async || {
+    wait_for("more ledgers", DEFAULT_TIMEOUT, async || {
         tokio::time::sleep(Duration::from_secs(2)).await;
         (ledger(&cluster, pod) >= goal).then_some(())
     })
     .await;
 }
 
-pub(crate) fn wait(guests: &Guests, what: &str) {
+pub(crate) fn wait(guests: &UserManagedNodes, what: &str) {
     println!("== {what}\n{}", guests.run("wait --timeout 5m"));
 }
 
 async fn upgrades_and_a_drain(releases: &[Release]) {
-    let guests = Guests::new(&install().await, NAMESPACE, 4);
+    let guests = UserManagedNodes::new(&install().await, NAMESPACE, 4);
     let upgrade = |change: fn(&Release) -> Release| {
         releases
             .iter()
-            .for_each(|one| _ = change(one).upgrade(&guests).ok("an upgrade"));
+            .for_each(|one| _ = change(one).upgrade(&guests).expect_success("an upgrade"));
     };
     let roll_back = || {
-        releases
-            .iter()
-            .for_each(|one| _ = guests.helm(&format!("rollback {}", one.name)).ok("a rollback"));
+        releases.iter().for_each(|one| {
+            _ = guests
+                .helm(&format!("rollback {}", one.name))
+                .expect_success("a rollback")
+        });
     };
     upgrade(Release::clone);
     wait(&guests, "the install");
     let (pods, witness) = (guests.pods(), Witness::start(&guests));
     let names: Vec<String> = pods.keys().cloned().collect();
-    let first_to_go = async |pods| wait_for("a slot", SOON, async || guests.replaced(pods).pop()).await;
+    let first_to_go = async |pods| wait_for("a slot", DEFAULT_TIMEOUT, async || guests.replaced(pods).pop()).await;
 
     upgrade(Release::broken);
     let bad = first_to_go(&pods).await;
@@ -109,14 +111,14 @@ async fn upgrades_and_a_drain(releases: &[Release]) {
     assert_eq!(guests.replaced(&pods), [bad]);
 
     let pods = guests.pods();
-    upgrade(|one| one.with("HTTP_MAX_CLIENT", 100));
+    upgrade(|one| one.with_config("HTTP_MAX_CLIENT", 100));
     wait(&guests, "a good upgrade");
     assert_eq!(guests.replaced(&pods), names);
 
     let (pods, selector) = (guests.pods(), "apps.kubernetes.io/pod-index");
     let nodes = guests
         .kubectl(&format!("get pods -l {selector} -o jsonpath={{..nodeName}}"), "")
-        .ok("their nodes");
+        .expect_success("their nodes");
     let crowded = nodes.split(' ').max_by_key(|node| nodes.matches(node).count()).unwrap();
     let drain = guests.kubectl(
         &format!("drain {crowded} --delete-emptydir-data --pod-selector {selector}"),
@@ -133,9 +135,9 @@ async fn upgrades_and_a_drain(releases: &[Release]) {
     for name in names.iter().filter(|name| **name != bad).take(2) {
         guests
             .kubectl(&format!("delete pod {name} --wait=false"), "")
-            .ok("a pod");
+            .expect_success("a pod");
     }
-    wait_for("a halt", SOON, async || {
+    wait_for("a halt", DEFAULT_TIMEOUT, async || {
         tokio::time::sleep(Duration::from_secs(2)).await;
         (guests.pods().len() == 4 && guests.rows().values().all(|row| row["ready"] == false)).then_some(())
     })
@@ -158,15 +160,15 @@ async fn four_releases() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_release_joins_grows_and_leaves() {
-    let guests = Guests::new(&install().await, NAMESPACE, 5);
+    let guests = UserManagedNodes::new(&install().await, NAMESPACE, 5);
     let peers = [0, 1, 2, 3].map(|ordinal| format!("core-{ordinal}.core.{NAMESPACE}.svc.cluster.local.:11625"));
-    let five = release("core", 1..=5).with("KNOWN_PEERS", json!(peers));
+    let five = release("core", 1..=5).with_config("KNOWN_PEERS", json!(peers));
     let four = Release {
         replicas: 4,
         ..five.clone()
     };
-    let plain = four.plain();
-    plain.upgrade(&guests).ok("the install");
+    let plain = four.without_join_label();
+    plain.upgrade(&guests).expect_success("the install");
     for ordinal in 0..4 {
         ledgers_go_on(&format!("core-{ordinal}"), 2).await;
     }
@@ -178,12 +180,12 @@ async fn a_running_release_joins_grows_and_leaves() {
         ("the leave", &plain, 4),
     ] {
         let pods = guests.pods();
-        release.upgrade(&guests).ok(what);
+        release.upgrade(&guests).expect_success(what);
         wait(&guests, what);
         assert_eq!(guests.replaced(&pods).len(), replaced, "{what}");
     }
     ledgers_go_on("core-3", 2).await;
     witness.finish();
     let strategy = guests.kubectl("get statefulset core -o jsonpath={.spec.updateStrategy.type}", "");
-    assert_eq!(strategy.ok("its strategy"), "RollingUpdate");
+    assert_eq!(strategy.expect_success("its strategy"), "RollingUpdate");
 }

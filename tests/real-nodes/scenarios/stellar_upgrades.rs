@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
-use test_kit::{Cluster, Guests, wait_for};
+use test_kit::{Cluster, UserManagedNodes, wait_for};
 
 use crate::NAMESPACE;
 use crate::client::Rpc;
@@ -51,15 +51,15 @@ fn edit_versions(network: &Network, from: &Release, to: &Release) {
     );
 }
 
-async fn start(network: &Network, validators: usize) -> (Guests, Rpc) {
+async fn start(network: &Network, validators: usize) -> (UserManagedNodes, Rpc) {
     network.directory("apply");
-    let guests = Guests::new(&Cluster::connect(), NAMESPACE, validators);
+    let guests = UserManagedNodes::new(&Cluster::connect(), NAMESPACE, validators);
     at_rest(&guests, validators, &BTreeMap::new()).await;
     (guests, Rpc::of(network, "rpc"))
 }
 
 /// Applies the directory, and waits until each validator votes in a new pod.
-async fn roll_out(network: &Network, guests: &Guests) {
+async fn roll_out(network: &Network, guests: &UserManagedNodes) {
     let mut pods = guests.pods();
     pods.retain(|name, _| name.starts_with("validator"));
 

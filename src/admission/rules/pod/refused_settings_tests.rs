@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::settings_tests::{judged, rpc, sidecar};
-use crate::admission::fixtures::{horizon, validator, with};
+use crate::admission::fixtures::{horizon, validator, with_value};
 
 #[test]
 fn what_the_api_server_would_refuse_of_a_pod_is_refused_here() {
@@ -146,7 +146,7 @@ fn what_the_api_server_would_refuse_of_a_pod_is_refused_here() {
             "{verdict:?}"
         );
     }
-    let preferred = with(validator("v1"), "/spec/validatorConfig/peersAs", &json!("Preferred"));
+    let preferred = with_value(validator("v1"), "/spec/validatorConfig/peersAs", &json!("Preferred"));
     let core = json!("PREFERRED_PEERS=['a']");
     assert!(judged(validator("v1"), "validatorConfig/coreConfig", &core).passes());
     assert!(!judged(preferred, "validatorConfig/coreConfig", &core).passes());

@@ -3,16 +3,16 @@
 use serde_json::{Value, json};
 
 use crate::admission::context::NoContext;
-use crate::admission::fixtures::{horizon, validate, validator, with};
+use crate::admission::fixtures::{horizon, validate, validator, with_value};
 use crate::admission::verdict::Verdict;
 
 pub(super) fn rpc() -> Value {
     let spec = json!({ "nodeType": "SorobanRpc", "network": "testnet", "version": "23.0.4", "sorobanConfig": {} });
-    with(horizon(), "/spec", &spec)
+    with_value(horizon(), "/spec", &spec)
 }
 
 pub(super) fn judged(node: Value, field: &str, value: &Value) -> Verdict {
-    validate(&with(node, &format!("/spec/{field}"), value), None, &NoContext)
+    validate(&with_value(node, &format!("/spec/{field}"), value), None, &NoContext)
 }
 
 pub(super) fn sidecar(more: &Value) -> Value {
@@ -80,7 +80,7 @@ fn what_is_fine_passes_in_silence() {
         }
     }
     let database = json!({ "secretKeyRef": { "name": "db", "key": "url" } });
-    let more = with(validator("v1"), "/spec/validatorConfig/peersAs", &json!("Preferred"));
+    let more = with_value(validator("v1"), "/spec/validatorConfig/peersAs", &json!("Preferred"));
     assert_eq!(judged(more, "validatorConfig/database", &database), Verdict::default());
 }
 
@@ -173,7 +173,7 @@ fn what_the_operator_needs_stays_its_own() {
         assert!(verdict.errors[0].message.contains(words), "{words}: {verdict:?}");
     }
     // With another peerPort, the default peer port is free for a sidecar.
-    let moved = with(v, "/spec/validatorConfig/peerPort", &json!(11700));
+    let moved = with_value(v, "/spec/validatorConfig/peerPort", &json!(11700));
     assert!(judged(moved.clone(), "sidecars", &port(11625)).passes());
     assert!(!judged(moved, "sidecars", &port(11700)).passes());
 }
@@ -253,6 +253,6 @@ fn what_is_unwise_is_told() {
         assert_eq!(verdict.warnings.len(), 1, "{field} {value}: {verdict:?}");
         assert!(verdict.warnings[0].contains(words), "{words}: {verdict:?}");
     }
-    let in_pods = with(rpc(), "/spec/storage", &json!({ "mode": "EmptyDir" }));
+    let in_pods = with_value(rpc(), "/spec/storage", &json!({ "mode": "EmptyDir" }));
     assert!(judged(in_pods, "replicas", &json!(3)).passes(), "each has its own");
 }

@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 use stellar_strkey::ed25519::PublicKey;
 
 use super::deletion_warning;
-use crate::admission::fixtures::{Known, validate, validator, with};
+use crate::admission::fixtures::{Known, validate, validator, with_value};
 use crate::util::json::Json;
 
 fn key(number: u8) -> String {
@@ -14,13 +14,13 @@ fn network(count: u8, trusted: u8) -> Vec<Value> {
     let keys: Vec<String> = (1..=trusted).map(key).collect();
     let quorum_set = format!("[QUORUM_SET]\nTHRESHOLD_PERCENT=67\nVALIDATORS={keys:?}\n");
     let node = |number: u8| {
-        let node = with(
+        let node = with_value(
             validator(&format!("v{number}")),
             "/spec/network",
             &json!("A Network ; 2026"),
         );
-        let node = with(node, "/spec/validatorConfig/quorumSet", &json!(quorum_set));
-        with(node, "/status", &json!({ "peers": { "publicKey": key(number) } }))
+        let node = with_value(node, "/spec/validatorConfig/quorumSet", &json!(quorum_set));
+        with_value(node, "/status", &json!({ "peers": { "publicKey": key(number) } }))
     };
     (1..=count).map(node).collect()
 }
@@ -28,7 +28,7 @@ fn network(count: u8, trusted: u8) -> Vec<Value> {
 /// The warnings where the last validator is suspended.
 fn warned(all: Vec<Value>) -> Vec<String> {
     let old = all.last().unwrap().clone();
-    let suspended = with(old.clone(), "/spec/suspended", &json!(true));
+    let suspended = with_value(old.clone(), "/spec/suspended", &json!(true));
     let verdict = validate(&suspended, Some(&old), &Known(all));
     assert!(verdict.passes(), "{verdict:?}");
     let about = |warning: &String| warning.starts_with("spec.suspended");
@@ -62,7 +62,7 @@ fn a_deletion_is_warned_of_in_the_same_cases() {
 #[test]
 fn a_suspension_that_halts_the_network_is_warned_of() {
     let mut all = network(4, 4);
-    all[0] = with(all[0].clone(), "/spec/suspended", &json!(true));
+    all[0] = with_value(all[0].clone(), "/spec/suspended", &json!(true));
     let warnings = warned(all);
     let expected =
         "spec.suspended: the quorum set of v2 needs 3 of its 4 members, and 2 remain: the network halts until enough";
@@ -77,8 +77,8 @@ fn a_suspension_that_the_others_can_spare_is_not_warned_of() {
     unknown[3]["status"] = json!({});
     assert_eq!(warned(unknown), [] as [&str; 0], "its key is not known");
     let all = network(4, 4);
-    let suspended = with(all[3].clone(), "/spec/suspended", &json!(true));
-    let again = with(suspended.clone(), "/spec/version", &json!("27.0.0"));
+    let suspended = with_value(all[3].clone(), "/spec/suspended", &json!(true));
+    let again = with_value(suspended.clone(), "/spec/version", &json!("27.0.0"));
     let verdict = validate(&again, Some(&suspended), &Known(all));
     let about = |warning: &&String| warning.starts_with("spec.suspended");
     assert_eq!(verdict.warnings.iter().find(about), None, "it was suspended before");

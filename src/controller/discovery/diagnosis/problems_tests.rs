@@ -7,7 +7,7 @@ use crate::controller::model::options::Options;
 use crate::controller::observe::blocked::volume_writer_failure;
 use crate::controller::observe::observed::Observed;
 use crate::controller::observe::trim::Cached as _;
-use crate::controller::samples::{member, pod, snapshot};
+use crate::controller::samples::{member, pod_mut, snapshot};
 use crate::crd::Network;
 use crate::kubernetes::quantity::Quantity;
 use crate::kubernetes::watched::Pod;
@@ -193,7 +193,7 @@ fn a_new_leader_keeps_a_warning_until_it_has_asked() {
 #[test]
 fn a_trouble_changes_the_status_and_nothing_else() {
     let mut validator = member("a", "10.0.0.1");
-    pod(&mut validator).voting_since = None;
+    pod_mut(&mut validator).voting_since = None;
     let mut observed = Observed::from(snapshot(vec![validator]));
     let without = make_plan(&observed, &Options::default());
     observed.consumers_to_diagnose = vec![target("a", false)];
@@ -222,7 +222,7 @@ fn a_trouble_changes_the_status_and_nothing_else() {
 #[test]
 fn the_step_of_a_start_is_told_unless_a_trouble_explains_more() {
     let mut validator = member("a", "10.0.0.1");
-    (pod(&mut validator).voting_since, pod(&mut validator).ready) = (None, false);
+    (pod_mut(&mut validator).voting_since, pod_mut(&mut validator).ready) = (None, false);
     (validator.workload.as_mut().unwrap().member, validator.mirror) = (None, None);
     let mut observed = Observed::from(snapshot(vec![validator]));
     observed.consumers_to_diagnose = vec![target("a", false)];

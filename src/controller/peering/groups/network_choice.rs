@@ -75,7 +75,7 @@ mod tests {
     use super::*;
     use crate::controller::model::options::AddressMode;
     use crate::controller::peering::groups::form_with;
-    use crate::controller::samples::{member, new_validator, pod, snapshot, user_managed_roster};
+    use crate::controller::samples::{member, new_validator, pod_mut, snapshot, user_managed_roster};
 
     #[test]
     fn user_managed_nodes_count_for_their_network_only_once_they_serve() {
@@ -88,7 +88,7 @@ mod tests {
             let mut newcomers = [new_validator("b", "10.0.0.2"), new_validator("c", "10.0.0.3")];
             for newcomer in &mut newcomers {
                 newcomer.network = Network::parse("mainnet");
-                pod(newcomer).ready = is_serving;
+                pod_mut(newcomer).ready = is_serving;
             }
             let roster = user_managed_roster(&newcomers.each_ref());
             let mut validators = vec![member("a", "10.0.0.1")];

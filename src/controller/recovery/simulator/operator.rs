@@ -96,7 +96,7 @@ impl World {
         }
 
         for write in &plan.lists {
-            let mut list = samples::published_as(PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap());
+            let mut list = samples::config_map_for(PeerList::parse(&write.data[labels::PEERS_JSON]).unwrap());
             list.network = Some(write.network.short_hash().to_owned());
             list.data.clone_from(&write.data);
             self.lists.insert(write.id.clone(), list.into());

@@ -20,8 +20,7 @@ use crate::controller::model::options::PodSecurity;
 use crate::controller::model::upstream::needs_upstream;
 use crate::core_config::TestingKeys;
 use crate::crd::{
-    AddedSpec, HorizonConfig, Network, NodeType, SorobanConfig, StellarNode, StellarNodeSpec, StorageConfig,
-    StorageMode,
+    AddedSpec, HorizonConfig, Network, NodeType, SorobanConfig, StellarNodeSpec, StorageConfig, StorageMode,
 };
 use crate::{core_config, labels};
 

@@ -11,7 +11,7 @@ use crate::controller::samples;
 pub(crate) type Key = u8;
 
 pub(crate) fn public_key(key: Key) -> &'static str {
-    static ALL: LazyLock<Vec<String>> = LazyLock::new(|| (0..128).map(|key| samples::key(key + 1)).collect());
+    static ALL: LazyLock<Vec<String>> = LazyLock::new(|| (0..128).map(|key| samples::public_key(key + 1)).collect());
     &ALL[usize::from(key)]
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::admission::join::fixtures::with;
+use crate::admission::join::fixtures::merge_at;
 use crate::controller::discovery::apply;
 use crate::controller::discovery::apply::quorum_set_restart::Patches;
 use crate::controller::discovery::decide::{ListWrite, Plan, make_plan};
@@ -114,7 +114,7 @@ impl World {
             Change::Pod | Change::Watch(_) => _ = self.api.pods.patch(&id, patch),
             Change::Release | Change::Restart => {
                 // These change the spec, so they pass through admission.
-                let patched = with(self.api.sets.all[&id].to_json(), "", patch);
+                let patched = merge_at(self.api.sets.all[&id].to_json(), "", patch);
                 assert!(self.replace_set(&id, patched));
             }
         }

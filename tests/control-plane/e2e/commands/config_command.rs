@@ -17,7 +17,7 @@ fn config(env: &TestEnv, node: &str) -> Output {
 async fn config_prints_the_pods_file_without_the_seed() {
     let env = TestEnv::start("config-command", Options::default()).await;
     let validators = Validators::new(2);
-    env.create_settled(&validators, 2).await;
+    env.create_converged(&validators, 2).await;
     for name in TWO {
         let output = config(&env, name);
         let (errors, printed) = (text(output.stderr), text(output.stdout));

@@ -40,7 +40,9 @@ fn without_id(directory: String) -> String {
 
 /// All that an apply can change of the objects that a directory names.
 fn stored(env: &TestEnv, directory: &str) -> Vec<Value> {
-    let list = env.kubectl(&["get", "-k", directory, "-o", "json"]).ok("its objects");
+    let list = env
+        .kubectl(&["get", "-k", directory, "-o", "json"])
+        .expect_success("its objects");
     let list: Value = serde_json::from_str(&list).expect("JSON");
     let parts = |object: &Value| {
         let metadata = &object["metadata"];
@@ -72,7 +74,8 @@ async fn a_second_network_never_changes_the_first() {
         } else {
             seconds.push(without_id(init("earlier", &["--validators=1", "--throwaway"])));
         }
-        env.kubectl(&["apply", "-k", &first]).ok("the first network");
+        env.kubectl(&["apply", "-k", &first])
+            .expect_success("the first network");
         let before = stored(&env, &first);
 
         for second in &seconds {
@@ -89,29 +92,31 @@ async fn a_second_network_never_changes_the_first() {
         let restarted = run(&env, &["restart", "--all"]);
         let restarted: Vec<_> = restarted.lines().filter_map(|line| line.split(' ').next()).collect();
         assert_eq!(restarted, ["stellarnode/b-validator-1", "stellarnode/validator-1"]);
-        env.kubectl(&["delete", "-k", &named]).ok("the named network");
-        env.kubectl(&["apply", "-k", &first]).ok("the first network again");
+        env.kubectl(&["delete", "-k", &named])
+            .expect_success("the named network");
+        env.kubectl(&["apply", "-k", &first])
+            .expect_success("the first network again");
         assert_eq!(stored(&env, &first), before);
 
         // Its own Secrets stay editable, as docs/root-account.md needs.
         let config = Path::new(&first).join("secrets/friendbot.cfg");
         let text = fs::read_to_string(&config).expect("the config");
         fs::write(&config, text + "# edited\n").expect("it is written");
-        env.kubectl(&["apply", "-k", &first]).ok("a changed Secret");
+        env.kubectl(&["apply", "-k", &first]).expect_success("a changed Secret");
         assert_ne!(stored(&env, &first), before);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_overlay_renames_each_reference_and_image_of_init() {
-    let env = TestEnv::installed("init-overlay").await;
+    let env = TestEnv::without_operator("init-overlay").await;
     let scratch = tempfile::tempdir().expect("a directory");
     init(&env, &scratch.path().join("net"), &[]);
     let overlay =
         "resources: [net]\nnamePrefix: dev-\nimages: [{ name: stellar/stellar-core, newName: example.org/core }]";
     fs::write(scratch.path().join("kustomization.yaml"), overlay).expect("it is written");
     let directory = scratch.path().to_str().expect("UTF-8");
-    let rendered = env.kubectl(&["kustomize", directory]).ok("the overlay");
+    let rendered = env.kubectl(&["kustomize", directory]).expect_success("the overlay");
     for line in [
         "seedSecretRef: dev-validator-1-seed",
         "databaseSecretRef: dev-horizon-database",
@@ -150,7 +155,7 @@ async fn the_overlays_of_an_organisation_pass_once_they_are_filled_in() {
     }
     assert!(check().status.success(), "{:?}", check());
     let dry_run = ["apply", "--dry-run=server", "-o", "yaml", "-k", &text(&overlays[1])];
-    let stored = env.kubectl(&dry_run).ok("the second overlay");
+    let stored = env.kubectl(&dry_run).expect_success("the second overlay");
     for line in [
         "seedSecretRef: validator-seed-2",
         "credentialsSecretRef: validator-archive-2",

@@ -1,7 +1,7 @@
 //! kubectl commands on StellarNodes and StatefulSets behave as they do without the operator.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
 
 const NODE: &str = "stellarnode/validator-1";
 
@@ -20,7 +20,8 @@ async fn dry_run_and_diff_show_the_result_and_store_nothing() {
     let env = TestEnv::start("kubectl-dry-run", Options::default()).await;
     let mut node = suspended();
     let dry_run = ["apply", "--dry-run=server", "-o", "json", "-f", "-"];
-    let shown: Value = serde_json::from_str(&env.kubectl_with(&dry_run, &node.to_string()).ok("dry run")).unwrap();
+    let shown: Value =
+        serde_json::from_str(&env.kubectl_with(&dry_run, &node.to_string()).expect_success("dry run")).unwrap();
     assert_eq!(shown["spec"]["validatorConfig"]["peerPort"], 11625);
     assert!(env.get(NODE).is_none(), "nothing was stored");
     let mut bad = node.clone();
@@ -56,7 +57,8 @@ async fn applying_the_same_manifest_twice_changes_nothing() {
     assert_eq!(generation(&env), first, "applying does not remove the defaults");
     let server_side = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
     for attempt in 0..2 {
-        env.kubectl_with(&server_side, &node).ok("server-side apply");
+        env.kubectl_with(&server_side, &node)
+            .expect_success("server-side apply");
         assert_eq!(generation(&env), first, "{attempt}");
     }
     // Another manager owns another field.
@@ -64,8 +66,10 @@ async fn applying_the_same_manifest_twice_changes_nothing() {
         "metadata": { "name": "validator-1", "labels": { "team": "red" } } });
     let other = ["apply", "--server-side", "--field-manager=red", "-f", "-"];
     // The API server validates the merged object, so this apply needs no spec.
-    env.kubectl_with(&other, &label.to_string()).ok("apply of a label");
-    env.kubectl_with(&server_side, &node).ok("server-side apply");
+    env.kubectl_with(&other, &label.to_string())
+        .expect_success("apply of a label");
+    env.kubectl_with(&server_side, &node)
+        .expect_success("server-side apply");
     assert_eq!(env.get(NODE).expect("it is there")["metadata"]["labels"]["team"], "red");
     assert_eq!(generation(&env), first);
 }
@@ -74,10 +78,11 @@ async fn applying_the_same_manifest_twice_changes_nothing() {
 async fn replace_edit_and_delete_work() {
     let env = TestEnv::start("kubectl-replace", Options::default()).await;
     let mut node = suspended();
-    env.kubectl_with(&["create", "-f", "-"], &node.to_string()).ok("create");
+    env.kubectl_with(&["create", "-f", "-"], &node.to_string())
+        .expect_success("create");
     node["spec"]["validatorConfig"]["homeDomain"] = json!("example.org");
     env.kubectl_with(&["replace", "-f", "-"], &node.to_string())
-        .ok("replace");
+        .expect_success("replace");
     let stored = env.get(NODE).expect("it is there");
     assert_eq!(stored["spec"]["validatorConfig"]["homeDomain"], "example.org");
     assert_eq!(
@@ -91,14 +96,17 @@ async fn replace_edit_and_delete_work() {
         "-p",
         r#"[{"op":"remove","path":"/spec/validatorConfig/peerPort"}]"#,
     ];
-    env.kubectl(&set).ok("patch");
+    env.kubectl(&set).expect_success("patch");
     assert_eq!(
         env.get(NODE).expect("it is there")["spec"]["validatorConfig"]["peerPort"],
         11625
     );
-    wait_for("the StatefulSet", SOON, async || env.get("statefulset/validator-1")).await;
-    env.kubectl(&["delete", NODE, "--timeout=90s"]).ok("delete");
-    wait_for("the owned objects to be gone", SOON, async || {
+    wait_for("the StatefulSet", DEFAULT_TIMEOUT, async || {
+        env.get("statefulset/validator-1")
+    })
+    .await;
+    env.kubectl(&["delete", NODE, "--timeout=90s"]).expect_success("delete");
+    wait_for("the owned objects to be gone", DEFAULT_TIMEOUT, async || {
         env.get("statefulset/validator-1").is_none().then_some(())
     })
     .await;
@@ -126,17 +134,20 @@ async fn scale_and_rollout_restart_work_on_foreign_stateful_sets() {
         let set = env.get("statefulset/core")?;
         set["status"]["updateRevision"].as_str().map(str::to_owned)
     };
-    let first = wait_for("a revision", SOON, async || revision(&env)).await;
-    env.kubectl(&["scale", "statefulset/core", "--replicas=2"]).ok("scale");
-    env.kubectl(&["scale", "statefulset/core", "--replicas=0"]).ok("scale");
+    let first = wait_for("a revision", DEFAULT_TIMEOUT, async || revision(&env)).await;
+    env.kubectl(&["scale", "statefulset/core", "--replicas=2"])
+        .expect_success("scale");
+    env.kubectl(&["scale", "statefulset/core", "--replicas=0"])
+        .expect_success("scale");
     env.apply(&set.to_string());
     assert_eq!(
         revision(&env),
         Some(first.clone()),
         "scaling and applying again change no template"
     );
-    env.kubectl(&["rollout", "restart", "statefulset/core"]).ok("restart");
-    wait_for("a new revision", SOON, async || {
+    env.kubectl(&["rollout", "restart", "statefulset/core"])
+        .expect_success("restart");
+    wait_for("a new revision", DEFAULT_TIMEOUT, async || {
         revision(&env).filter(|revision| *revision != first)
     })
     .await;
@@ -150,7 +161,7 @@ async fn scale_and_rollout_restart_work_on_foreign_stateful_sets() {
 
 /// The output of `kubectl explain`, which knows a new CRD only some time after the CRD is established.
 async fn explained(env: &TestEnv, what: &str) -> String {
-    wait_for("kubectl explain", SOON, async || {
+    wait_for("kubectl explain", DEFAULT_TIMEOUT, async || {
         let explained = env.kubectl(&["explain", what]);
         explained.success.then_some(explained.stdout)
     })
@@ -159,7 +170,7 @@ async fn explained(env: &TestEnv, what: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn explain_documents_the_peer_port() {
-    let env = TestEnv::installed("kubectl-explain").await;
+    let env = TestEnv::without_operator("kubectl-explain").await;
     let text = explained(&env, "stellarnode.spec.validatorConfig.peerPort").await;
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     for part in [
@@ -176,7 +187,7 @@ async fn explain_documents_the_peer_port() {
     // The recursive form lists every field.
     let all = env
         .kubectl(&["explain", "stellarnode.spec", "--recursive"])
-        .ok("explain");
+        .expect_success("explain");
     for field in [
         "nodeType",
         "validatorConfig",
@@ -195,13 +206,13 @@ async fn get_shows_why_a_node_is_not_ready_and_whether_it_is_paused() {
     node["metadata"]["annotations"] = json!({ "stellar.org/pause-restarts": "true" });
     env.apply(&node.to_string());
     let line = |arguments: &[&str]| {
-        let table = env.kubectl(arguments).ok("get");
+        let table = env.kubectl(arguments).expect_success("get");
         let cells = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         let mut lines = table.lines().map(cells);
         (lines.next().unwrap_or_default(), lines.next().unwrap_or_default())
     };
     let names = ["NAME", "TYPE", "NETWORK", "READY", "STATUS", "PAUSED", "PEERS", "AGE"];
-    wait_for("the status", SOON, async || {
+    wait_for("the status", DEFAULT_TIMEOUT, async || {
         let (heading, cells) = line(&["get", "sn"]);
         assert_eq!(heading, names);
         let shows = |text: &str| cells.iter().any(|cell| cell == text);

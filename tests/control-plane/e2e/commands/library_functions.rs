@@ -10,7 +10,7 @@ const LIST: &str = "configmap/stellar-peers";
 #[tokio::test(flavor = "multi_thread")]
 async fn each_library_function_works_without_an_operator() {
     let mut env = TestEnv::start("public-names", Options::default()).await;
-    env.create_at_rest(&Validators::new(4), 4).await;
+    env.create_stable_network(&Validators::new(4), 4).await;
     env.delete_validating_webhook();
     env.kill_operator();
     let client = env.cluster().client().await;
@@ -33,7 +33,7 @@ async fn each_library_function_works_without_an_operator() {
             .await
             .expect("nothing to do")
     );
-    env.kubectl(&["delete", LIST]).ok("delete");
+    env.kubectl(&["delete", LIST]).expect_success("delete");
     let found = discover_peers(&client, &namespace, None).await.expect("found");
     assert!(found.changed, "a missing list counts as changed");
     assert!(
@@ -57,7 +57,10 @@ async fn each_library_function_works_without_an_operator() {
             .await
             .expect("written")
     );
-    let pause = |value: &str| env.kubectl(&["annotate", "namespace", &namespace, value]).ok("pause");
+    let pause = |value: &str| {
+        env.kubectl(&["annotate", "namespace", &namespace, value])
+            .expect_success("pause")
+    };
     pause("stellar.org/pause-restarts=true");
     let none = trigger_rolling_update(&client, &namespace).await.expect("paused");
     assert_eq!(none, Vec::<String>::new(), "the namespace is paused");
@@ -70,7 +73,7 @@ async fn each_library_function_works_without_an_operator() {
     assert_eq!(none, Vec::<String>::new(), "the others wait");
 
     let watching = tokio::spawn(watch_peers(client, namespace));
-    env.kubectl(&["delete", LIST]).ok("delete");
+    env.kubectl(&["delete", LIST]).expect_success("delete");
     wait_for("the list to be recreated", Duration::from_secs(60), async || {
         let addresses = env.addresses(&THREE)?;
         (env.peers() == addresses).then_some(())

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::Value;
-use test_kit::{Fate, Options, Proxy, SOON, THREE, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, Proxy, RequestAction, THREE, TestEnv, Validators, wait_for};
 
 /// Runs the command through a proxy that counts the write requests.
 struct Viewer {
@@ -23,11 +23,11 @@ impl Viewer {
         let proxy = Proxy::start(env.cluster()).await;
         let writes = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&writes);
-        proxy.judge(move |call| {
+        proxy.set_handler(move |call| {
             if call.method != axum::http::Method::GET {
                 counted.fetch_add(1, Ordering::Relaxed);
             }
-            Fate::Pass
+            RequestAction::Pass
         });
         Self {
             kubeconfig: env.kubeconfig_through(&proxy),
@@ -73,7 +73,7 @@ impl Drop for Watching {
 async fn peers_shows_links_and_pending_restarts_and_changes_nothing() {
     let mut env = TestEnv::start("peers-command", Options::default()).await;
     let validators = Validators::new(4);
-    env.create_at_rest(&validators, 3).await;
+    env.create_stable_network(&validators, 3).await;
     let viewer = Viewer::of(&env).await;
 
     let rows = viewer.rows();
@@ -107,11 +107,11 @@ async fn peers_shows_links_and_pending_restarts_and_changes_nothing() {
         "stellarnode/validator-1",
         "stellar.org/pause-restarts=later",
     ])
-    .ok("pause");
+    .expect_success("pause");
     env.apply(&validators.manifests(4..=4));
     wait_for(
         "all validators except the paused one to be up to date",
-        SOON,
+        DEFAULT_TIMEOUT,
         async || {
             let held = viewer.row("validator-1")?;
             let others = ["validator-2", "validator-3", "validator-4"].map(|name| viewer.row(name));
@@ -152,16 +152,16 @@ async fn peers_shows_links_and_pending_restarts_and_changes_nothing() {
     assert!(viewer.peers(&["-o", "yaml"]).contains("name: validator-4"));
 
     // No operator runs: the command decides by itself.
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     env.kill_operator();
     env.delete_validating_webhook();
     env.kubectl(&["annotate", "stellarnode/validator-1", "stellar.org/pause-restarts-"])
-        .ok("unpause");
+        .expect_success("unpause");
     let next = format!(
         "assign a restart slot to {}/validator-1: PeersChanged\n",
         env.namespace()
     );
-    wait_for("what the operator would do next", SOON, async || {
+    wait_for("what the operator would do next", DEFAULT_TIMEOUT, async || {
         viewer.peers(&["--dry-run"]).contains(&next).then_some(())
     })
     .await;
@@ -170,7 +170,9 @@ async fn peers_shows_links_and_pending_restarts_and_changes_nothing() {
     assert!(as_plugin(&env, &viewer).starts_with("NAMESPACE"));
     assert_eq!(viewer.writes.load(Ordering::Relaxed), 0, "the command wrote nothing");
 
-    viewer.proxy.judge(|_| Fate::Late(Duration::from_secs(2)));
+    viewer
+        .proxy
+        .set_handler(|_| RequestAction::Late(Duration::from_secs(2)));
     assert_eq!(viewer.rows().len(), 4, "a slow API server is waited for");
 }
 
@@ -186,7 +188,7 @@ async fn follows(env: &TestEnv, viewer: &Viewer) -> bool {
     );
     let patch = r#"{"spec":{"suspended":true}}"#;
     // For some time the API server still calls the deleted webhook, and refuses the change.
-    wait_for("the suspension to be accepted", SOON, async || {
+    wait_for("the suspension to be accepted", DEFAULT_TIMEOUT, async || {
         let patched = env.kubectl(&["patch", "stellarnode/validator-4", "--type=merge", "-p", patch]);
         patched.success.then_some(())
     })

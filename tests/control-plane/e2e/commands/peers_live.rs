@@ -33,7 +33,7 @@ fn health() -> u16 {
 #[tokio::test(flavor = "multi_thread")]
 async fn peers_asks_the_pods_themselves() {
     let mut env = TestEnv::start("peers-live", Options::default()).await;
-    env.create_at_rest(&Validators::new(2), 2).await;
+    env.create_stable_network(&Validators::new(2), 2).await;
     // The API server proxies to no pod on loopback. With another address, no operator may ask the pod.
     env.kill_operator();
     let address = r#"{"status":{"podIP":"192.0.2.1","podIPs":[{"ip":"192.0.2.1"}]}}"#;
@@ -45,7 +45,7 @@ async fn peers_asks_the_pods_themselves() {
         "-p",
         address,
     ])
-    .ok("its address");
+    .expect_success("its address");
     // The API server finds the container of a simulated pod by this annotation.
     let ports = json!({ "health": health() });
     env.kubectl(&[
@@ -53,7 +53,7 @@ async fn peers_asks_the_pods_themselves() {
         "pod/validator-1-0",
         &format!("test.stellar.org/ports={ports}"),
     ])
-    .ok("the port");
+    .expect_success("the port");
     let output = Command::new(test_kit::operator_binary())
         .args([
             "peers",

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use stellar_k8s::controller::model::snapshot::{Cause, ListId, Slot};
 use stellar_k8s::labels;
 use stellar_k8s::peers::NodeId;
-use test_kit::{Options, Output, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, Output, TestEnv, Validators, wait_for};
 
 fn peers(kubeconfig: &Path, arguments: &[&str]) -> Output {
     let output = Command::new(test_kit::operator_binary())
@@ -28,14 +28,14 @@ fn peers(kubeconfig: &Path, arguments: &[&str]) -> Output {
 #[tokio::test(flavor = "multi_thread")]
 async fn view_role_is_enough_and_missing_rights_are_named() {
     let env = TestEnv::start("peers-view", Options::default()).await;
-    env.create_at_rest(&Validators::new(2), 2).await;
+    env.create_stable_network(&Validators::new(2), 2).await;
 
-    let viewer = env.account("viewer");
+    let viewer = env.create_service_account("viewer");
     let account = format!("--serviceaccount={}:viewer", env.namespace());
     env.kubectl(&["create", "rolebinding", "viewer", "--clusterrole=view", &account])
-        .ok("the binding");
+        .expect_success("the binding");
     // Kubernetes adds the shipped role to `view` shortly after it was applied.
-    let shown = wait_for("the command to succeed for the viewer", SOON, async || {
+    let shown = wait_for("the command to succeed for the viewer", DEFAULT_TIMEOUT, async || {
         let shown = peers(&viewer, &[]);
         shown.success.then_some(shown)
     })
@@ -46,7 +46,7 @@ async fn view_role_is_enough_and_missing_rights_are_named() {
     assert_eq!((next.stderr.as_str(), next.success), ("", true));
     let listed = env
         .kubectl(&["get", "stellarnodes", "--kubeconfig", &viewer.display().to_string()])
-        .ok("the viewer lists them");
+        .expect_success("the viewer lists them");
     assert!(listed.contains("validator-1"), "{listed}");
 
     // The viewer may not read the Leases of this namespace: the command shows everything else.
@@ -65,7 +65,7 @@ async fn view_role_is_enough_and_missing_rights_are_named() {
         !everywhere.success && everywhere.stderr.contains(sentence),
         "{everywhere:?}"
     );
-    let denied = peers(&env.account("nobody"), &[]);
+    let denied = peers(&env.create_service_account("nobody"), &[]);
     let sentence = format!(
         "configmaps in namespace {}: use an account with the ClusterRole view",
         env.namespace()
@@ -80,11 +80,11 @@ async fn slots_are_read_from_the_operators_namespace() {
     // The restart of the first for the second makes the Lease.
     env.cold_start(&validators, 1).await;
     env.cold_start(&validators, 2).await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     let admin = env.cluster().kubeconfig().to_owned();
     let color = |more: &[&str]| {
         let here = ["--namespace", env.namespace(), "-o", "dot"];
-        let graph = peers(&admin, &[&here, more].concat()).ok("the graph");
+        let graph = peers(&admin, &[&here, more].concat()).expect_success("the graph");
         let node = format!("\"{}/validator-2\" [label=", env.namespace());
         let line = graph.lines().find(|line| line.contains(&node)).map(str::to_owned);
         let line = line.unwrap_or_else(|| panic!("{graph}"));
@@ -95,9 +95,9 @@ async fn slots_are_read_from_the_operators_namespace() {
     // The Lease of an operator in another namespace, in which validator-2 has a slot.
     let elsewhere = format!("{}-elsewhere", env.namespace());
     env.kubectl(&["create", "namespace", &elsewhere])
-        .ok("another namespace");
+        .expect_success("another namespace");
     let leases = env.kubectl(&["get", "leases", "-l", labels::NETWORK, "-o", "json"]);
-    let leases: Value = serde_json::from_str(&leases.ok("its Lease")).expect("JSON");
+    let leases: Value = serde_json::from_str(&leases.expect_success("its Lease")).expect("JSON");
     let own = &leases["items"][0]["metadata"];
     let node = env.get("stellarnode/validator-2").expect("it is there");
     let slot = Slot {
@@ -127,8 +127,8 @@ async fn slots_are_read_from_the_operators_namespace() {
     let created = env.cluster().kubectl(&["create", "-f", "-"], &lease.to_string());
     let color_there = created.success.then(|| color(&["--operator-namespace", &elsewhere]));
     env.kubectl(&["delete", "namespace", &elsewhere, "--wait=false"])
-        .ok("away");
-    created.ok("the Lease");
+        .expect_success("away");
+    created.expect_success("the Lease");
     assert_eq!(color_there.as_deref(), Some("orange];"));
     assert_eq!(color(&[]), "palegreen];");
 }

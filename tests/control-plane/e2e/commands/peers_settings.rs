@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use serde_json::Value;
-use test_kit::{Options, SOON, THREE, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, THREE, TestEnv, Validators, wait_for};
 
 struct Shown {
     code: Option<i32>,
@@ -57,19 +57,23 @@ async fn peers_says_what_the_operator_says() {
     let env = TestEnv::start("peers-settings", options).await;
     let validators = Validators::new(3);
     env.apply(&validators.manifests(1..=2));
-    wait_for("two that vote", SOON, async || {
+    wait_for("two that vote", DEFAULT_TIMEOUT, async || {
         let voting = env.recorder().history().voting();
         THREE[..2].iter().all(|name| voting.contains(*name)).then_some(())
     })
     .await;
     env.apply(&validators.manifests([3]));
-    wait_for("the command to say what the operator says", SOON, async || {
-        let reported = reported(&env)?;
-        let is_older = reported.iter().any(|(reason, _)| reason == "Linked");
-        (is_older && said(&env, &[]) == reported).then_some(())
-    })
+    wait_for(
+        "the command to say what the operator says",
+        DEFAULT_TIMEOUT,
+        async || {
+            let reported = reported(&env)?;
+            let is_older = reported.iter().any(|(reason, _)| reason == "Linked");
+            (is_older && said(&env, &[]) == reported).then_some(())
+        },
+    )
     .await;
-    let shown = wait_for("all to be well, once the third votes", SOON, async || {
+    let shown = wait_for("all to be well, once the third votes", DEFAULT_TIMEOUT, async || {
         Some(peers(&env, &["--check"])).filter(|shown| shown.code == Some(0))
     })
     .await;
@@ -98,7 +102,7 @@ async fn peers_says_what_the_operator_says() {
     };
     assert_eq!(names(&["validator-3", "validator-1"]), ["validator-1", "validator-3"]);
     env.kubectl(&["label", "stellarnode/validator-2", "team=a"])
-        .ok("a label");
+        .expect_success("a label");
     assert_eq!(names(&["-l", "team=a"]), ["validator-2"]);
     assert_eq!(names(&["-l", "team!=a"]), ["validator-1", "validator-3"]);
     let shown = peers(&env, &["validator-9", "validator-1", "--check"]);

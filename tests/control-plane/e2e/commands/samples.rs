@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use serde_json::json;
-use test_kit::{FOUR, Options, SOON, TestEnv, Validators, root, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, Validators, root, wait_for};
 
 /// Runs a command in the namespace of a test, and returns what it printed.
 fn run(env: &TestEnv, command: &[&str]) -> String {
@@ -34,7 +34,7 @@ async fn on_the_private_network() {
     let sample = env
         .cluster()
         .kubectl(&["kustomize", directory.to_str().expect("UTF-8")], "")
-        .ok("the sample");
+        .expect_success("the sample");
     let sample = sample.replace("namespace: stellar", &format!("namespace: {}", env.namespace()));
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(file.path(), &sample).expect("it is written");
@@ -44,16 +44,19 @@ async fn on_the_private_network() {
     let names = FOUR.map(|name| format!("sample-{name}"));
     let names = names.each_ref().map(String::as_str);
     let has_peers = |name: &&str| env.reason(name, "PeersReady").as_deref() == Some("Loaded");
-    wait_for("their peers", SOON * 2, async || {
+    wait_for("their peers", DEFAULT_TIMEOUT * 2, async || {
         names.iter().all(has_peers).then_some(())
     })
     .await;
-    wait_for("RPC to serve", SOON, async || {
+    wait_for("RPC to serve", DEFAULT_TIMEOUT, async || {
         (env.reason("sample-private-rpc", "Ready")? == "PodsReady").then_some(())
     })
     .await;
     let votes = |name: &&str| env.reason(name, "Voting").as_deref() == Some("PodReady");
-    wait_for("their statuses", SOON, async || names.iter().all(votes).then_some(())).await;
+    wait_for("their statuses", DEFAULT_TIMEOUT, async || {
+        names.iter().all(votes).then_some(())
+    })
+    .await;
     assert!(run(&env, &["recover", "--name=sample"]).contains("nothing was changed"));
     every_command(&env, names[0]);
 }
@@ -71,9 +74,9 @@ async fn on_the_public_networks() {
         for sample in [sample, "horizon", "soroban-rpc"] {
             let file = format!("{}/manifests/samples/{sample}.yaml", root().display());
             assert!(!run(&env, &["check", &file]).contains("cannot follow the network"));
-            env.kubectl(&["apply", "-f", &file]).ok(sample);
+            env.kubectl(&["apply", "-f", &file]).expect_success(sample);
         }
-        env.settled(&[name]).await;
+        env.wait_until_converged(&[name]).await;
         every_command(&env, name);
     }
 }
@@ -83,11 +86,11 @@ async fn a_sample_that_runs_under_its_earlier_names_keeps_its_ledger() {
     let env = TestEnv::start("samples-earlier", Options::default()).await;
     let here = |text: &str| text.replace("namespace: stellar", &format!("namespace: {}", env.namespace()));
     env.apply(&here(include_str!("../../../data/private-network-32efd4c.yaml")));
-    env.settled(&FOUR).await;
+    env.wait_until_converged(&FOUR).await;
     let stored = || {
         let fields = "-o=jsonpath={.items[*].metadata.uid} {.items[*].metadata.generation}";
         env.kubectl(&["get", "stellarnodes,secrets,pvc", fields])
-            .ok("its objects")
+            .expect_success("its objects")
     };
     let before = stored();
 
@@ -97,7 +100,12 @@ async fn a_sample_that_runs_under_its_earlier_names_keeps_its_ledger() {
         .expect("the step");
     let output = Command::new("sh").args(["-c", render]).current_dir(root()).output();
     let sample = here(&String::from_utf8(output.expect("it runs").stdout).expect("UTF-8"));
-    assert_eq!(env.cluster().kubectl(&["diff", "-f", "-"], &sample).ok("the diff"), "");
+    assert_eq!(
+        env.cluster()
+            .kubectl(&["diff", "-f", "-"], &sample)
+            .expect_success("the diff"),
+        ""
+    );
     env.apply(&sample);
     assert_eq!(stored(), before);
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use test_kit::{FOUR, Options, SOON, TestEnv, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, wait_for};
 
 use crate::join::are_connected;
 
@@ -30,7 +30,7 @@ async fn a_new_network_becomes_usable_and_a_fork_is_named() {
     let text = fs::read_to_string(&shared).unwrap();
     let with_sidecar = "podAnnotations: { test.stellar.org/sidecar: 'true',";
     fs::write(shared, text.replace("podAnnotations: {", with_sidecar)).unwrap();
-    env.kubectl(&["apply", "-k", path]).ok("the network");
+    env.kubectl(&["apply", "-k", path]).expect_success("the network");
 
     let (is_usable, said) = run(&env, &["wait", "--group=stellar-peers", "--timeout=4m"]);
     for stage in [
@@ -44,8 +44,8 @@ async fn a_new_network_becomes_usable_and_a_fork_is_named() {
     are_connected(&env, &FOUR).await;
 
     env.kubectl(&["annotate", "pod/validator-4-0", "test.stellar.org/forked=true"])
-        .ok("the fork");
-    wait_for("each to know of the fork", SOON, async || {
+        .expect_success("the fork");
+    wait_for("each to know of the fork", DEFAULT_TIMEOUT, async || {
         FOUR.iter()
             .try_for_each(|name| (env.reason(name, "Ledger")? == "Forked").then_some(()))
     })

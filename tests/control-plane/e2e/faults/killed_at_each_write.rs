@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::Method;
 use serde_json::json;
-use test_kit::{FOUR, Fate, Operator, Options, PATIENCE, Proxy, THREE, TestEnv, Validators, wait_for};
+use test_kit::{FOUR, Operator, Options, Proxy, RequestAction, THREE, TIMEOUT_FACTOR, TestEnv, Validators, wait_for};
 
 /// The validator whose spec changes.
 const CHANGED: &str = "validator-2";
@@ -97,7 +97,8 @@ impl Rollout {
 
 fn patch(env: &TestEnv, spec: &str) {
     let node = format!("stellarnode/{CHANGED}");
-    env.kubectl(&["patch", &node, "--type=merge", "-p", spec]).ok("patch");
+    env.kubectl(&["patch", &node, "--type=merge", "-p", spec])
+        .expect_success("patch");
 }
 
 /// Replaces the operator's StatefulSet by one with Kubernetes' default pod management, which adopts the existing pod.
@@ -115,9 +116,10 @@ async fn make_ordered(env: &TestEnv) {
     ] {
         ordered["metadata"].as_object_mut().expect("metadata").remove(field);
     }
-    env.kubectl(&["delete", &set, "--cascade=orphan"]).ok("delete");
+    env.kubectl(&["delete", &set, "--cascade=orphan"])
+        .expect_success("delete");
     env.kubectl_with(&["create", "-f", "-"], &ordered.to_string())
-        .ok("create");
+        .expect_success("create");
     wait_for("the StatefulSet to adopt the pod", ALL, async || {
         let status = env.get(&set)?["status"].clone();
         (status["readyReplicas"] == 1 && status["currentRevision"] == status["updateRevision"]).then_some(())
@@ -129,18 +131,18 @@ async fn make_ordered(env: &TestEnv) {
 async fn over(env: &TestEnv, rollout: Rollout, expected: &BTreeMap<String, usize>) {
     let restarts: usize = expected.values().sum();
     wait_for("the restart of each affected validator", ALL, async || {
-        let lives = env.recorder().history().lives();
+        let lives = env.recorder().history().pod_counts();
         (lives.values().sum::<usize>() >= restarts).then_some(())
     })
     .await;
-    env.settled_within(rollout.validators(), ALL).await;
-    env.all_slots_free_within(ALL).await;
+    env.wait_until_converged_within(rollout.validators(), ALL).await;
+    env.wait_for_free_slots_within(ALL).await;
     tokio::time::sleep(QUIET).await;
 }
 
 /// Kills each operator at its write number `writes`; `fate` says whether that write is done.
-async fn an_operator_that_dies(name: &str, rollout: Rollout, writes: usize, fate: Fate) {
-    let env = TestEnv::installed(name).await;
+async fn an_operator_that_dies(name: &str, rollout: Rollout, writes: usize, fate: RequestAction) {
+    let env = TestEnv::without_operator(name).await;
     let proxy = Proxy::start(env.cluster()).await;
     // A restarted pod keeps its name and so stays the leader.
     let options = Options::default().with("--pod-name", "operator-1");
@@ -154,9 +156,9 @@ async fn an_operator_that_dies(name: &str, rollout: Rollout, writes: usize, fate
     };
     let operator = start().await;
     let validators = Validators::new(4);
-    env.create_at_rest(&validators, 3).await;
+    env.create_stable_network(&validators, 3).await;
     let mut operator = rollout.prepare(&env, start, operator).await;
-    let expected = rollout.lives_after(&env.recorder().history().lives());
+    let expected = rollout.lives_after(&env.recorder().history().pod_counts());
 
     // The write at which each operator was killed. Another write may be in flight at the same time.
     let mut deaths: Vec<Vec<String>> = Vec::new();
@@ -165,12 +167,12 @@ async fn an_operator_that_dies(name: &str, rollout: Rollout, writes: usize, fate
     loop {
         let (seen, fatal) = (AtomicUsize::new(0), Arc::new(Mutex::new(Vec::new())));
         let (killed_at, deleted_before) = (Arc::clone(&fatal), Arc::clone(&deleted_before));
-        proxy.judge(move |call| {
+        proxy.set_handler(move |call| {
             let survives = !call.is_write() || seen.fetch_add(1, Ordering::SeqCst) + 1 < writes;
             // A run may begin with this write.
             let deletes = call.method == Method::DELETE && !deleted_before.swap(true, Ordering::SeqCst);
             if survives && !deletes {
-                return Fate::Pass;
+                return RequestAction::Pass;
             }
             killed_at
                 .lock()
@@ -183,23 +185,23 @@ async fn an_operator_that_dies(name: &str, rollout: Rollout, writes: usize, fate
             rollout.begin(&env, &validators);
         }
         tokio::select! {
-            () = proxy.lost() => {}
+            () = proxy.wait_for_lost_request() => {}
             () = over(&env, rollout, &expected) => break,
         }
         operator.kill();
         // A second write lost at the same moment does not count as another run.
-        let _ = tokio::time::timeout(Duration::ZERO, proxy.lost()).await;
+        let _ = tokio::time::timeout(Duration::ZERO, proxy.wait_for_lost_request()).await;
         deaths.push(fatal.lock().expect("the lock is not poisoned").clone());
-        assert!(begin.elapsed() < ALL * PATIENCE, "no end after {deaths:#?}");
+        assert!(begin.elapsed() < ALL * TIMEOUT_FACTOR, "no end after {deaths:#?}");
         operator = env.replica_behind(&options, &proxy);
     }
     let history = env.recorder().history();
     assert_eq!(
-        history.lives(),
+        history.pod_counts(),
         expected,
         "each affected validator restarted once:\n{history}"
     );
-    let down = history.down_at_once(&[]);
+    let down = history.max_concurrent_outages(&[]);
     assert!(down.len() <= 1, "down at once: {down:?}\n{history}");
     assert!(
         deaths.len() > rollout.least_deaths(),
@@ -215,32 +217,32 @@ async fn an_operator_that_dies(name: &str, rollout: Rollout, writes: usize, fate
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_each_write() {
-    an_operator_that_dies("killed-after", Rollout::Newcomer, 1, Fate::AnswerLost).await;
+    an_operator_that_dies("killed-after", Rollout::Newcomer, 1, RequestAction::AnswerLost).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn before_each_write_but_the_first() {
-    an_operator_that_dies("killed-before", Rollout::Newcomer, 2, Fate::Lost).await;
+    an_operator_that_dies("killed-before", Rollout::Newcomer, 2, RequestAction::Lost).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_each_write_for_a_new_spec() {
-    an_operator_that_dies("killed-after-spec", Rollout::Spec, 1, Fate::AnswerLost).await;
+    an_operator_that_dies("killed-after-spec", Rollout::Spec, 1, RequestAction::AnswerLost).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn before_each_write_but_the_first_for_a_new_spec() {
-    an_operator_that_dies("killed-before-spec", Rollout::Spec, 2, Fate::Lost).await;
+    an_operator_that_dies("killed-before-spec", Rollout::Spec, 2, RequestAction::Lost).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_each_write_for_a_pod_that_is_not_ready() {
     let rollout = Rollout::PodNotReady;
-    an_operator_that_dies("killed-after-pod", rollout, 1, Fate::AnswerLost).await;
+    an_operator_that_dies("killed-after-pod", rollout, 1, RequestAction::AnswerLost).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn before_each_write_but_the_first_for_a_pod_that_is_not_ready() {
     let rollout = Rollout::PodNotReady;
-    an_operator_that_dies("killed-before-pod", rollout, 2, Fate::Lost).await;
+    an_operator_that_dies("killed-before-pod", rollout, 2, RequestAction::Lost).await;
 }

@@ -9,7 +9,7 @@ use test_kit::{Cluster, FOUR, Options, SecondNamespace, THREE, TestEnv, Validato
 use crate::join::across_namespaces;
 use crate::join::made_quorum::{manifests, only_volumes_are_left, trust_each_other};
 
-const SOON: Duration = Duration::from_secs(150);
+const TIMEOUT: Duration = Duration::from_secs(150);
 
 async fn start(name: &str) -> (TestEnv, Validators) {
     let env = TestEnv::start(name, Options::default().with("--restart", "live")).await;
@@ -35,7 +35,10 @@ fn ledger_file_in(env: &TestEnv, namespace: &str, name: &str) -> std::path::Path
 /// Waits until the kubelet has seen the end of a validator's pod. Until then it closes ledgers on the volume.
 async fn is_stopped(namespace: &str, name: &str) {
     let pod = Cluster::kubelet_directory().join(format!("{namespace}/{name}-0/current"));
-    wait_for("the kubelet to stop it", SOON, async || (!pod.exists()).then_some(())).await;
+    wait_for("the kubelet to stop it", TIMEOUT, async || {
+        (!pod.exists()).then_some(())
+    })
+    .await;
 }
 
 fn ledger(env: &TestEnv, name: &str) -> u64 {
@@ -45,7 +48,7 @@ fn ledger(env: &TestEnv, name: &str) -> u64 {
 
 /// Waits until the condition `Ledger` of validator-1 has this reason, and returns its message.
 async fn is_told(env: &TestEnv, reason: &str) -> String {
-    wait_for(reason, SOON, async || {
+    wait_for(reason, TIMEOUT, async || {
         let node = env.get("stellarnode/validator-1")?;
         let mut conditions = node["status"]["conditions"].as_array()?.iter();
         let found = conditions.find(|one| one["type"] == "Ledger" && one["reason"] == reason)?;
@@ -56,7 +59,7 @@ async fn is_told(env: &TestEnv, reason: &str) -> String {
 
 /// Waits until these vote with their own quorum sets, beyond a ledger, and nothing is left to say.
 async fn go_on_beyond(env: &TestEnv, names: &[&str], before: u64) {
-    wait_for("all to vote with their own sets", SOON, async || {
+    wait_for("all to vote with their own sets", TIMEOUT, async || {
         let is_done = |name: &&str| {
             let config = env.rendered_config(&format!("{name}-0"))?;
             let trusted = config["QUORUM_SET"]["VALIDATORS"].as_array()?.len();
@@ -116,11 +119,11 @@ async fn a_new_network_with_written_sets_restarts_nobody() {
 }
 
 async fn starts_at_rest(env: &TestEnv) {
-    env.settled(&FOUR).await;
+    env.wait_until_converged(&FOUR).await;
     go_on_beyond(env, &FOUR, 1).await;
-    assert_eq!(env.restarts(&FOUR).into_values().flatten().count(), 0);
+    assert_eq!(env.last_restarts(&FOUR).into_values().flatten().count(), 0);
     assert!(recover(env, &["--yes"]).await.0, "it leaves a network that votes alone");
-    assert_eq!(env.restarts(&FOUR).into_values().flatten().count(), 0);
+    assert_eq!(env.last_restarts(&FOUR).into_values().flatten().count(), 0);
 }
 
 /// The uids of the validators' pods that wait in `await-ledger`.
@@ -133,13 +136,13 @@ fn waiting_pods(env: &TestEnv, names: &[&str]) -> Vec<Value> {
 fn set_suspended(env: &TestEnv, is_suspended: bool) {
     let patch = json!({ "spec": { "suspended": is_suspended } }).to_string();
     let command = [&["patch", "stellarnodes"], &FOUR[..], &["--type=merge", "-p", &patch]].concat();
-    env.kubectl(&command).ok("suspend or resume all");
+    env.kubectl(&command).expect_success("suspend or resume all");
 }
 
 async fn suspend_all(env: &TestEnv) {
     for name in FOUR {
         let claim = format!("persistentvolumeclaim/data-{name}-0");
-        wait_for("its claim to record that it voted", SOON, async || {
+        wait_for("its claim to record that it voted", TIMEOUT, async || {
             env.get(&claim)?["metadata"]["annotations"]["stellar.org/ledger"]
                 .as_str()
                 .map(drop)
@@ -149,7 +152,7 @@ async fn suspend_all(env: &TestEnv) {
     set_suspended(env, true);
     for name in FOUR {
         is_stopped(env.namespace(), name).await;
-        wait_for("its StatefulSet to see that", SOON, async || {
+        wait_for("its StatefulSet to see that", TIMEOUT, async || {
             (env.get(&format!("statefulset/{name}"))?["status"]["replicas"] == 0).then_some(())
         })
         .await;
@@ -163,7 +166,8 @@ async fn three_empty_volumes_follow_the_one_that_is_left_once_a_person_confirms(
     is_stopped(env.namespace(), "validator-4").await;
     std::fs::write(ledger_file(&env, "validator-4"), "500").unwrap();
     for name in THREE {
-        env.kubectl(&["delete", "pvc", &format!("data-{name}-0")]).ok("lose it");
+        env.kubectl(&["delete", "pvc", &format!("data-{name}-0")])
+            .expect_success("lose it");
     }
     env.apply(&manifests(&validators, 1..=4));
     let message = is_told(&env, "NeedsConfirmation").await;
@@ -203,13 +207,13 @@ async fn a_suspension_of_all_keeps_the_quorum_set_and_needs_no_person() {
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_declined_plan_the_rolled_back_volumes_keep_waiting() {
     let (env, validators) = start("declined").await;
-    env.create_at_rest(&validators, 4).await;
+    env.create_stable_network(&validators, 4).await;
     suspend_all(&env).await;
     for (name, number) in FOUR.into_iter().zip([300, 300, 300, 320]) {
         std::fs::write(ledger_file(&env, name), number.to_string()).unwrap();
     }
     let resumed = async {
-        wait_for("the request", SOON, async || {
+        wait_for("the request", TIMEOUT, async || {
             env.get("stellarnode/validator-4")?["metadata"]["annotations"]["stellar.org/recover"]
                 .as_str()
                 .map(drop)
@@ -235,7 +239,7 @@ async fn after_a_declined_plan_the_rolled_back_volumes_keep_waiting() {
 #[tokio::test(flavor = "multi_thread")]
 async fn recover_takes_no_validator_without_a_pod_for_a_voter() {
     let (mut env, validators) = start("late-status").await;
-    env.create_at_rest(&validators, 4).await;
+    env.create_stable_network(&validators, 4).await;
     go_on_beyond(&env, &FOUR, 0).await;
     // Without the node controller each status keeps `Voting`, as it does for a moment after any suspension.
     let mut options = Options::default();
@@ -244,9 +248,12 @@ async fn recover_takes_no_validator_without_a_pod_for_a_voter() {
     let _operator = env.run(&options).await;
     set_suspended(&env, true);
     env.kubectl(&["scale", "statefulsets", "--all", "--replicas=0"])
-        .ok("stop");
+        .expect_success("stop");
     let is_gone = |name: &&str| env.get(&format!("pod/{name}-0")).is_none();
-    wait_for("the pods to end", SOON, async || FOUR.iter().all(is_gone).then_some(())).await;
+    wait_for("the pods to end", TIMEOUT, async || {
+        FOUR.iter().all(is_gone).then_some(())
+    })
+    .await;
     assert_eq!(env.reason("validator-1", "Voting").as_deref(), Some("PodReady"));
 
     let (_, printed) = recover(&env, &["--timeout", "1s"]).await;
@@ -256,11 +263,11 @@ async fn recover_takes_no_validator_without_a_pod_for_a_voter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_whose_validators_cannot_vote_is_refused() {
     let (env, validators) = start("cannot-vote").await;
-    env.create_at_rest(&validators, 4).await;
+    env.create_stable_network(&validators, 4).await;
     suspend_all(&env).await;
     let resume = json!({ "spec": { "suspended": false } }).to_string();
     env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", &resume])
-        .ok("resume one");
+        .expect_success("resume one");
     is_told(&env, "Halted").await;
     let (succeeded, printed) = recover(&env, &["--yes"]).await;
     let says_what_to_edit = printed.contains("validator-2") && printed.contains("spec.validatorConfig.quorumSet");
@@ -274,17 +281,18 @@ async fn a_plan_whose_validators_cannot_vote_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn with_written_sets_empty_volumes_follow_only_after_a_confirmation() {
     let (env, validators) = start("one-volume-written").await;
-    env.create_at_rest(&validators, 4).await;
+    env.create_stable_network(&validators, 4).await;
     env.kubectl(&["delete", "stellarnodes", "--all", "--cascade=foreground"])
-        .ok("delete");
+        .expect_success("delete");
     is_stopped(env.namespace(), "validator-4").await;
     std::fs::write(ledger_file(&env, "validator-4"), "500").unwrap();
     for name in THREE {
-        env.kubectl(&["delete", "pvc", &format!("data-{name}-0")]).ok("lose it");
+        env.kubectl(&["delete", "pvc", &format!("data-{name}-0")])
+            .expect_success("lose it");
     }
     env.apply(&validators.manifests(1..=4));
     // The reason is NeedsConfirmation, or Halted if validator-1 started before kubectl had created the others.
-    wait_for("the last to name the command", SOON, async || {
+    wait_for("the last to name the command", TIMEOUT, async || {
         let status = env.get("stellarnode/validator-4")?["status"].to_string();
         (status.contains("ledger 500") && status.contains("stellar-operator recover --namespace")).then_some(())
     })
@@ -297,7 +305,7 @@ async fn with_written_sets_empty_volumes_follow_only_after_a_confirmation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_of_two_namespaces_confirms_whom_its_validators_follow() {
-    let env = TestEnv::installed("one-volume-across").await;
+    let env = TestEnv::without_operator("one-volume-across").await;
     let second = SecondNamespace::create(&env);
     let (ours, theirs) = (env.namespace(), second.namespace());
     let mut options = Options::default().with("--namespace", &format!("{ours},{theirs}"));
@@ -311,19 +319,19 @@ async fn each_of_two_namespaces_confirms_whom_its_validators_follow() {
     };
     apply();
     across_namespaces::all_loaded(&env, &second, 3).await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
 
     let delete = ["delete", "stellarnodes", "--all", "--cascade=foreground"];
-    env.kubectl(&delete).ok("delete");
+    env.kubectl(&delete).expect_success("delete");
     second.kubectl(&delete, "");
-    env.kubectl(&["delete", "pvc", "--all"]).ok("lose two");
+    env.kubectl(&["delete", "pvc", "--all"]).expect_success("lose two");
     second.kubectl(&["delete", "pvc", "data-validator-3-0"], "");
     is_stopped(theirs, "validator-4").await;
     std::fs::write(ledger_file_in(&env, theirs, "validator-4"), "500").unwrap();
     apply();
     is_told(&env, "NeedsConfirmation").await;
     let second_confirmation = async {
-        wait_for("the other namespace to start its source", SOON, async || {
+        wait_for("the other namespace to start its source", TIMEOUT, async || {
             env.get_in(theirs, "pod/validator-4-0")?["metadata"]["annotations"]["stellar.org/start"]
                 .as_str()
                 .map(drop)
@@ -348,13 +356,13 @@ async fn with_restarts_paused_a_person_confirms_the_newest_snapshot() {
         let claim = format!("persistentvolumeclaim/data-{name}-0");
         let mut spec = env.get(&claim).unwrap()["spec"].take();
         spec["volumeName"] = Value::Null;
-        env.kubectl(&["delete", &claim]).ok("replace it");
+        env.kubectl(&["delete", &claim]).expect_success("replace it");
         let metadata = json!({ "name": format!("data-{name}-0") });
         env.apply(
             &json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec })
                 .to_string(),
         );
-        wait_for("its volume", SOON, async || {
+        wait_for("its volume", TIMEOUT, async || {
             env.get(&claim)?["spec"]["volumeName"].as_str().map(drop)
         })
         .await;
@@ -365,7 +373,7 @@ async fn with_restarts_paused_a_person_confirms_the_newest_snapshot() {
     }
     let pause = |value: &str| {
         env.kubectl(&["annotate", "namespace", env.namespace(), value])
-            .ok("pause")
+            .expect_success("pause")
     };
     pause("stellar.org/pause-restarts=true");
     env.apply(&manifests(&validators, 1..=4));
@@ -383,7 +391,7 @@ async fn with_restarts_paused_a_person_confirms_the_newest_snapshot() {
     let have_replicas = async |expected: [i64; 2]| {
         let replicas = |name| env.get(&format!("deployment/{name}"))?["spec"]["replicas"].as_i64();
         let are_scaled = async || (["rpc", "stateless"].map(replicas) == expected.map(Some)).then_some(());
-        wait_for(&format!("the replicas {expected:?}"), SOON, are_scaled).await;
+        wait_for(&format!("the replicas {expected:?}"), TIMEOUT, are_scaled).await;
     };
 
     let (succeeded, printed) = recover(&env, &[]).await;
@@ -424,8 +432,9 @@ async fn a_lost_volume_among_three_heals_and_a_deletion_names_its_cure() {
     trust_each_other(&env, &validators, &[1, 2, 3]).await;
     let before = ledger(&env, "validator-2");
     env.kubectl(&["delete", "pvc", "data-validator-1-0", "--wait=false"])
-        .ok("lose it");
-    env.kubectl(&["delete", "pod", "validator-1-0"]).ok("and its pod");
+        .expect_success("lose it");
+    env.kubectl(&["delete", "pod", "validator-1-0"])
+        .expect_success("and its pod");
     env.wait_for_event(
         "validator-1",
         "Recovering",
@@ -434,8 +443,9 @@ async fn a_lost_volume_among_three_heals_and_a_deletion_names_its_cure() {
     .await;
     go_on_beyond(&env, &THREE, before).await;
 
-    env.kubectl(&["delete", "stellarnode", "validator-3"]).ok("delete");
-    wait_for("the halt to name its cure", SOON, async || {
+    env.kubectl(&["delete", "stellarnode", "validator-3"])
+        .expect_success("delete");
+    wait_for("the halt to name its cure", TIMEOUT, async || {
         let is_silent = |name: &&str| env.reason(name, "Voting").is_some_and(|reason| reason != "PodReady");
         let status = env.get("stellarnode/validator-1")?["status"].to_string();
         (THREE[..2].iter().all(is_silent) && status.contains("stellar-operator recover")).then_some(())
@@ -454,7 +464,7 @@ async fn new_seeds_for_all_end_by_themselves() {
     let new = Validators::new(4);
     (1..=4).for_each(|number| env.apply(&new.secret(number).to_string()));
     env.kubectl(&["annotate", "stellarnodes", "--all", "stellar.org/restart=seeds"])
-        .ok("restart");
+        .expect_success("restart");
     env.wait_for_event("validator-1", "NewSeed", new.public_key(1)).await;
     trust_each_other(&env, &new, &[1, 2, 3, 4]).await;
 }
@@ -467,8 +477,8 @@ async fn one_new_seed_of_four_ends_by_itself_and_its_halt_is_announced() {
     let new = Validators::new(1);
     env.apply(&new.secret(1).to_string());
     env.kubectl(&["annotate", "stellarnode", "validator-1", "stellar.org/restart=seed"])
-        .ok("restart");
-    wait_for("all to run with the new key", SOON, async || {
+        .expect_success("restart");
+    wait_for("all to run with the new key", TIMEOUT, async || {
         let has_it = |name: &&str| {
             let config = env.rendered_config(&format!("{name}-0"));
             config.is_some_and(|config| config["QUORUM_SET"].to_string().contains(new.public_key(1)))
@@ -498,7 +508,7 @@ async fn no_network_begins_over_an_archive_whatever_a_person_confirms() {
             "-p",
             &patch.to_string(),
         ])
-        .ok("set the archive");
+        .expect_success("set the archive");
     };
     env.apply(&manifests(&validators, 1..=4).replace(r#""spec":{"#, r#""spec":{"suspended":true,"#));
     publish("s3://history/old", "127");

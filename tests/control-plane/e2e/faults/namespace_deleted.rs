@@ -1,6 +1,6 @@
 //! Deleting a namespace with all its validators blocks neither its own deletion nor the operator's work elsewhere.
 
-use test_kit::{Options, SOON, SecondNamespace, THREE, TWO, TestEnv, Validators, free_port, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, SecondNamespace, THREE, TWO, TestEnv, Validators, free_port, wait_for};
 
 /// The operator manages both namespaces. One of them is named twice: if the operator watched it twice, it would count
 /// each validator twice, and none would ever have loaded the expected list.
@@ -12,13 +12,13 @@ fn options(env: &TestEnv, second: &SecondNamespace) -> Options {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_namespace_does_not_affect_another_namespace() {
-    let env = TestEnv::installed("namespace-deleted").await;
+    let env = TestEnv::without_operator("namespace-deleted").await;
     let second = SecondNamespace::create(&env);
     let mut operator = env.ready_replica(&options(&env, &second)).await;
     let (here, there) = (Validators::new(3), Validators::new(2));
     env.apply(&here.manifests(1..=2));
     second.kubectl(&["apply", "-f", "-"], &there.manifests(1..=2));
-    env.settled(&TWO).await;
+    env.wait_until_converged(&TWO).await;
     second.kubectl(
         &[
             "wait",
@@ -29,10 +29,10 @@ async fn a_deleted_namespace_does_not_affect_another_namespace() {
         ],
         "",
     );
-    env.all_slots_free().await;
-    let before = env.recorder().history().lives();
+    env.wait_for_free_slots().await;
+    let before = env.recorder().history().pod_counts();
     let mut standby = env.replica(&options(&env, &second), free_port());
-    wait_for("a standby replica", SOON, async || {
+    wait_for("a standby replica", DEFAULT_TIMEOUT, async || {
         standby.is_ready().await.then_some(())
     })
     .await;
@@ -40,31 +40,31 @@ async fn a_deleted_namespace_does_not_affect_another_namespace() {
     let namespace = second.namespace();
     env.cluster()
         .kubectl(&["delete", "namespace", namespace, "--wait=true", "--timeout=270s"], "")
-        .ok("the namespace to be gone");
+        .expect_success("the namespace to be gone");
     assert!(
         operator.is_alive() && operator.is_ready().await,
         "the operator keeps serving"
     );
     assert_eq!(
-        env.recorder().history().lives(),
+        env.recorder().history().pod_counts(),
         before,
         "no validator of the other namespace restarted"
     );
 
     // The operator still updates the remaining namespace.
     env.apply(&here.manifests(3..=3));
-    wait_for("the new member to be in the list", SOON, async || {
+    wait_for("the new member to be in the list", DEFAULT_TIMEOUT, async || {
         env.addresses(&THREE).filter(|addresses| env.peers() == *addresses)
     })
     .await;
-    env.settled(&THREE).await;
+    env.wait_until_converged(&THREE).await;
 
     // So does the next leader.
     drop(operator);
     let old = env.peers();
     env.kubectl(&["delete", "pod/validator-1-0", "--wait=false"])
-        .ok("a pod");
-    wait_for("the list to follow the pod", SOON, async || {
+        .expect_success("a pod");
+    wait_for("the list to follow the pod", DEFAULT_TIMEOUT, async || {
         env.addresses(&THREE).filter(|new| *new != old && env.peers() == *new)
     })
     .await;
@@ -72,8 +72,10 @@ async fn a_deleted_namespace_does_not_affect_another_namespace() {
     // A replica that starts now waits for the deleted namespace, and `/readyz` says so.
     let late = env.replica(&options(&env, &second), free_port());
     let waits_for = format!("pods in namespace {namespace}");
-    wait_for("the new replica to say what it waits for", SOON, async || {
-        late.readyz().await.contains(&waits_for).then_some(())
-    })
+    wait_for(
+        "the new replica to say what it waits for",
+        DEFAULT_TIMEOUT,
+        async || late.readyz().await.contains(&waits_for).then_some(()),
+    )
     .await;
 }

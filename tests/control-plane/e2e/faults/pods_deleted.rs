@@ -7,13 +7,14 @@ use test_kit::{FOUR, Options, TestEnv, Validators, wait_for};
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_each_pod_once_causes_no_further_restart() {
     let env = TestEnv::start("pods-deleted", Options::default()).await;
-    env.create_at_rest(&Validators::new(4), 4).await;
-    let restarts = env.restarts(&FOUR);
-    let lives = env.recorder().history().lives();
+    env.create_stable_network(&Validators::new(4), 4).await;
+    let restarts = env.last_restarts(&FOUR);
+    let lives = env.recorder().history().pod_counts();
 
     for name in FOUR {
         let before = env.pod_ip(name);
-        env.kubectl(&["delete", &format!("pod/{name}-0")]).ok("delete");
+        env.kubectl(&["delete", &format!("pod/{name}-0")])
+            .expect_success("delete");
         wait_for("the list to follow the pod", Duration::from_secs(30), async || {
             let address = env.addresses(&[name])?.into_iter().next()?;
             let moved = env.pod_ip(name) != before && env.peers().contains(&address) && env.peers().len() == 4;
@@ -21,10 +22,14 @@ async fn deleting_each_pod_once_causes_no_further_restart() {
         })
         .await;
     }
-    env.settled(&FOUR).await;
+    env.wait_until_converged(&FOUR).await;
 
-    assert_eq!(env.restarts(&FOUR), restarts, "the operator restarted no validator");
+    assert_eq!(
+        env.last_restarts(&FOUR),
+        restarts,
+        "the operator restarted no validator"
+    );
     let history = env.recorder().history();
     let expected = lives.into_iter().map(|(name, lives)| (name, lives + 1)).collect();
-    assert_eq!(history.lives(), expected, "each pod came back once:\n{history}");
+    assert_eq!(history.pod_counts(), expected, "each pod came back once:\n{history}");
 }

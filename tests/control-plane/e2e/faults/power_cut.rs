@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use test_kit::{Loss, Options};
+use test_kit::{Options, PodLoss};
 
 /// Longer than every wait of the operator in these tests, the fuse included.
 const CALM: Duration = Duration::from_secs(14);
@@ -15,19 +15,19 @@ async fn losing_all_six_pods_costs_at_most_three_restarts_with_slow_kubelets() {
     let options = Options::default()
         .with("--restart-fuse", "10s")
         .with("--propagation", "6s");
-    let loss = Loss {
+    let loss = PodLoss {
         lost: 6,
         dials_peers: false,
         read_late: Some("3"),
         calm: CALM,
         patience: Duration::from_secs(120),
     };
-    loss.costs("power-cut-late", options, 1..=3).await;
+    loss.assert_restart_count("power-cut-late", options, 1..=3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn losing_all_six_pods_costs_no_restart_if_they_dial_their_peers() {
-    let loss = Loss {
+    let loss = PodLoss {
         lost: 6,
         dials_peers: true,
         read_late: Some("3"),
@@ -35,5 +35,5 @@ async fn losing_all_six_pods_costs_no_restart_if_they_dial_their_peers() {
         patience: Duration::from_secs(120),
     };
     let options = Options::default().with("--restart", "live").with("--propagation", "6s");
-    loss.costs("power-cut-live", options, 0..=0).await;
+    loss.assert_restart_count("power-cut-live", options, 0..=0).await;
 }

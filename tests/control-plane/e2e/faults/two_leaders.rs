@@ -16,16 +16,16 @@ const START: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_leaders_never_use_two_slots_at_once() {
-    let env = TestEnv::installed("two-leaders").await;
+    let env = TestEnv::without_operator("two-leaders").await;
     let first_proxy = Proxy::start(env.cluster()).await;
     // The proxy renames its Lease, so that it does not learn of the first leader.
     let second_proxy = Proxy::with_leader_lease(env.cluster(), "another-leader").await;
     let options = Options::default();
     let mut first = env.replica_behind(&options, &first_proxy);
-    let mut second = env.second_behind(&options, &second_proxy);
+    let mut second = env.standby_behind(&options, &second_proxy);
     for operator in [&mut first, &mut second] {
         wait_for("both to lead", START, async || {
-            (operator.is_ready().await && operator.leads().await).then_some(())
+            (operator.is_ready().await && operator.is_leader().await).then_some(())
         })
         .await;
     }
@@ -57,20 +57,23 @@ async fn two_leaders_never_use_two_slots_at_once() {
     });
 
     let validators = Validators::new(4);
-    env.create_at_rest(&validators, 3).await;
-    let before = env.recorder().history().lives();
+    env.create_stable_network(&validators, 3).await;
+    let before = env.recorder().history().pod_counts();
     env.apply(&validators.manifests([4]));
-    env.settled(&FOUR).await;
-    env.all_slots_free().await;
+    env.wait_until_converged(&FOUR).await;
+    env.wait_for_free_slots().await;
 
     let history = env.recorder().history();
     let mut after: BTreeMap<String, usize> = before.into_iter().map(|(name, lives)| (name, lives + 1)).collect();
     after.insert("validator-4".to_owned(), 1);
-    assert_eq!(history.lives(), after, "{history}");
-    let down = history.down_at_once(&[]);
+    assert_eq!(history.pod_counts(), after, "{history}");
+    let down = history.max_concurrent_outages(&[]);
     assert!(down.len() <= 1, "down at once: {down:?}\n{history}");
     env.kubectl(&["label", "leases", "-l", labels::NETWORK, "test.stellar.org/end=yes"])
-        .ok("the end");
+        .expect_success("the end");
     assert_eq!(most_slots.await.expect("it watched"), 1);
-    assert!(first.leads().await && second.leads().await, "both led until the end");
+    assert!(
+        first.is_leader().await && second.is_leader().await,
+        "both led until the end"
+    );
 }

@@ -16,7 +16,8 @@ impl<'a> HeldPod<'a> {
     pub(crate) fn of(env: &'a TestEnv, name: &str) -> Self {
         let pod = format!("pod/{name}-0");
         let hold = json!({ "metadata": { "finalizers": ["test.stellar.org/hold"] } }).to_string();
-        env.kubectl(&["patch", &pod, "--type=merge", "-p", &hold]).ok("hold");
+        env.kubectl(&["patch", &pod, "--type=merge", "-p", &hold])
+            .expect_success("hold");
         Self { env, pod }
     }
 }
@@ -33,7 +34,7 @@ pub(super) fn set_strategy(env: &TestEnv, name: &str, strategy: &serde_json::Val
     // Replace the whole strategy: a merge would keep fields that another type does not allow.
     let patch = json!([{ "op": "replace", "path": "/spec/updateStrategy", "value": strategy }]).to_string();
     env.kubectl(&["patch", &format!("statefulset/{name}"), "--type=json", "-p", &patch])
-        .ok("updateStrategy");
+        .expect_success("updateStrategy");
 }
 
 /// Deletes the StatefulSets of these validators at once.
@@ -42,5 +43,5 @@ pub(super) fn delete_workloads(env: &TestEnv, names: &[&str], cascade: &str) {
     let cascade = format!("--cascade={cascade}");
     let mut arguments = vec!["delete", "--wait=false", &cascade];
     arguments.extend(objects.iter().map(String::as_str));
-    env.kubectl(&arguments).ok("delete");
+    env.kubectl(&arguments).expect_success("delete");
 }

@@ -27,10 +27,10 @@ fn annotate(env: &TestEnv, name: &str, annotation: &str) -> String {
 async fn were_down(env: &TestEnv, expected: &std::collections::BTreeMap<String, usize>) {
     wait_for("the restarts", ROLLOUT, async || {
         let history = env.recorder().history();
-        (history.downs() == *expected && history.voting().len() == expected.len()).then_some(())
+        (history.outage_counts() == *expected && history.voting().len() == expected.len()).then_some(())
     })
     .await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,7 +62,7 @@ async fn a_changed_template_is_named_and_put_right_in_its_slot() {
     let node_selector =
         json!({ "spec": { "template": { "spec": { "nodeSelector": { "kubernetes.io/os": "linux" } } } } });
     env.kubectl(&["patch", "statefulset/validator-2", "-p", &node_selector.to_string()])
-        .ok("patch");
+        .expect_success("patch");
     were_down(
         &env,
         &with_more(&with_more(&downs, &["validator-1"], 2), &["validator-2"], 1),

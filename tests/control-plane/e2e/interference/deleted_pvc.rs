@@ -1,6 +1,6 @@
 //! A PVC is deleted by mistake, and lasts only as long as its pod.
 
-use test_kit::{SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, TestEnv, Validators, wait_for};
 
 use super::{all_have_new_version, ask_for_new_version, four_linked, unlinked, wait_for_condition};
 
@@ -12,7 +12,7 @@ async fn rollout_and_drain_spare_the_pod_until_the_user_deletes_it() {
     let original_uid = pod_uid();
 
     env.kubectl(&["delete", "pvc/data-validator-1-0", "--wait=false"])
-        .ok("delete the PVC");
+        .expect_success("delete the PVC");
     wait_for_condition(
         &env,
         "validator-1",
@@ -37,9 +37,10 @@ async fn rollout_and_drain_spare_the_pod_until_the_user_deletes_it() {
     assert_eq!(budget["spec"]["unhealthyPodEvictionPolicy"], "IfHealthyBudget");
     assert_eq!(pod_uid(), original_uid);
 
-    env.kubectl(&["delete", "pod/validator-1-0"]).ok("delete the pod");
+    env.kubectl(&["delete", "pod/validator-1-0"])
+        .expect_success("delete the pod");
     all_have_new_version(&env, &["validator-1"]).await;
-    wait_for("the problem to end", SOON, async || {
+    wait_for("the problem to end", DEFAULT_TIMEOUT, async || {
         env.reason("validator-1", "StorageHealthy").is_none().then_some(())
     })
     .await;

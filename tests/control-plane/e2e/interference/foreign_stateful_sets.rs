@@ -3,7 +3,7 @@
 //! other validators.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, THREE, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, THREE, TestEnv, Validators, wait_for};
 
 use super::peers_list::PeersList;
 use super::{all_have_new_version, ask_for_new_version, wait_for_condition};
@@ -64,10 +64,13 @@ async fn foreign_stateful_sets_are_reported_and_the_others_get_slots() {
         env.apply(&set.to_string());
     }
     env.apply(&validators.manifests(1..=7));
-    wait_for("seven peers", SOON, async || (env.peers().len() == 7).then_some(())).await;
-    env.all_slots_free().await;
+    wait_for("seven peers", DEFAULT_TIMEOUT, async || {
+        (env.peers().len() == 7).then_some(())
+    })
+    .await;
+    env.wait_for_free_slots().await;
     let list = PeersList::watch(&env).await;
-    let downs = env.recorder().history().downs();
+    let downs = env.recorder().history().outage_counts();
     let generations = sets.map(|(name, ..)| generation(&env, name));
 
     ask_for_new_version(&env, &THREE);
@@ -86,7 +89,7 @@ async fn foreign_stateful_sets_are_reported_and_the_others_get_slots() {
     .await;
     let history = env.recorder().history();
     for (name, ..) in sets {
-        assert_eq!(history.downs()[name], downs[name], "{name}:\n{history}");
+        assert_eq!(history.outage_counts()[name], downs[name], "{name}:\n{history}");
     }
     assert_eq!(
         sets.map(|(name, ..)| generation(&env, name)),

@@ -1,7 +1,7 @@
 //! The status names the machine of a pod whose kubelet has stopped reporting, and the operator leaves that pod alone.
 
 use serde_json::json;
-use test_kit::{Guests, Options, SOON, TestEnv, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, UserManagedNodes, wait_for};
 
 use super::{condition, wait_for_condition};
 
@@ -10,10 +10,10 @@ use super::{condition, wait_for_condition};
 /// Returns the start of the expected message.
 fn lose_machine(env: &TestEnv, pod: &str) -> String {
     env.kubectl(&["annotate", "pod", pod, "test.stellar.org/voting-after=never"])
-        .ok("the annotation");
+        .expect_success("the annotation");
     let patch = json!({ "status": { "conditions": [{ "type": "Ready", "status": "False" }] } }).to_string();
     env.kubectl(&["patch", "pod", pod, "--subresource=status", "-p", &patch])
-        .ok("the status");
+        .expect_success("the status");
 
     let stored = env.get(&format!("pod/{pod}")).expect("the pod");
     let machine = stored["spec"]["nodeName"].as_str().expect("a machine");
@@ -23,10 +23,10 @@ fn lose_machine(env: &TestEnv, pod: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_machine_is_named_until_it_returns() {
     let env = TestEnv::start("lost-machine", Options::default().with("--restart", "live")).await;
-    let user_managed = Guests::new(env.cluster(), env.namespace(), 4);
-    env.create_at_rest(&user_managed.keys, 3).await;
+    let user_managed = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
+    env.create_stable_network(&user_managed.keys, 3).await;
     user_managed.apply(4, &json!({}));
-    user_managed.wait_until("Voting", &[4]).await;
+    user_managed.wait_for_status("Voting", &[4]).await;
     let pod_uid = || env.get("pod/validator-1-0").expect("the pod")["metadata"]["uid"].take();
     let uid_before = pod_uid();
 
@@ -41,8 +41,8 @@ async fn a_lost_machine_is_named_until_it_returns() {
     }
 
     env.kubectl(&["annotate", "pod", "validator-1-0", "test.stellar.org/voting-after-"])
-        .ok("the annotation");
-    wait_for("the condition to be removed", SOON, async || {
+        .expect_success("the annotation");
+    wait_for("the condition to be removed", DEFAULT_TIMEOUT, async || {
         condition(&env, "validator-1", "MachineReachable")
             .is_none()
             .then_some(())
@@ -51,6 +51,6 @@ async fn a_lost_machine_is_named_until_it_returns() {
     assert_eq!(pod_uid(), uid_before);
 
     let message = lose_machine(&env, "core-4-0");
-    user_managed.wait_until("MachineUnreachable", &[4]).await;
+    user_managed.wait_for_status("MachineUnreachable", &[4]).await;
     env.wait_for_event("core-4", "MachineUnreachable", &message).await;
 }

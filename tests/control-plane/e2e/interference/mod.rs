@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use test_kit::{FOUR, Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, Validators, wait_for};
 
 /// Time limit of a rollout with a few slots.
 const ROLLOUT: Duration = Duration::from_secs(120);
@@ -28,14 +28,14 @@ const NEW_VERSION: &str = "27.0.0";
 
 /// Creates four connected validators at rest; returns how often each has been down.
 async fn four_at_rest(env: &TestEnv, validators: &Validators) -> BTreeMap<String, usize> {
-    env.create_settled(validators, 4).await;
+    env.create_converged(validators, 4).await;
     // Otherwise the operator would still restart one of them.
-    wait_for("each pair to be connected", SOON, async || {
-        env.not_connected(&FOUR).is_empty().then_some(())
+    wait_for("each pair to be connected", DEFAULT_TIMEOUT, async || {
+        env.disconnected_pairs(&FOUR).is_empty().then_some(())
     })
     .await;
-    env.all_slots_free().await;
-    env.recorder().history().downs()
+    env.wait_for_free_slots().await;
+    env.recorder().history().outage_counts()
 }
 
 /// Validators whose quorum sets also name six that run elsewhere, so that two can be away at once without a halt.
@@ -52,8 +52,8 @@ fn unlinked() -> Options {
 async fn four_linked(env: &TestEnv, validators: &Validators) -> BTreeMap<String, usize> {
     env.apply(&validators.manifests(1..=4));
     linked(env).await;
-    env.all_slots_free().await;
-    env.recorder().history().downs()
+    env.wait_for_free_slots().await;
+    env.recorder().history().outage_counts()
 }
 
 /// Waits until the four validators vote, and so are connected, and the list has their current addresses.
@@ -71,7 +71,7 @@ fn ask_for_new_version(env: &TestEnv, names: &[&str]) {
     let patch = json!({ "spec": { "version": NEW_VERSION } }).to_string();
     for name in names {
         env.kubectl(&["patch", &format!("stellarnode/{name}"), "--type=merge", "-p", &patch])
-            .ok("patch");
+            .expect_success("patch");
     }
 }
 
@@ -94,7 +94,7 @@ async fn all_have_new_version(env: &TestEnv, names: &[&str]) {
         names.iter().all(there).then_some(())
     })
     .await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
 }
 
 /// The validator that holds the slot.
@@ -118,7 +118,7 @@ fn condition(env: &TestEnv, name: &str, kind: &str) -> Option<Value> {
 /// Waits until a condition of a validator has this reason and its message contains these words.
 async fn wait_for_condition(env: &TestEnv, name: &str, kind: &str, reason: &str, words: &str) {
     let what = format!("{kind} of {name} to be {reason} and say {words:?}");
-    wait_for(&what, SOON, async || {
+    wait_for(&what, DEFAULT_TIMEOUT, async || {
         let found = condition(env, name, kind)?;
         (found["reason"] == reason && found["message"].as_str()?.contains(words)).then_some(())
     })
@@ -158,7 +158,7 @@ impl Rollout {
     /// Sets the new version and waits for the first slot.
     async fn begin(env: &TestEnv) -> Self {
         ask_for_new_version(env, &FOUR);
-        let first = wait_for("the first slot", SOON, async || holder(env)).await;
+        let first = wait_for("the first slot", DEFAULT_TIMEOUT, async || holder(env)).await;
         let waiting = FOUR.into_iter().rfind(|name| *name != first).expect("others wait");
         let linked = FOUR.map(|name| (name, restarts_for_links(env, name))).into();
         Self { first, waiting, linked }
@@ -173,6 +173,6 @@ impl Rollout {
 /// Asserts that no two validators were down at once, except those in `by_others`.
 fn assert_one_at_a_time(env: &TestEnv, by_others: &[&str]) {
     let history = env.recorder().history();
-    let down = history.down_at_once(by_others);
+    let down = history.max_concurrent_outages(by_others);
     assert!(down.len() <= 1, "down at once: {down:?}\n{history}");
 }

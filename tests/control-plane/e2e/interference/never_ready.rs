@@ -3,7 +3,7 @@
 //! and each says why; the member itself gets its own change.
 
 use serde_json::json;
-use test_kit::{FOUR, Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, Validators, wait_for};
 
 use super::peers_list::PeersList;
 use super::{
@@ -34,7 +34,7 @@ async fn a_new_validator_that_is_never_ready_delays_others_only_in_its_own_slot(
     all_have_new_version(&env, &FOUR).await;
     let history = env.recorder().history();
     let expected = with_more(&with_more(&downs, &FOUR, 1), &["validator-5"], 0);
-    assert_eq!(history.downs(), expected, "{history}");
+    assert_eq!(history.outage_counts(), expected, "{history}");
     assert_eq!(env.peers().len(), 4, "the new validator is no peer yet");
 
     // Validators that do not vote get their slot first. The change does not make this one ready.
@@ -51,8 +51,8 @@ async fn a_new_validator_that_is_never_ready_delays_others_only_in_its_own_slot(
     }
     let heal = json!({ "spec": { "podAnnotations": null } }).to_string();
     env.kubectl(&["patch", "stellarnode/validator-5", "--type=merge", "-p", &heal])
-        .ok("patch");
-    env.settled(&[
+        .expect_success("patch");
+    env.wait_until_converged(&[
         "validator-1",
         "validator-2",
         "validator-3",
@@ -60,7 +60,7 @@ async fn a_new_validator_that_is_never_ready_delays_others_only_in_its_own_slot(
         "validator-5",
     ])
     .await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     assert_one_at_a_time(&env, &[]);
     list.assert_at_least(4);
 }
@@ -75,8 +75,8 @@ async fn break_for_good(env: &TestEnv, name: &str) {
         "-p",
         &never.to_string(),
     ])
-    .ok("break it");
-    wait_for("it to be down with its new pod", SOON, async || {
+    .expect_success("break it");
+    wait_for("it to be down with its new pod", DEFAULT_TIMEOUT, async || {
         let set = env.get(&format!("statefulset/{name}"))?;
         let pod = env.get(&format!("pod/{name}-0"))?;
         let annotations = &pod["metadata"]["annotations"];
@@ -94,11 +94,13 @@ async fn no_other_validator_restarts_while_one_is_down_and_each_says_why() {
     break_for_good(&env, "validator-2").await;
 
     ask_for_new_version(&env, &FOUR);
-    wait_for("the broken validator to get its own change", SOON, async || {
-        has_new_version(&env, "validator-2").then_some(())
-    })
+    wait_for(
+        "the broken validator to get its own change",
+        DEFAULT_TIMEOUT,
+        async || has_new_version(&env, "validator-2").then_some(()),
+    )
     .await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     for name in VOTERS {
         wait_for_condition(
             &env,
@@ -111,16 +113,20 @@ async fn no_other_validator_restarts_while_one_is_down_and_each_says_why() {
     }
     assert_eq!(holder(&env), None, "no slot is in use");
     let history = env.recorder().history();
-    assert_eq!(history.downs(), with_more(&downs, &["validator-2"], 1), "{history}");
+    assert_eq!(
+        history.outage_counts(),
+        with_more(&downs, &["validator-2"], 1),
+        "{history}"
+    );
 
     // After its recovery the others get their slots.
     let heal = r#"{"spec":{"template":{"metadata":{"annotations":{"test.stellar.org/voting-after":null}}}}}"#;
     env.kubectl(&["patch", "statefulset/validator-2", "--type=merge", "-p", heal])
-        .ok("heal it");
+        .expect_success("heal it");
     all_have_new_version(&env, &FOUR).await;
     let history = env.recorder().history();
     let expected = with_more(&downs, &FOUR, 1);
-    assert_eq!(history.downs(), expected, "{history}");
+    assert_eq!(history.outage_counts(), expected, "{history}");
     assert_one_at_a_time(&env, &["validator-2"]);
     list.assert_at_least(4);
 }
@@ -136,5 +142,5 @@ async fn with_two_slots_the_others_restart_while_one_is_down() {
     all_have_new_version(&env, &VOTERS).await;
     let history = env.recorder().history();
     let expected = with_more(&downs, &FOUR, 1);
-    assert_eq!(history.downs(), expected, "{history}");
+    assert_eq!(history.outage_counts(), expected, "{history}");
 }

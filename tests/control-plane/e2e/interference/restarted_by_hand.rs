@@ -3,11 +3,11 @@
 
 use super::peers_list::PeersList;
 use super::{Rollout, all_have_new_version, assert_one_at_a_time, four_at_rest, holder, sparing_two, with_more};
-use test_kit::{FIVE, FOUR, Options, SOON, TestEnv, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FIVE, FOUR, Options, TestEnv, wait_for};
 
 fn restart(env: &TestEnv, name: &str) {
     env.kubectl(&["rollout", "restart", &format!("statefulset/{name}")])
-        .ok("rollout restart");
+        .expect_success("rollout restart");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -18,13 +18,13 @@ async fn a_waiting_validator_restarted_by_hand_needs_no_slot() {
     let list = PeersList::watch(&env).await;
 
     env.apply(&validators.manifests(5..=5));
-    let first = wait_for("the first slot", SOON, async || holder(&env)).await;
+    let first = wait_for("the first slot", DEFAULT_TIMEOUT, async || holder(&env)).await;
     let waiting = FOUR.into_iter().rfind(|name| *name != first).expect("others wait");
     restart(&env, waiting);
-    env.settled(&FIVE).await;
-    env.all_slots_free().await;
+    env.wait_until_converged(&FIVE).await;
+    env.wait_for_free_slots().await;
     let history = env.recorder().history();
-    let counts = history.downs();
+    let counts = history.outage_counts();
     let expected = with_more(&downs, &FOUR, 1);
     for name in FOUR {
         assert_eq!(counts[name], expected[name], "{name}:\n{history}");
@@ -46,9 +46,9 @@ async fn holder_and_waiting_validator_restarted_by_hand_get_the_new_version() {
     let has_slot = holder(&env).as_deref() == Some(first);
     restart(&env, waiting);
     all_have_new_version(&env, &FOUR).await;
-    env.settled(&FOUR).await;
+    env.wait_until_converged(&FOUR).await;
     let history = env.recorder().history();
-    let counts = history.downs();
+    let counts = history.outage_counts();
     for name in FOUR {
         let by_hand = usize::from(name == first || name == waiting);
         let most = rollout.downs(&env, name, by_hand);

@@ -2,7 +2,7 @@
 //! after the deadline, and another network continues.
 
 use serde_json::json;
-use test_kit::{FOUR, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, TestEnv, Validators, wait_for};
 
 use super::actions::HeldPod;
 use super::peers_list::PeersList;
@@ -34,18 +34,18 @@ async fn a_stuck_pod_keeps_its_slot_and_is_named_while_another_network_continues
     let env = TestEnv::start("stuck-terminating", unlinked().with("--rollout-deadline", "5s")).await;
     env.apply(&two_networks());
     linked(&env).await;
-    wait_for("the other network", SOON, async || {
+    wait_for("the other network", DEFAULT_TIMEOUT, async || {
         let voting = env.recorder().history().voting();
         OTHERS.iter().all(|name| voting.contains(*name)).then_some(())
     })
     .await;
-    env.all_slots_free().await;
-    let downs = env.recorder().history().downs();
+    env.wait_for_free_slots().await;
+    let downs = env.recorder().history().outage_counts();
     let list = PeersList::watch(&env).await;
 
     let held = HeldPod::of(&env, "validator-1");
     ask_for_new_version(&env, &FOUR);
-    wait_for("its slot", SOON, async || {
+    wait_for("its slot", DEFAULT_TIMEOUT, async || {
         (holder(&env)? == "validator-1").then_some(())
     })
     .await;
@@ -60,11 +60,15 @@ async fn a_stuck_pod_keeps_its_slot_and_is_named_while_another_network_continues
         .await;
     }
     ask_for_new_version(&env, &OTHERS);
-    wait_for("the other network to have its new version", SOON, async || {
-        let voting = env.recorder().history().voting();
-        let there = |name: &&str| voting.contains(*name) && has_new_version(&env, name);
-        OTHERS.iter().all(there).then_some(())
-    })
+    wait_for(
+        "the other network to have its new version",
+        DEFAULT_TIMEOUT,
+        async || {
+            let voting = env.recorder().history().voting();
+            let there = |name: &&str| voting.contains(*name) && has_new_version(&env, name);
+            OTHERS.iter().all(there).then_some(())
+        },
+    )
     .await;
     for name in OTHERS {
         // On a slow machine its own restart may exceed the short deadline of this test, too.
@@ -77,7 +81,7 @@ async fn a_stuck_pod_keeps_its_slot_and_is_named_while_another_network_continues
     }
     let history = env.recorder().history();
     assert_eq!(
-        history.downs(),
+        history.outage_counts(),
         with_more(&with_more(&downs, &OTHERS, 1), &["validator-1"], 1),
         "no other member restarted:\n{history}"
     );
@@ -91,7 +95,7 @@ async fn a_stuck_pod_keeps_its_slot_and_is_named_while_another_network_continues
 
     drop(held);
     all_have_new_version(&env, &FOUR).await;
-    wait_for("the stall to be over", SOON, async || {
+    wait_for("the stall to be over", DEFAULT_TIMEOUT, async || {
         FOUR.iter()
             .all(|name| condition(&env, name, "RolloutStalled").is_none())
             .then_some(())
@@ -99,7 +103,7 @@ async fn a_stuck_pod_keeps_its_slot_and_is_named_while_another_network_continues
     .await;
     let history = env.recorder().history();
     assert_eq!(
-        history.downs(),
+        history.outage_counts(),
         with_more(&with_more(&downs, &OTHERS, 1), &FOUR, 1),
         "{history}"
     );

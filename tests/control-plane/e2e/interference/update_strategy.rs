@@ -2,7 +2,7 @@
 //! validators get their slots.
 
 use serde_json::json;
-use test_kit::{FOUR, SOON, TWO, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, TWO, TestEnv, Validators, wait_for};
 
 use super::actions::{HeldPod, set_strategy};
 use super::{
@@ -28,14 +28,14 @@ async fn others_get_slots_and_the_held_back_validator_follows_once_allowed() {
     }
     let history = env.recorder().history();
     let expected = with_more(&downs, &["validator-3", "validator-4"], 1);
-    assert_eq!(history.downs(), expected, "{history}");
+    assert_eq!(history.outage_counts(), expected, "{history}");
 
     for name in TWO {
         set_strategy(&env, name, &json!({ "type": "RollingUpdate" }));
     }
     all_have_new_version(&env, &FOUR).await;
     let history = env.recorder().history();
-    assert_eq!(history.downs(), with_more(&downs, &FOUR, 1), "{history}");
+    assert_eq!(history.outage_counts(), with_more(&downs, &FOUR, 1), "{history}");
     assert_one_at_a_time(&env, &[]);
 }
 
@@ -46,7 +46,7 @@ async fn a_partition_set_while_its_pod_is_being_replaced_ends_the_slot() {
     four_linked(&env, &Validators::new(4)).await;
     let held = HeldPod::of(&env, "validator-1");
     ask_for_new_version(&env, &FOUR);
-    wait_for("the pod to be terminating", SOON, async || {
+    wait_for("the pod to be terminating", DEFAULT_TIMEOUT, async || {
         let pod = env.get("pod/validator-1-0")?;
         let going = holder(&env).as_deref() == Some("validator-1") && pod["metadata"]["deletionTimestamp"].is_string();
         going.then_some(())

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::Value;
-use test_kit::{FOUR, Fate, Options, Proxy, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, Proxy, RequestAction, TestEnv, Validators, wait_for};
 
 use super::actions::delete_workloads;
 use super::peers_list::PeersList;
@@ -19,7 +19,7 @@ fn uid(env: &TestEnv, name: &str) -> Option<Value> {
 
 /// Waits until each validator has a new StatefulSet that owns its pod, and the pod matches the current template.
 async fn taken_over(env: &TestEnv, before: &[(&str, Option<Value>)]) {
-    wait_for("new StatefulSets with their pods", SOON, async || {
+    wait_for("new StatefulSets with their pods", DEFAULT_TIMEOUT, async || {
         before.iter().try_for_each(|(name, old)| {
             let set = env.get(&format!("statefulset/{name}"))?;
             let pod = env.get(&format!("pod/{name}-0"))?;
@@ -43,16 +43,23 @@ async fn a_stateful_set_deleted_at_rest_is_restored_and_only_its_pod_is_new() {
     let env = TestEnv::start("set-deleted", Options::default()).await;
     let downs = four_at_rest(&env, &Validators::new(4)).await;
     let list = PeersList::watch(&env).await;
-    let restarts = env.restarts(&["validator-1", "validator-3", "validator-4"]);
+    let restarts = env.last_restarts(&["validator-1", "validator-3", "validator-4"]);
 
     let before = present(&env, &["validator-2"]);
     delete_workloads(&env, &["validator-2"], "background");
     taken_over(&env, &before).await;
-    env.settled(&FOUR).await;
-    env.all_slots_free().await;
+    env.wait_until_converged(&FOUR).await;
+    env.wait_for_free_slots().await;
     let history = env.recorder().history();
-    assert_eq!(history.downs(), with_more(&downs, &["validator-2"], 1), "{history}");
-    assert_eq!(env.restarts(&["validator-1", "validator-3", "validator-4"]), restarts);
+    assert_eq!(
+        history.outage_counts(),
+        with_more(&downs, &["validator-2"], 1),
+        "{history}"
+    );
+    assert_eq!(
+        env.last_restarts(&["validator-1", "validator-3", "validator-4"]),
+        restarts
+    );
     list.assert_at_least(4);
 }
 
@@ -65,10 +72,10 @@ async fn pods_orphaned_at_rest_are_adopted_without_a_new_pod() {
     let before = present(&env, &FOUR);
     delete_workloads(&env, &FOUR, "orphan");
     taken_over(&env, &before).await;
-    env.settled(&FOUR).await;
-    env.all_slots_free().await;
+    env.wait_until_converged(&FOUR).await;
+    env.wait_for_free_slots().await;
     let history = env.recorder().history();
-    assert_eq!(history.downs(), downs, "{history}");
+    assert_eq!(history.outage_counts(), downs, "{history}");
     list.assert_at_least(4);
 }
 
@@ -79,14 +86,14 @@ async fn pods_orphaned_in_a_rollout_each_restart_once_in_their_slot() {
     let list = PeersList::watch(&env).await;
 
     ask_for_new_version(&env, &FOUR);
-    let first = wait_for("the first slot", SOON, async || holder(&env)).await;
+    let first = wait_for("the first slot", DEFAULT_TIMEOUT, async || holder(&env)).await;
     // One of them holds the slot: the first, or on a busy machine the next one.
     delete_workloads(&env, &FOUR, "orphan");
     let holders = [Some(first), holder(&env)];
     all_have_new_version(&env, &FOUR).await;
-    env.settled(&FOUR).await;
+    env.wait_until_converged(&FOUR).await;
     let history = env.recorder().history();
-    let counts = history.downs();
+    let counts = history.outage_counts();
     for name in FOUR {
         // For the holder, Kubernetes may replace the pod after the new StatefulSet adopted it.
         let most = 1 + usize::from(holders.iter().flatten().any(|holder| holder == name));
@@ -107,9 +114,9 @@ async fn a_stateful_set_deleted_in_a_rollout_is_restored_and_the_rollout_continu
     let (first, waiting) = (rollout.first.as_str(), rollout.waiting);
     delete_workloads(&env, &[first, waiting], "background");
     all_have_new_version(&env, &FOUR).await;
-    env.settled(&FOUR).await;
+    env.wait_until_converged(&FOUR).await;
     let history = env.recorder().history();
-    let counts = history.downs();
+    let counts = history.outage_counts();
     for name in FOUR {
         // The slot in use or the manual deletion has already taken the pod down.
         let by_hand = usize::from(name == first);
@@ -124,7 +131,7 @@ async fn a_stateful_set_deleted_in_a_rollout_is_restored_and_the_rollout_continu
 /// A server-side apply creates a missing object, whatever resourceVersion it names.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_write_of_a_template_does_not_bring_back_a_deleted_stateful_set() {
-    let env = TestEnv::installed("deleted-in-between").await;
+    let env = TestEnv::without_operator("deleted-in-between").await;
     let proxy = Proxy::start(env.cluster()).await;
     let _operator = env.ready_replica_behind(&Options::default(), &proxy).await;
     four_at_rest(&env, &Validators::new(4)).await;
@@ -136,13 +143,13 @@ async fn a_late_write_of_a_template_does_not_bring_back_a_deleted_stateful_set()
 
     let (cluster, namespace) = (env.cluster().clone(), env.namespace().to_owned());
     let came = AtomicBool::new(false);
-    proxy.judge(move |call| {
+    proxy.set_handler(move |call| {
         let is_template = call.path.contains("/statefulsets/validator-1?") && call.body.contains(NEW_VERSION);
         if call.is_write() && is_template && !came.swap(true, Ordering::Relaxed) {
             let delete = ["--namespace", &namespace, "delete", "statefulset/validator-1"];
-            cluster.kubectl(&delete, "").ok("delete");
+            cluster.kubectl(&delete, "").expect_success("delete");
         }
-        Fate::Pass
+        RequestAction::Pass
     });
     ask_for_new_version(&env, &["validator-1"]);
     all_have_new_version(&env, &["validator-1"]).await;

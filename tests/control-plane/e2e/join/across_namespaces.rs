@@ -63,7 +63,7 @@ fn agreement_of(env: &TestEnv, validator: &str) -> Option<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn namespaces_form_one_group_only_if_both_ask_for_it() {
-    let env = TestEnv::installed("across").await;
+    let env = TestEnv::without_operator("across").await;
     let second = SecondNamespace::create(&env);
     let both = format!("{},{}", env.namespace(), second.namespace());
     let recorder = Recorder::across(env.cluster().client().await, &[env.namespace(), second.namespace()]);
@@ -77,8 +77,8 @@ async fn namespaces_form_one_group_only_if_both_ask_for_it() {
     let [ours, theirs] = all_loaded(&env, &second, 1).await;
     assert!(ours.is_disjoint(&theirs), "a request by one side joins nothing");
     assert_eq!(agreement_of(&env, "validator-1").as_deref(), Some("NoConsent"));
-    env.all_slots_free().await;
-    let before = recorder.history().lives();
+    env.wait_for_free_slots().await;
+    let before = recorder.history().pod_counts();
 
     second.kubectl(
         &["apply", "-f", "-"],
@@ -96,10 +96,10 @@ async fn namespaces_form_one_group_only_if_both_ask_for_it() {
     )
     .await;
     assert_eq!(agreement_of(&env, "validator-1").as_deref(), Some("Joined"));
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     let history = recorder.history();
     let expected = before.into_iter().map(|(name, lives)| (name, lives + 1)).collect();
-    assert_eq!(history.lives(), expected, "each was restarted once:\n{history}");
-    let down = history.down_at_once(&[]);
+    assert_eq!(history.pod_counts(), expected, "each was restarted once:\n{history}");
+    let down = history.max_concurrent_outages(&[]);
     assert!(down.len() <= 1, "down at once: {down:?}\n{history}");
 }

@@ -13,7 +13,7 @@ async fn no_validator_restarts_for_its_peers() {
     are_connected(&env, &FOUR).await;
     one_joins_and_one_leaves(&env, &validators).await;
     let history = env.recorder().history();
-    assert!(history.lives().values().all(|lives| *lives == 1), "{history}");
+    assert!(history.pod_counts().values().all(|lives| *lives == 1), "{history}");
     let node = env.get("stellarnode/validator-1").unwrap();
     let conditions = node["status"]["conditions"].as_array().unwrap();
     let peers = conditions.iter().find(|one| one["type"] == "PeersReady").unwrap();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use test_kit::{FOUR, Options, TestEnv, Validators, wait_for};
 
-const SOON: Duration = Duration::from_secs(150);
+const TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Secrets and StellarNodes that name no other validator.
 pub(crate) fn manifests(validators: &Validators, numbers: impl IntoIterator<Item = usize>) -> String {
@@ -23,7 +23,7 @@ pub(crate) fn manifests(validators: &Validators, numbers: impl IntoIterator<Item
 /// Waits until these vote, and the config of each has exactly their public keys.
 pub(crate) async fn trust_each_other(env: &TestEnv, validators: &Validators, numbers: &[usize]) {
     let keys: BTreeSet<&str> = numbers.iter().map(|number| validators.public_key(*number)).collect();
-    wait_for("each to trust all", SOON, async || {
+    wait_for("each to trust all", TIMEOUT, async || {
         let voting = env.recorder().history().voting();
         let trusts_all = |number: &usize| {
             let name = Validators::name(*number);
@@ -63,36 +63,36 @@ async fn a_set_shrinks_before_a_change_that_came_with_the_removal() {
     let validators = Validators::new(5);
     env.apply(&manifests(&validators, 1..=5));
     trust_each_other(&env, &validators, &[1, 2, 3, 4, 5]).await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
 
     env.kubectl(&["annotate", "stellarnodes", "--all", "stellar.org/pause-restarts=true"])
-        .ok("pause");
+        .expect_success("pause");
     let change = r#"{"spec":{"validatorConfig":{"coreConfig":"MAX_CONCURRENT_SUBPROCESSES=7"}}}"#;
     for name in FOUR {
         env.kubectl(&["patch", "stellarnode", name, "--type=merge", "-p", change])
-            .ok("the change");
+            .expect_success("the change");
     }
     env.kubectl(&["delete", "stellarnode/validator-5", "--cascade=foreground"])
-        .ok("delete");
+        .expect_success("delete");
 
     // While the others are paused, validator-1 gets the set but not the change.
     env.kubectl(&["annotate", "stellarnode/validator-1", "stellar.org/pause-restarts-"])
-        .ok("resume");
-    wait_for("the PVC to record the set of four", SOON, async || {
+        .expect_success("resume");
+    wait_for("the PVC to record the set of four", TIMEOUT, async || {
         let claim = env.get("persistentvolumeclaim/data-validator-1-0")?;
         let record = claim["metadata"]["annotations"]["stellar.org/ledger"].as_str()?;
         (!record.contains(validators.public_key(5))).then_some(())
     })
     .await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     let config = env.rendered_config("validator-1-0").expect("a config");
     assert_eq!(config["QUORUM_SET"]["VALIDATORS"].as_array().map(Vec::len), Some(4));
     assert!(config.get("MAX_CONCURRENT_SUBPROCESSES").is_none());
 
     env.kubectl(&["annotate", "stellarnodes", "--all", "stellar.org/pause-restarts-"])
-        .ok("resume");
+        .expect_success("resume");
     for name in FOUR {
-        wait_for("the change", SOON, async || {
+        wait_for("the change", TIMEOUT, async || {
             let config = env.rendered_config(&format!("{name}-0"))?;
             config.get("MAX_CONCURRENT_SUBPROCESSES").map(|_| ())
         })
@@ -104,12 +104,12 @@ async fn a_set_shrinks_before_a_change_that_came_with_the_removal() {
 fn suspend(env: &TestEnv, name: &str) {
     let patch = r#"{"spec":{"suspended":true}}"#;
     env.kubectl(&["patch", "stellarnode", name, "--type=merge", "-p", patch])
-        .ok("suspend");
+        .expect_success("suspend");
 }
 
 /// Waits until the status of validator-1 says that these words hold its set, and returns its `status.peers`.
 async fn is_held(env: &TestEnv, words: &str) -> Value {
-    wait_for(words, SOON, async || {
+    wait_for(words, TIMEOUT, async || {
         let peers = env.get("stellarnode/validator-1")?["status"]["peers"].take();
         peers["quorumHeld"].as_str()?.contains(words).then_some(peers)
     })
@@ -121,7 +121,7 @@ pub(crate) async fn only_volumes_are_left(env: &TestEnv, validators: &Validators
     env.apply(&manifests(validators, 1..=4));
     trust_each_other(env, validators, &[1, 2, 3, 4]).await;
     for name in FOUR {
-        wait_for("the claim to record the set", SOON, async || {
+        wait_for("the claim to record the set", TIMEOUT, async || {
             let claim = env.get(&format!("persistentvolumeclaim/data-{name}-0"))?;
             claim["metadata"]["annotations"]["stellar.org/ledger"]
                 .is_string()
@@ -131,9 +131,9 @@ pub(crate) async fn only_volumes_are_left(env: &TestEnv, validators: &Validators
     }
     // The other three would restart with a set of three if they saw the first one go.
     env.kubectl(&["annotate", "stellarnodes", "--all", "stellar.org/pause-restarts=true"])
-        .ok("pause");
+        .expect_success("pause");
     env.kubectl(&["delete", "stellarnodes", "--all", "--cascade=foreground"])
-        .ok("delete");
+        .expect_success("delete");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,26 +142,26 @@ async fn a_validator_that_the_set_cannot_spare_stops_last() {
     let validators = Validators::new(4);
     env.apply(&manifests(&validators, 1..=3));
     trust_each_other(&env, &validators, &[1, 2, 3]).await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     let pod = || env.get("pod/validator-3-0").map(|pod| pod["metadata"]["uid"].clone());
     let before = pod();
 
     // While validator-2 is paused, it runs with the set of three.
     env.kubectl(&["annotate", "stellarnode/validator-2", "stellar.org/pause-restarts=true"])
-        .ok("pause");
+        .expect_success("pause");
     suspend(&env, "validator-3");
-    wait_for("validator-1 to vote with the set of two", SOON, async || {
+    wait_for("validator-1 to vote with the set of two", TIMEOUT, async || {
         let config = env.rendered_config("validator-1-0")?;
         let is_two = config["QUORUM_SET"]["VALIDATORS"].as_array()?.len() == 2;
         (is_two && env.recorder().history().voting().contains("validator-1")).then_some(())
     })
     .await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     assert_eq!(pod(), before, "validator-2 still needs validator-3");
 
     env.kubectl(&["annotate", "stellarnode/validator-2", "stellar.org/pause-restarts-"])
-        .ok("resume");
-    wait_for("validator-3 to stop", SOON, async || pod().is_none().then_some(())).await;
+        .expect_success("resume");
+    wait_for("validator-3 to stop", TIMEOUT, async || pod().is_none().then_some(())).await;
     trust_each_other(&env, &validators, &[1, 2]).await;
 }
 
@@ -190,7 +190,7 @@ async fn a_pod_waits_for_its_first_set_without_a_failure() {
     env.apply(&manifests(&validators, [1]));
     let peers = is_held(&env, "in case more validators are created").await;
     assert_eq!(peers["publicKey"], validators.public_key(1));
-    let ends = wait_for("the pod to be held", SOON, async || {
+    let ends = wait_for("the pod to be held", TIMEOUT, async || {
         let statuses = env.get("pod/validator-1-0")?["status"]["initContainerStatuses"].take();
         statuses[1]["state"]["running"].is_object().then_some(statuses)
     })
@@ -200,7 +200,7 @@ async fn a_pod_waits_for_its_first_set_without_a_failure() {
 }
 
 async fn awaits_its_set(env: &TestEnv) {
-    wait_for("the reason AwaitsQuorumSet", SOON, async || {
+    wait_for("the reason AwaitsQuorumSet", TIMEOUT, async || {
         let conditions = env.get("stellarnode/validator-1")?["status"]["conditions"].take();
         let mut all = conditions.as_array()?.iter();
         all.any(|one| one["reason"] == "AwaitsQuorumSet").then_some(())
@@ -235,7 +235,11 @@ async fn with_declared_keys_the_first_pods_stay() {
     env.apply(&declaring(&validators, &[(1, 1), (2, 2)]));
     trust_each_other(&env, &validators, &[1, 2]).await;
     let history = env.recorder().history();
-    assert_eq!(history.lives().into_values().collect::<Vec<_>>(), [1, 1], "{history}");
+    assert_eq!(
+        history.pod_counts().into_values().collect::<Vec<_>>(),
+        [1, 1],
+        "{history}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

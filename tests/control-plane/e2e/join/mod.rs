@@ -25,7 +25,7 @@ pub(crate) async fn are_connected(env: &TestEnv, names: &[&str]) {
         (is_listed && names.iter().all(|name| voting.contains(*name))).then_some(())
     })
     .await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
 }
 
 /// Lets a fifth validator join four, suspends the second one, and waits until nothing more happens.
@@ -34,7 +34,7 @@ async fn one_joins_and_one_leaves(env: &TestEnv, validators: &Validators) {
     are_connected(env, &FIVE).await;
     let suspend = r#"{"spec":{"suspended":true}}"#;
     env.kubectl(&["patch", "stellarnode/validator-2", "--type=merge", "-p", suspend])
-        .ok("suspend");
+        .expect_success("suspend");
     are_connected(env, &["validator-1", "validator-3", "validator-4", "validator-5"]).await;
-    env.stays_quiet(CALM).await;
+    env.observe_idle_operator(CALM).await;
 }

@@ -10,7 +10,7 @@ use test_kit::{Options, TWO, TestEnv, Validators, wait_for};
 async fn a_node_of_another_network_is_left_out_and_its_status_says_what_to_do() {
     let env = TestEnv::start("networks", Options::default()).await;
     let one = Validators::new(4);
-    env.create_settled(&one, 2).await;
+    env.create_converged(&one, 2).await;
 
     let other = Validators::new(4);
     let mut node = other.node(3);
@@ -31,7 +31,7 @@ async fn a_node_of_another_network_is_left_out_and_its_status_says_what_to_do() 
         async || env.recorder().history().voting().contains(name).then_some(()),
     )
     .await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     assert_eq!(Some(env.peers()), env.addresses(&TWO));
     // Its pod mounts the ConfigMap nevertheless.
     assert_eq!(
@@ -43,7 +43,7 @@ async fn a_node_of_another_network_is_left_out_and_its_status_says_what_to_do() 
     // The message recommends another list.
     let apart = json!({ "spec": { "validatorConfig": { "knownPeersRef": { "name": "others" } } } }).to_string();
     env.kubectl(&["patch", &format!("stellarnode/{name}"), "--type=merge", "-p", &apart])
-        .ok("patch");
+        .expect_success("patch");
     wait_for("a list of its own", Duration::from_secs(60), async || {
         let list = env.get("configmap/others")?;
         let address = env.addresses(&[name])?.into_iter().next()?;

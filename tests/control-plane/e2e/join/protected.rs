@@ -1,7 +1,7 @@
 //! With `stellar.org/protect`, only the operator replaces the pods of a user's StatefulSet.
 
 use serde_json::{Value, json};
-use test_kit::{Guests, Options, Release, SOON, TestEnv, operator_binary, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, Release, TestEnv, UserManagedNodes, operator_binary, wait_for};
 
 const WAIT: &str = "wait --timeout 4m";
 
@@ -17,14 +17,16 @@ fn stored(env: &TestEnv, name: &str) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_release_joins_survives_a_bad_upgrade_and_leaves() {
     let env = TestEnv::start("protected", patient()).await;
-    let guests = Guests::new(env.cluster(), env.namespace(), 4);
+    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
     // Its first pod with a sidecar finds no other on the list.
-    let good = Release::new("core", 1..=3).with("KNOWN_PEERS", json!(["127.0.0.1:1"]));
+    let good = Release::new("core", 1..=3).with_config("KNOWN_PEERS", json!(["127.0.0.1:1"]));
     let keys = [1, 2, 3].map(|number| guests.keys.public_key(number));
-    let good = good.with("QUORUM_SET", json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": keys }));
-    let plain = good.plain();
-    plain.upgrade(&guests).ok("the install");
-    guests.kubectl("rollout status statefulset core", "").ok("its pods");
+    let good = good.with_config("QUORUM_SET", json!({ "THRESHOLD_PERCENT": 67, "VALIDATORS": keys }));
+    let plain = good.without_join_label();
+    plain.upgrade(&guests).expect_success("the install");
+    guests
+        .kubectl("rollout status statefulset core", "")
+        .expect_success("its pods");
     let before = stored(&env, "core");
     let replaces = |expected: &[&str], change: &dyn Fn() -> String| {
         let pods = guests.pods();
@@ -33,19 +35,19 @@ async fn a_running_release_joins_survives_a_bad_upgrade_and_leaves() {
         assert_eq!(guests.replaced(&pods), expected);
     };
     let all = ["core-0", "core-1", "core-2"];
-    replaces(&all, &|| good.upgrade(&guests).ok("the label"));
+    replaces(&all, &|| good.upgrade(&guests).expect_success("the label"));
     assert_eq!(env.peers().len(), 3);
     replaces(&["core-1"], &|| guests.run("restart core-1"));
     env.wait_for_event("core", "Restarting", "pod core-1: ").await;
-    wait_for("a drain to be allowed", SOON, async || {
+    wait_for("a drain to be allowed", DEFAULT_TIMEOUT, async || {
         guests.can_evict("core-2").then_some(())
     })
     .await;
 
     let pods = guests.pods();
-    good.with("NODE_SEED", guests.keys.seed(4))
+    good.with_config("NODE_SEED", guests.keys.seed(4))
         .upgrade(&guests)
-        .ok("a wrong seed");
+        .expect_success("a wrong seed");
     let waited = guests.call(operator_binary(), WAIT);
     assert!(
         !waited.success && waited.stderr.contains("approve-restart"),
@@ -53,14 +55,16 @@ async fn a_running_release_joins_survives_a_bad_upgrade_and_leaves() {
     );
     assert_eq!(guests.replaced(&pods), ["core-0"]);
     assert_eq!(all.map(|pod| guests.can_evict(pod)), [true, false, false]);
-    replaces(&["core-0"], &|| guests.helm("rollback core").ok("the rollback"));
+    replaces(&["core-0"], &|| {
+        guests.helm("rollback core").expect_success("the rollback")
+    });
 
-    replaces(&all, &|| plain.upgrade(&guests).ok("no label"));
+    replaces(&all, &|| plain.upgrade(&guests).expect_success("no label"));
     assert_eq!(stored(&env, "core")["spec"], before["spec"]);
-    wait_for("no trace of the operator", SOON, async || {
+    wait_for("no trace of the operator", DEFAULT_TIMEOUT, async || {
         let left = guests
             .kubectl("get statefulsets,pods,poddisruptionbudgets -o json", "")
-            .ok("the objects");
+            .expect_success("the objects");
         (!left.contains("\"stellar.org/")).then_some(())
     })
     .await;
@@ -68,9 +72,9 @@ async fn a_running_release_joins_survives_a_bad_upgrade_and_leaves() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_client_releases_a_held_change_with_the_operator_or_without() {
-    let env = TestEnv::installed("protected-held").await;
+    let env = TestEnv::without_operator("protected-held").await;
     let operator = env.ready_replica(&patient()).await;
-    let guests = Guests::new(env.cluster(), env.namespace(), 4);
+    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
     let ways = ["helm", "apply", "apply --server-side", "replace"].into_iter().zip(1..);
     let ways: Vec<_> = ways
         .map(|(how, seed)| (how, Release::new(&format!("core{seed}"), [seed])))
@@ -84,9 +88,9 @@ async fn no_client_releases_a_held_change_with_the_operator_or_without() {
             &format!("annotate namespace {} stellar.org/pause-restarts=true", env.namespace()),
             "",
         )
-        .ok("a pause");
+        .expect_success("a pause");
     for (how, release) in &ways {
-        send(&how.replace("replace", "create"), release).ok(how);
+        send(&how.replace("replace", "create"), release).expect_success(how);
     }
     guests.run(WAIT);
     let pods = guests.pods();
@@ -97,7 +101,7 @@ async fn no_client_releases_a_held_change_with_the_operator_or_without() {
                 strategy: json!({ "type": "RollingUpdate" }),
                 ..bad.clone()
             };
-            let plain = bad.plain();
+            let plain = bad.without_join_label();
             for sent in [&bad, &bad, &rolling, &rolling, &plain, &bad] {
                 let output = send(how, sent);
                 assert!(
@@ -121,19 +125,26 @@ async fn no_client_releases_a_held_change_with_the_operator_or_without() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_adopted_pod_without_a_claim_waits_for_a_person() {
     let env = TestEnv::start("protected-adopted", patient()).await;
-    let guests = Guests::new(env.cluster(), env.namespace(), 4);
-    let release = Release::new("core-1", [1]).with("KNOWN_PEERS", json!(["127.0.0.1:1"]));
+    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
+    let release = Release::new("core-1", [1]).with_config("KNOWN_PEERS", json!(["127.0.0.1:1"]));
     guests
-        .kubectl("apply -f -", &release.plain().manifests_without_claim(&guests))
-        .ok("no claim");
-    guests.kubectl("rollout status statefulset core-1", "").ok("its pod");
+        .kubectl(
+            "apply -f -",
+            &release.without_join_label().manifests_without_pvc(&guests),
+        )
+        .expect_success("no claim");
+    guests
+        .kubectl("rollout status statefulset core-1", "")
+        .expect_success("its pod");
     let pods = guests.pods();
 
     guests
         .kubectl("delete statefulset core-1 --cascade=orphan", "")
-        .ok("an orphan");
-    guests.kubectl("apply -f -", &release.manifests(&guests)).ok("a claim");
-    guests.wait_until("WaitsForPerson", &[1]).await;
+        .expect_success("an orphan");
+    guests
+        .kubectl("apply -f -", &release.manifests(&guests))
+        .expect_success("a claim");
+    guests.wait_for_status("WaitsForPerson", &[1]).await;
     let labelled = guests.kubectl("label statefulset core-1 stellar.org/accept-data-loss=true", "");
     assert!(labelled.stderr.contains("works only as an annotation"), "{labelled:?}");
     let partition = json!({ "spec": { "updateStrategy": { "rollingUpdate": { "partition": 1 } } } });
@@ -146,9 +157,11 @@ async fn an_adopted_pod_without_a_claim_waits_for_a_person() {
 
     guests
         .kubectl("annotate statefulset core-1 stellar.org/accept-data-loss=true", "")
-        .ok("the loss");
-    let approval = guests.way_out("core-1", "no sidecar to report its key").await;
-    guests.kubectl(&approval, "").ok("the key");
+        .expect_success("the loss");
+    let approval = guests
+        .wait_for_suggested_command("core-1", "no sidecar to report its key")
+        .await;
+    guests.kubectl(&approval, "").expect_success("the key");
     guests.run(WAIT);
     assert_eq!(guests.replaced(&pods), ["core-1-0"]);
 }
@@ -156,12 +169,12 @@ async fn an_adopted_pod_without_a_claim_waits_for_a_person() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_change_and_then_the_missing_vote_hold_the_others_until_their_commands() {
     let env = TestEnv::start("protected-gate", patient()).await;
-    let guests = Guests::new(env.cluster(), env.namespace(), 4);
+    let guests = UserManagedNodes::new(env.cluster(), env.namespace(), 4);
     let releases = [1, 2, 3, 4].map(|seed| Release::new(&format!("core-{seed}"), [seed]));
     let apply = |release: &Release| {
         guests
             .kubectl("apply -f -", &release.manifests(&guests))
-            .ok("a release")
+            .expect_success("a release")
     };
     for release in &releases {
         apply(release);
@@ -169,22 +182,22 @@ async fn a_failed_change_and_then_the_missing_vote_hold_the_others_until_their_c
     guests.run(WAIT);
     let pods = guests.pods();
     apply(&releases[0].broken());
-    wait_for("the bad template to reach its pod", SOON, async || {
+    wait_for("the bad template to reach its pod", DEFAULT_TIMEOUT, async || {
         (guests.pods() != pods).then_some(())
     })
     .await;
     guests
         .kubectl("delete statefulset core-1 --cascade=foreground", "")
-        .ok("the deletion");
+        .expect_success("the deletion");
 
     let pods = guests.pods();
-    apply(&releases[1].with("LOG_COLOR", true));
-    let approval = guests.way_out("core-2", "stopped or deleted").await;
-    guests.kubectl(&approval, "").ok("the approval");
-    let anyway = guests.way_out("core-2", "needs 3 of its 4").await;
+    apply(&releases[1].with_config("LOG_COLOR", true));
+    let approval = guests.wait_for_suggested_command("core-2", "stopped or deleted").await;
+    guests.kubectl(&approval, "").expect_success("the approval");
+    let anyway = guests.wait_for_suggested_command("core-2", "needs 3 of its 4").await;
     assert!(!guests.can_evict("core-3-0"));
     assert_eq!(guests.pods(), pods);
-    guests.kubectl(&anyway, "").ok("the override");
+    guests.kubectl(&anyway, "").expect_success("the override");
     guests.run(WAIT);
     assert_eq!(guests.replaced(&pods), ["core-2-0"]);
 
@@ -194,7 +207,7 @@ async fn a_failed_change_and_then_the_missing_vote_hold_the_others_until_their_c
                 &format!("create poddisruptionbudget {name} --selector app={app} --min-available 1"),
                 "",
             )
-            .ok(name);
+            .expect_success(name);
     }
     let warnings = guests.call(operator_binary(), "peers").stderr;
     assert!(

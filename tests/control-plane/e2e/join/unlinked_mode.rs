@@ -11,7 +11,7 @@ async fn a_join_and_a_suspension_cause_no_restart() {
     env.apply(&validators.manifests(1..=4));
     are_connected(&env, &FOUR).await;
     tokio::time::sleep(CALM).await;
-    let before = env.recorder().history().lives();
+    let before = env.recorder().history().pod_counts();
     // If no pod found the others in the list at its start, it is enough that one restarts and loads their addresses.
     assert!(before.values().sum::<usize>() <= 5, "{before:?}");
 
@@ -20,5 +20,5 @@ async fn a_join_and_a_suspension_cause_no_restart() {
     let history = env.recorder().history();
     let mut expected = before;
     expected.insert("validator-5".to_owned(), 1);
-    assert_eq!(history.lives(), expected, "no validator was restarted:\n{history}");
+    assert_eq!(history.pod_counts(), expected, "no validator was restarted:\n{history}");
 }

@@ -9,20 +9,20 @@ async fn existing_members_restart_one_by_one_and_the_new_one_does_not() {
     let env = TestEnv::start("joins", Options::default()).await;
     let validators = Validators::new(4);
     env.cold_start(&validators, 3).await;
-    let before = env.recorder().history().lives();
+    let before = env.recorder().history().pod_counts();
 
     env.apply(&validators.manifests([4]));
-    env.settled(&FOUR).await;
+    env.wait_until_converged(&FOUR).await;
 
     let history = env.recorder().history();
     let mut expected: BTreeMap<String, usize> = before.into_iter().map(|(name, lives)| (name, lives + 1)).collect();
     expected.insert("validator-4".to_owned(), 1);
     assert_eq!(
-        history.lives(),
+        history.pod_counts(),
         expected,
         "one restart each, none of the new member:\n{history}"
     );
-    let down = history.down_at_once(&[]);
+    let down = history.max_concurrent_outages(&[]);
     assert!(down.len() <= 1, "down at once: {down:?}\n{history}");
-    assert_eq!(env.not_connected(&FOUR), [], "each pair is connected");
+    assert_eq!(env.disconnected_pairs(&FOUR), [], "each pair is connected");
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::json;
-use test_kit::{Fate, Options, Proxy, SOON, TestEnv, Validators, plain_sample, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, Proxy, RequestAction, TestEnv, Validators, plain_sample, wait_for};
 
 /// Nothing may happen in this time, so there is no condition to wait for.
 const CALM: Duration = Duration::from_secs(5);
@@ -44,20 +44,20 @@ fn watches_in_an_hour(calls: &[(bool, String)]) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_operator_makes_no_calls_and_ignores_its_own_status_writes() {
-    let env = TestEnv::installed("at-rest").await;
+    let env = TestEnv::without_operator("at-rest").await;
     let proxy = Proxy::start(env.cluster()).await;
     let calls: Arc<Mutex<Vec<(bool, String)>>> = Arc::default();
     let heard = Arc::clone(&calls);
-    proxy.judge(move |call| {
+    proxy.set_handler(move |call| {
         heard.lock().unwrap().push((call.is_write(), call.to_string()));
-        Fate::Pass
+        RequestAction::Pass
     });
     let take = || std::mem::take(&mut *calls.lock().unwrap());
     let _operator = env.ready_replica_behind(&Options::default(), &proxy).await;
     env.apply(&["horizon.yaml", "soroban-rpc.yaml"].map(plain_sample).join("---\n"));
-    env.create_at_rest(&Validators::new(4), 4).await;
+    env.create_stable_network(&Validators::new(4), 4).await;
     for node in ["horizon", "rpc"] {
-        wait_for("the others to serve", SOON, async || {
+        wait_for("the others to serve", DEFAULT_TIMEOUT, async || {
             (env.reason(node, "Ready")? == "PodsReady" && env.reason(node, "Progressing")? == "RolloutComplete")
                 .then_some(())
         })
@@ -93,7 +93,7 @@ async fn idle_operator_makes_no_calls_and_ignores_its_own_status_writes() {
         more.push(json!({ "type": "Test", "status": "True", "reason": "Test", "message": "Test" }));
         let patch = json!({ "status": { "conditions": more } }).to_string();
         env.kubectl(&["patch", &node, "--subresource=status", "--type=merge", "-p", &patch])
-            .ok("a status");
+            .expect_success("a status");
     }
     tokio::time::sleep(CALM).await;
     nothing();
@@ -101,14 +101,14 @@ async fn idle_operator_makes_no_calls_and_ignores_its_own_status_writes() {
     // Each node is reconciled again without a write.
     for node in ["horizon", "rpc"] {
         env.kubectl(&["annotate", &format!("stellarnode/{node}"), "note=look"])
-            .ok("annotate");
+            .expect_success("annotate");
         // Use a label here: an annotation raises the generation of a Deployment, and the status reports that until it
         // is observed.
         env.kubectl(&["label", &format!("deployment/{node}"), "note=look"])
-            .ok("label");
+            .expect_success("label");
     }
     let mut calls = take();
-    wait_for("each node to be reconciled", SOON, async || {
+    wait_for("each node to be reconciled", DEFAULT_TIMEOUT, async || {
         calls.extend(take());
         let is_seen = |path: &str| calls.iter().any(|(_, call)| call.contains(path));
         (is_seen("/deployments/horizon") && is_seen("/deployments/rpc")).then_some(())
@@ -126,8 +126,8 @@ async fn idle_operator_makes_no_calls_and_ignores_its_own_status_writes() {
         "app.kubernetes.io/component=other",
         "--overwrite",
     ])
-    .ok("label");
-    wait_for("the operator to restore it", SOON, async || {
+    .expect_success("label");
+    wait_for("the operator to restore it", DEFAULT_TIMEOUT, async || {
         let service = env.get("service/validator-1-headless")?;
         (service["metadata"]["labels"]["app.kubernetes.io/component"] == "validator").then_some(())
     })

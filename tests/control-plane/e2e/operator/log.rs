@@ -42,5 +42,5 @@ async fn an_unread_log_does_not_block_the_operator() {
     // The operator logs at the most verbose level and fills the pipe long before the test ends.
     env.cold_start(&validators, 3).await;
     env.apply(&validators.manifests([4]));
-    env.settled(&FOUR).await;
+    env.wait_until_converged(&FOUR).await;
 }

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use test_kit::{Call, FOUR, Fate, Operator, Options, Proxy, SOON, TestEnv, Validators, wait_for};
+use test_kit::{Call, DEFAULT_TIMEOUT, FOUR, Operator, Options, Proxy, RequestAction, TestEnv, Validators, wait_for};
 
 /// The samples that a running operator exports.
 struct Samples(Vec<(String, f64)>);
@@ -40,10 +40,10 @@ impl Samples {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_count_joins_restarts_and_calls() {
-    let env = TestEnv::installed("metrics").await;
+    let env = TestEnv::without_operator("metrics").await;
     let operator = env.ready_replica(&Options::default()).await;
     let validators = Validators::new(4);
-    env.create_at_rest(&validators, 3).await;
+    env.create_stable_network(&validators, 3).await;
     let (before, _) = Samples::of(&operator).await;
     let restarts = |samples: &Samples| {
         samples
@@ -52,8 +52,8 @@ async fn metrics_count_joins_restarts_and_calls() {
     };
 
     env.apply(&validators.manifests([4]));
-    env.settled(&FOUR).await;
-    env.all_slots_free().await;
+    env.wait_until_converged(&FOUR).await;
+    env.wait_for_free_slots().await;
     let denied = env.kubectl(&[
         "patch",
         "stellarnode/validator-4",
@@ -65,7 +65,7 @@ async fn metrics_count_joins_restarts_and_calls() {
 
     let group = format!(r#"namespace="{}",configmap="stellar-peers""#, env.namespace());
     let group = group.as_str();
-    let seen = wait_for("the metrics to settle", SOON, async || {
+    let seen = wait_for("the metrics to settle", DEFAULT_TIMEOUT, async || {
         let (samples, text) = Samples::of(&operator).await;
         let done = samples.sum("turns", &[]) == Some(0.0) && samples.sum("voting_members", &[group]) == Some(4.0);
         done.then_some((samples, text))
@@ -108,8 +108,9 @@ async fn metrics_count_joins_restarts_and_calls() {
     passes_promtool(&text);
 
     // The metrics of a deleted group disappear.
-    env.kubectl(&["delete", "stellarnodes", "--all"]).ok("delete");
-    wait_for("the group's metrics to disappear", SOON, async || {
+    env.kubectl(&["delete", "stellarnodes", "--all"])
+        .expect_success("delete");
+    wait_for("the group's metrics to disappear", DEFAULT_TIMEOUT, async || {
         let (samples, _) = Samples::of(&operator).await;
         samples.sum("members", &[group]).is_none().then_some(())
     })
@@ -118,10 +119,10 @@ async fn metrics_count_joins_restarts_and_calls() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_conflict_counts_as_a_failure_only_if_it_lasts() {
-    let env = TestEnv::installed("metrics-conflict").await;
+    let env = TestEnv::without_operator("metrics-conflict").await;
     let proxy = Proxy::start(env.cluster()).await;
     let operator = env.ready_replica_behind(&Options::default(), &proxy).await;
-    env.create_at_rest(&Validators::new(2), 2).await;
+    env.create_stable_network(&Validators::new(2), 2).await;
     let failures = async || {
         let (samples, _) = Samples::of(&operator).await;
         let lists = samples.sum("list_writes_total", &[r#"result="failed""#]);
@@ -130,21 +131,30 @@ async fn a_conflict_counts_as_a_failure_only_if_it_lasts() {
     let damage_list = || {
         let edit = r#"{"data":{"KNOWN_PEERS":"192.0.2.1:11625"}}"#;
         env.kubectl(&["patch", "configmap/stellar-peers", "--type=merge", "-p", edit])
-            .ok("edit");
+            .expect_success("edit");
     };
     let writes_list = |call: &Call| call.is_write() && call.path.contains("/configmaps/stellar-peers");
-    let conflict_if = |conflict: bool| if conflict { Fate::Refused(409) } else { Fate::Pass };
+    let conflict_if = |conflict: bool| {
+        if conflict {
+            RequestAction::Refused(409)
+        } else {
+            RequestAction::Pass
+        }
+    };
     let (before, list) = (failures().await, env.peers());
 
     let is_first = AtomicBool::new(true);
-    proxy.judge(move |call| conflict_if(writes_list(call) && is_first.swap(false, Ordering::Relaxed)));
+    proxy.set_handler(move |call| conflict_if(writes_list(call) && is_first.swap(false, Ordering::Relaxed)));
     damage_list();
-    wait_for("the repair", SOON, async || (env.peers() == list).then_some(())).await;
+    wait_for("the repair", DEFAULT_TIMEOUT, async || {
+        (env.peers() == list).then_some(())
+    })
+    .await;
     assert_eq!(failures().await, before, "one conflict is no failure");
 
-    proxy.judge(move |call| conflict_if(writes_list(call)));
+    proxy.set_handler(move |call| conflict_if(writes_list(call)));
     damage_list();
-    wait_for("both metrics to count the conflicts", SOON, async || {
+    wait_for("both metrics to count the conflicts", DEFAULT_TIMEOUT, async || {
         let now = failures().await;
         (now.0 > before.0 && now.1 > before.1).then_some(())
     })

@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use test_kit::{Fate, Operator, Options, Proxy, SOON, TWO, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Operator, Options, Proxy, RequestAction, TWO, TestEnv, Validators, wait_for};
 
 /// The log line of a new leader whose cache is old.
 const WAITS: &str = "lags behind the API server; the new leader waits";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_that_ends_continues_without_a_failure() {
-    let env = TestEnv::installed("watches-end").await;
+    let env = TestEnv::without_operator("watches-end").await;
     let proxy = Proxy::start(env.cluster()).await;
     let watches: Arc<Mutex<BTreeMap<String, usize>>> = Arc::default();
     let seen = Arc::clone(&watches);
-    proxy.judge(move |call| {
+    proxy.set_handler(move |call| {
         if call.path.contains("watch=true") {
             // The same watch starts at another version each time.
             let watch = call
@@ -24,12 +24,12 @@ async fn a_watch_that_ends_continues_without_a_failure() {
                 .filter(|part| !part.starts_with("resourceVersion="));
             *seen.lock().unwrap().entry(watch.collect()).or_default() += 1;
         }
-        Fate::Pass
+        RequestAction::Pass
     });
     let _operator = env.ready_replica_behind(&Options::default(), &proxy).await;
-    wait_for("each watch to be opened twice", SOON, async || {
+    wait_for("each watch to be opened twice", DEFAULT_TIMEOUT, async || {
         // As the API server does when their time is over.
-        proxy.cut();
+        proxy.close_watches();
         tokio::time::sleep(Duration::from_secs(1)).await;
         let watches = watches.lock().unwrap();
         (watches.len() > 10 && watches.values().all(|times| *times > 1)).then_some(())
@@ -41,15 +41,15 @@ async fn a_watch_that_ends_continues_without_a_failure() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_that_hangs_is_replaced() {
-    let env = TestEnv::installed("watches-hang").await;
+    let env = TestEnv::without_operator("watches-hang").await;
     let proxy = Proxy::start(env.cluster()).await;
     let _operator = env.ready_replica_behind(&Options::default(), &proxy).await;
-    env.create_at_rest(&Validators::new(2), 2).await;
+    env.create_stable_network(&Validators::new(2), 2).await;
     let before = env.peers();
-    proxy.silence();
+    proxy.stall_watches();
     env.kubectl(&["delete", "pod/validator-1-0", "--wait=false"])
-        .ok("a pod");
-    wait_for("the list to follow", SOON, async || {
+        .expect_success("a pod");
+    wait_for("the list to follow", DEFAULT_TIMEOUT, async || {
         let peers = env.peers();
         (peers != before && Some(peers) == env.addresses(&TWO)).then_some(())
     })
@@ -58,11 +58,14 @@ async fn a_watch_that_hangs_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_does_not_stop_a_validator_for_an_old_spec() {
-    let env = TestEnv::installed("watches-old").await;
+    let env = TestEnv::without_operator("watches-old").await;
     let options = Options::default().with("--restart", "never");
     let leader = env.ready_replica(&options).await;
     env.apply(&Validators::new(2).manifests([1]));
-    wait_for("its StatefulSet", SOON, async || env.get("statefulset/validator-1")).await;
+    wait_for("its StatefulSet", DEFAULT_TIMEOUT, async || {
+        env.get("statefulset/validator-1")
+    })
+    .await;
     let set = || env.get("statefulset/validator-1").expect("a StatefulSet");
     scale(&env, 0).await;
 
@@ -74,19 +77,22 @@ async fn a_new_leader_does_not_stop_a_validator_for_an_old_spec() {
 
     // A reconcile would scale to 0 before it makes the Service.
     let service = "service/validator-1-headless";
-    env.kubectl(&["delete", service]).ok("the Service");
-    wait_for("the new leader to wait or to reconcile", SOON, async || {
+    env.kubectl(&["delete", service]).expect_success("the Service");
+    wait_for("the new leader to wait or to reconcile", DEFAULT_TIMEOUT, async || {
         (env.log().contains(WAITS) || env.get(service).is_some()).then_some(())
     })
     .await;
-    proxy.judge(|_| Fate::Pass);
-    wait_for("the new leader to reconcile", SOON, async || env.get(service)).await;
+    proxy.set_handler(|_| RequestAction::Pass);
+    wait_for("the new leader to reconcile", DEFAULT_TIMEOUT, async || {
+        env.get(service)
+    })
+    .await;
     assert_eq!(set()["metadata"]["generation"], generation);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_keeps_a_member_that_is_not_in_its_cache() {
-    let env = TestEnv::installed("watches-new").await;
+    let env = TestEnv::without_operator("watches-new").await;
     let options = Options::default().with("--restart", "never");
     let leader = env.ready_replica(&options).await;
     let (proxy, _standby) = lagging_standby(&env, &options, "stellarnodes").await;
@@ -96,7 +102,7 @@ async fn a_new_leader_keeps_a_member_that_is_not_in_its_cache() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_keeps_a_member_whose_cached_stateful_set_is_scaled_down() {
-    let env = TestEnv::installed("watches-set").await;
+    let env = TestEnv::without_operator("watches-set").await;
     let options = Options::default().with("--restart", "never");
     let leader = env.ready_replica(&options).await;
     env.apply(&Validators::new(2).manifests([1, 2]));
@@ -108,23 +114,23 @@ async fn a_new_leader_keeps_a_member_whose_cached_stateful_set_is_scaled_down() 
 
 /// Stops the leader once both validators are listed. The next leader must keep the list, and work when its watch does.
 async fn list_survives_failover(env: &TestEnv, leader: Operator, proxy: &Proxy) {
-    wait_for("both to be listed", SOON, async || {
+    wait_for("both to be listed", DEFAULT_TIMEOUT, async || {
         (Some(env.peers()) == env.addresses(&TWO)).then_some(())
     })
     .await;
     let list = || env.get("configmap/stellar-peers").map(|list| list["data"].clone());
     let before = list();
     drop(leader);
-    wait_for("the new leader to wait or to write", SOON, async || {
+    wait_for("the new leader to wait or to write", DEFAULT_TIMEOUT, async || {
         (env.log().contains(WAITS) || list() != before).then_some(())
     })
     .await;
     assert_eq!(list(), before);
-    proxy.judge(|_| Fate::Pass);
+    proxy.set_handler(|_| RequestAction::Pass);
     let old = env.peers();
     env.kubectl(&["delete", "pod/validator-1-0", "--wait=false"])
-        .ok("a pod");
-    wait_for("the new leader to write the list", SOON, async || {
+        .expect_success("a pod");
+    wait_for("the new leader to write the list", DEFAULT_TIMEOUT, async || {
         env.addresses(&TWO).filter(|new| *new != old && env.peers() == *new)
     })
     .await;
@@ -134,14 +140,17 @@ async fn list_survives_failover(env: &TestEnv, leader: Operator, proxy: &Proxy) 
 async fn lagging_standby(env: &TestEnv, options: &Options, plural: &str) -> (Proxy, Operator) {
     let proxy = Proxy::start(env.cluster()).await;
     let path = format!("/{plural}?");
-    proxy.judge(
+    proxy.set_handler(
         move |call| match call.path.contains(&path) && call.path.contains("watch=true") {
-            true => Fate::Refused(403),
-            false => Fate::Pass,
+            true => RequestAction::Refused(403),
+            false => RequestAction::Pass,
         },
     );
-    let mut standby = env.second_behind(options, &proxy);
-    wait_for("its caches", SOON, async || standby.is_ready().await.then_some(())).await;
+    let mut standby = env.standby_behind(options, &proxy);
+    wait_for("its caches", DEFAULT_TIMEOUT, async || {
+        standby.is_ready().await.then_some(())
+    })
+    .await;
     (proxy, standby)
 }
 
@@ -149,8 +158,8 @@ async fn lagging_standby(env: &TestEnv, options: &Options, plural: &str) -> (Pro
 async fn scale(env: &TestEnv, replicas: i32) {
     let patch = format!(r#"{{"spec":{{"suspended":{}}}}}"#, replicas == 0);
     env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", &patch])
-        .ok("the spec");
-    wait_for("the StatefulSet to follow", SOON, async || {
+        .expect_success("the spec");
+    wait_for("the StatefulSet to follow", DEFAULT_TIMEOUT, async || {
         (env.get("statefulset/validator-1")?["spec"]["replicas"] == replicas).then_some(())
     })
     .await;
@@ -158,17 +167,17 @@ async fn scale(env: &TestEnv, replicas: i32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_namespace_that_cannot_be_watched_holds_up_no_other() {
-    let env = TestEnv::installed("watches-one").await;
+    let env = TestEnv::without_operator("watches-one").await;
     // The operator has no rights there.
     let options = Options::default().with("--namespace", &format!("{},default", env.namespace()));
     let _operator = env.replica(&options, env.webhook_port());
     env.delete_validating_webhook();
-    wait_for("a validator to be accepted", SOON, async || {
+    wait_for("a validator to be accepted", DEFAULT_TIMEOUT, async || {
         let applied = env.kubectl_with(&["apply", "-f", "-"], &Validators::new(2).manifests([1, 2]));
         applied.success.then_some(())
     })
     .await;
-    wait_for("both to be listed", SOON, async || {
+    wait_for("both to be listed", DEFAULT_TIMEOUT, async || {
         (Some(env.peers()) == env.addresses(&TWO)).then_some(())
     })
     .await;
@@ -176,7 +185,7 @@ async fn a_namespace_that_cannot_be_watched_holds_up_no_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_keeps_the_address_of_a_pod_that_is_not_in_its_cache() {
-    let env = TestEnv::installed("watches-pod").await;
+    let env = TestEnv::without_operator("watches-pod").await;
     let options = Options::default().with("--restart", "never").with("--grace", "0s");
     let leader = env.ready_replica(&options).await;
     let (proxy, _standby) = lagging_standby(&env, &options, "pods").await;

@@ -28,15 +28,15 @@ async fn losing_all_pods_causes_no_restart() {
         know_each_other,
     )
     .await;
-    env.all_slots_free().await;
-    let restarts = env.restarts(&FOUR);
+    env.wait_for_free_slots().await;
+    let restarts = env.last_restarts(&FOUR);
     let list = env.get("configmap/stellar-peers").expect("the list");
     let addresses = env.addresses(&FOUR);
 
     let pods = FOUR.map(|name| format!("pod/{name}-0"));
     let mut delete = vec!["delete", "--wait=false"];
     delete.extend(pods.iter().map(String::as_str));
-    env.kubectl(&delete).ok("delete");
+    env.kubectl(&delete).expect_success("delete");
     wait_for(
         "all pods to be back with new addresses",
         Duration::from_secs(60),
@@ -51,11 +51,15 @@ async fn losing_all_pods_causes_no_restart() {
     tokio::time::sleep(CALM).await;
 
     assert!(know_each_other().await.is_some(), "the validators are still connected");
-    assert_eq!(env.restarts(&FOUR), restarts, "the operator restarted no validator");
+    assert_eq!(
+        env.last_restarts(&FOUR),
+        restarts,
+        "the operator restarted no validator"
+    );
     let after = env.get("configmap/stellar-peers").expect("the list");
     assert_eq!(
         after["metadata"]["resourceVersion"], list["metadata"]["resourceVersion"],
         "nothing was written"
     );
-    env.stays_quiet(Duration::ZERO).await;
+    env.observe_idle_operator(Duration::ZERO).await;
 }

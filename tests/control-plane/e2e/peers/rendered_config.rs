@@ -118,7 +118,7 @@ async fn each_config_lists_the_other_validators_and_not_its_own() {
             "{name}"
         );
     }
-    assert_eq!(env.not_connected(&FOUR), [], "each pair is connected");
+    assert_eq!(env.disconnected_pairs(&FOUR), [], "each pair is connected");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,7 +133,7 @@ async fn sample_validator_becomes_ready_with_the_config_of_its_network() {
         "--for=condition=Ready",
         "--timeout=270s",
     ])
-    .ok("it to be Ready");
+    .expect_success("it to be Ready");
     let config = env.rendered_config("validator-1-0").expect("it was rendered");
     assert_eq!(
         config["NETWORK_PASSPHRASE"].as_str(),

@@ -15,7 +15,7 @@ fn patch_all(env: &TestEnv, annotations: &serde_json::Value) {
         .into_iter()
         .chain(nodes.iter().map(String::as_str))
         .collect();
-    env.kubectl(&patch).ok("patch");
+    env.kubectl(&patch).expect_success("patch");
 }
 
 /// Waits until no rollout is stalled.
@@ -33,7 +33,7 @@ async fn stall(env: &TestEnv) {
     // On a busy machine the restarts of the beginning may have been stalled.
     nothing_is_stalled(env).await;
     let pods = || {
-        let lives = env.recorder().history().lives();
+        let lives = env.recorder().history().pod_counts();
         FOUR.map(|name| lives[name])
     };
     let before = pods();
@@ -49,8 +49,8 @@ async fn stall(env: &TestEnv) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bad_version_stops_at_the_first_validator_and_reverting_it_recovers() {
     let env = TestEnv::start("bad-version", Options::default().with("--rollout-deadline", "5s")).await;
-    env.create_at_rest(&Validators::new(4), 4).await;
-    let before = env.recorder().history().lives();
+    env.create_stable_network(&Validators::new(4), 4).await;
+    let before = env.recorder().history().pod_counts();
 
     stall(&env).await;
     let history = env.recorder().history();
@@ -58,23 +58,23 @@ async fn a_bad_version_stops_at_the_first_validator_and_reverting_it_recovers() 
     let restarted = |lives: &std::collections::BTreeMap<String, usize>| {
         before.iter().filter(|(name, count)| lives[*name] > **count).count()
     };
-    assert_eq!(restarted(&history.lives()), 1, "one was restarted:\n{history}");
+    assert_eq!(restarted(&history.pod_counts()), 1, "one was restarted:\n{history}");
     let waiting = FOUR
         .iter()
         .filter(|name| env.reason(name, "UpdatePending").as_deref() == Some("WaitsForTurn"));
     assert_eq!(waiting.count(), 3, "the others wait for their slot");
 
     patch_all(&env, &json!({ "test.stellar.org/voting-after": null }));
-    env.settled(&FOUR).await;
-    env.all_slots_free().await;
+    env.wait_until_converged(&FOUR).await;
+    env.wait_for_free_slots().await;
     nothing_is_stalled(&env).await;
     let history = env.recorder().history();
     assert_eq!(
-        restarted(&history.lives()),
+        restarted(&history.pod_counts()),
         1,
         "the others were never restarted:\n{history}"
     );
-    let down = history.down_at_once(&[]);
+    let down = history.max_concurrent_outages(&[]);
     assert!(down.len() <= 1, "down at once: {down:?}\n{history}");
 }
 
@@ -90,8 +90,8 @@ async fn reverting_recovers_while_another_validator_is_down_and_no_voting_one_re
         node["spec"]["validatorConfig"]["knownPeersRef"] = json!({ "name": "other-peers" });
     }
     env.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string());
-    env.settled(&FOUR).await;
-    env.all_slots_free().await;
+    env.wait_until_converged(&FOUR).await;
+    env.wait_for_free_slots().await;
 
     stall(&env).await;
     let history = env.recorder().history();
@@ -105,7 +105,7 @@ async fn reverting_recovers_while_another_validator_is_down_and_no_voting_one_re
     let set = format!("statefulset/{broken}");
     let never = json!({ "spec": { "template": { "metadata": { "annotations": { "test.stellar.org/voting-after": "never" } } } } });
     env.kubectl(&["patch", &set, "--type=merge", "-p", &never.to_string()])
-        .ok("break another");
+        .expect_success("break another");
     wait_for("two to be down", Duration::from_secs(60), async || {
         (!env.recorder().history().voting().contains(broken)).then_some(())
     })
@@ -115,7 +115,7 @@ async fn reverting_recovers_while_another_validator_is_down_and_no_voting_one_re
     for name in OTHERS {
         let version = r#"{"spec":{"version":"27.0.0"}}"#;
         env.kubectl(&["patch", &format!("stellarnode/{name}"), "--type=merge", "-p", version])
-            .ok("patch");
+            .expect_success("patch");
     }
     wait_for(
         "the other group to name the validator that it waits for",

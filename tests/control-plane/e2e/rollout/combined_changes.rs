@@ -8,21 +8,21 @@ use test_kit::{EIGHT, Options, TestEnv, Validators};
 
 /// Creates the first `n` validators and waits until they settle; returns how many pods each has had.
 async fn settled(env: &TestEnv, validators: &Validators, n: usize) -> BTreeMap<String, usize> {
-    env.create_at_rest(validators, n).await;
-    env.recorder().history().lives()
+    env.create_stable_network(validators, n).await;
+    env.recorder().history().pod_counts()
 }
 
 /// Asserts that each existing validator had one more pod, each new one had its first, and no two were down at once.
 async fn each_once(env: &TestEnv, before: BTreeMap<String, usize>, n: usize) {
-    env.settled(&EIGHT[..n]).await;
-    env.all_slots_free().await;
+    env.wait_until_converged(&EIGHT[..n]).await;
+    env.wait_for_free_slots().await;
     let history = env.recorder().history();
     let mut expected: BTreeMap<String, usize> = before.into_iter().map(|(name, lives)| (name, lives + 1)).collect();
     for name in &EIGHT[..n] {
         expected.entry((*name).to_owned()).or_insert(1);
     }
-    assert_eq!(history.lives(), expected, "{history}");
-    let down = history.down_at_once(&[]);
+    assert_eq!(history.pod_counts(), expected, "{history}");
+    let down = history.max_concurrent_outages(&[]);
     assert!(down.len() <= 1, "down at once: {down:?}\n{history}");
 }
 
@@ -64,17 +64,17 @@ async fn five_new_members_cost_one_restart_each() {
             &json!({ "apiVersion": "v1", "kind": "List", "items": [validators.secret(number), node] }).to_string(),
         );
     }
-    env.settled(&EIGHT[..3]).await;
-    env.all_slots_free().await;
+    env.wait_until_converged(&EIGHT[..3]).await;
+    env.wait_for_free_slots().await;
     // Without a partition, Kubernetes now and then gives a new pod the old template, which costs a second restart.
     let stored = env.get("statefulset/validator-1").expect("it is there");
     assert_eq!(stored["spec"]["updateStrategy"]["rollingUpdate"]["partition"], 0);
-    let before = env.recorder().history().lives();
+    let before = env.recorder().history().pod_counts();
     env.apply(&validators.manifests(4..=8));
-    env.settled(&EIGHT).await;
-    env.all_slots_free().await;
+    env.wait_until_converged(&EIGHT).await;
+    env.wait_for_free_slots().await;
     let history = env.recorder().history();
-    let lives = history.lives();
+    let lives = history.pod_counts();
     for name in &EIGHT[..3] {
         assert_eq!(
             lives[*name],
@@ -86,6 +86,6 @@ async fn five_new_members_cost_one_restart_each() {
         // A new pod that started before the list was complete also loaded an older list.
         assert!(lives[*name] <= 2, "{name}:\n{history}");
     }
-    let down = history.down_at_once(&[]);
+    let down = history.max_concurrent_outages(&[]);
     assert!(down.len() <= 1, "down at once: {down:?}\n{history}");
 }

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::EvictParams;
-use test_kit::{FOUR, Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, Validators, wait_for};
 
 use crate::interference::actions::HeldPod;
 
@@ -12,9 +12,9 @@ const BUDGET: &str = "poddisruptionbudget/stellar-peers";
 #[tokio::test(flavor = "multi_thread")]
 async fn only_one_validator_of_a_group_can_be_evicted_at_a_time() {
     let env = TestEnv::start("budgets", Options::default()).await;
-    env.create_at_rest(&Validators::new(4), 4).await;
+    env.create_stable_network(&Validators::new(4), 4).await;
     let counts_all = async || {
-        wait_for("the budget to count its validators", SOON, async || {
+        wait_for("the budget to count its validators", DEFAULT_TIMEOUT, async || {
             let budget = env.get(BUDGET)?;
             let status = &budget["status"];
             (status["expectedPods"] == 4 && status["disruptionsAllowed"] == 1).then_some(())
@@ -34,21 +34,22 @@ async fn only_one_validator_of_a_group_can_be_evicted_at_a_time() {
     let second = pods.evict("validator-2-0", &how).await.expect_err("the second stays");
     assert!(second.to_string().contains("disruption budget"), "{second}");
     drop(held);
-    env.settled(&FOUR).await;
+    env.wait_until_converged(&FOUR).await;
 
     // The operator restores a deleted or changed budget.
-    env.kubectl(&["delete", BUDGET]).ok("delete");
+    env.kubectl(&["delete", BUDGET]).expect_success("delete");
     counts_all().await;
     let loosened = r#"{"spec":{"maxUnavailable":4,"minAvailable":null}}"#;
     env.kubectl(&["patch", BUDGET, "--type=merge", "-p", loosened])
-        .ok("patch");
-    wait_for("the budget to be restored", SOON, async || {
+        .expect_success("patch");
+    wait_for("the budget to be restored", DEFAULT_TIMEOUT, async || {
         (env.get(BUDGET)?["spec"]["minAvailable"] == 3).then_some(())
     })
     .await;
 
-    env.kubectl(&["delete", "stellarnode", "--all"]).ok("delete");
-    wait_for("the budget to go with its group", SOON, async || {
+    env.kubectl(&["delete", "stellarnode", "--all"])
+        .expect_success("delete");
+    wait_for("the budget to go with its group", DEFAULT_TIMEOUT, async || {
         env.get(BUDGET).is_none().then_some(())
     })
     .await;
@@ -59,7 +60,7 @@ async fn a_validator_whose_pod_is_refused_still_counts() {
     let env = TestEnv::start("budget-podless", Options::default().with("--restart", "live")).await;
     env.apply(&Validators::new(4).manifests(1..=4));
     let has_healthy = async |count: u32| {
-        wait_for("the budget to count the pods", SOON, async || {
+        wait_for("the budget to count the pods", DEFAULT_TIMEOUT, async || {
             let budget = env.get(BUDGET)?;
             let status = &budget["status"];
             let is_current = status["observedGeneration"] == budget["metadata"]["generation"];
@@ -69,15 +70,16 @@ async fn a_validator_whose_pod_is_refused_still_counts() {
     };
     has_healthy(4).await;
     env.kubectl(&["create", "quota", "no-more", "--hard=pods=3"])
-        .ok("the quota");
-    wait_for("the quota to be in force", SOON, async || {
+        .expect_success("the quota");
+    wait_for("the quota to be in force", DEFAULT_TIMEOUT, async || {
         env.get("resourcequota/no-more")?["status"]["used"]["pods"]
             .as_str()
             .map(|_| ())
     })
     .await;
 
-    env.kubectl(&["delete", "pod", "validator-1-0"]).ok("delete");
+    env.kubectl(&["delete", "pod", "validator-1-0"])
+        .expect_success("delete");
     has_healthy(3).await;
     let pods: Api<Pod> = Api::namespaced(env.cluster().client_without_retries().await, env.namespace());
     let second = pods.evict("validator-2-0", &EvictParams::default()).await;

@@ -8,12 +8,12 @@ use test_kit::{Options, TestEnv, Validators, wait_for};
 #[tokio::test(flavor = "multi_thread")]
 async fn status_names_possible_causes_while_the_others_vote() {
     let env = TestEnv::start("stays-behind", Options::default().with("--catch-up", "15s")).await;
-    env.create_at_rest(&Validators::new(4), 4).await;
+    env.create_stable_network(&Validators::new(4), 4).await;
 
     let patch = |voting_after: &str| {
         let spec = format!(r#"{{"spec":{{"podAnnotations":{{"test.stellar.org/voting-after":{voting_after}}}}}}}"#);
         env.kubectl(&["patch", "stellarnode/validator-4", "--type=merge", "-p", &spec])
-            .ok("patch");
+            .expect_success("patch");
     };
     let wait = Duration::from_secs(60);
     patch(r#""never""#);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
-use test_kit::{Options, SOON, THREE, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, THREE, TestEnv, Validators, wait_for};
 
 /// Longer than every wait of the operator in this test except the fuse.
 const CALM: Duration = Duration::from_secs(6);
@@ -20,7 +20,7 @@ fn approve(env: &TestEnv, name: &str, hash: &str) {
     let patch = json!({ "metadata": { "annotations": { "stellar.org/approve-restart": hash } } });
     let node = format!("stellarnode/{name}");
     env.kubectl(&["patch", &node, "--type=merge", "-p", &patch.to_string()])
-        .ok("approve");
+        .expect_success("approve");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,7 +29,7 @@ async fn only_an_approved_validator_restarts() {
     let validators = Validators::new(4);
     env.apply(&validators.manifests([1]));
     let voting = async |names: &[&str]| {
-        wait_for("all to vote", SOON, async || {
+        wait_for("all to vote", DEFAULT_TIMEOUT, async || {
             let voting = env.recorder().history().voting();
             names.iter().all(|name| voting.contains(*name)).then_some(())
         })
@@ -38,14 +38,14 @@ async fn only_an_approved_validator_restarts() {
     voting(&THREE[..1]).await;
     env.apply(&validators.manifests([2, 3]));
     voting(&THREE).await;
-    wait_for("a change to be pending", SOON, async || {
+    wait_for("a change to be pending", DEFAULT_TIMEOUT, async || {
         (env.peers().len() == 3).then(|| pending(&env, "validator-1")).flatten()
     })
     .await;
     approve(&env, "validator-1", "another-hash");
     // Nothing may happen in this time, so there is no condition to wait for.
     tokio::time::sleep(CALM).await;
-    let before = env.recorder().history().lives();
+    let before = env.recorder().history().pod_counts();
     assert!(
         before.values().all(|lives| *lives == 1),
         "no validator was restarted: {before:?}"
@@ -54,15 +54,15 @@ async fn only_an_approved_validator_restarts() {
     // Read it only now: with the second of two new peers the change becomes another one.
     let hash = pending(&env, "validator-1").expect("it is still pending");
     approve(&env, "validator-1", &hash);
-    wait_for("the approved restart", SOON, async || {
+    wait_for("the approved restart", DEFAULT_TIMEOUT, async || {
         let status = pending(&env, "validator-1");
-        let lives = env.recorder().history().lives();
+        let lives = env.recorder().history().pod_counts();
         (status.is_none() && lives["validator-1"] == 2).then_some(())
     })
     .await;
     voting(&THREE).await;
-    env.all_slots_free().await;
-    let after = env.recorder().history().lives();
+    env.wait_for_free_slots().await;
+    let after = env.recorder().history().pod_counts();
     assert_eq!(
         after.values().sum::<usize>(),
         4,

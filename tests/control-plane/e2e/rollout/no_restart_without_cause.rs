@@ -16,14 +16,14 @@ async fn no_validator_restarts_within_a_minute() {
     let env = TestEnv::start("left-alone", options).await;
     env.cold_start(&Validators::new(4), 4).await;
     let before = env.recorder().history();
-    let most = before.lives().into_values().max();
+    let most = before.pod_counts().into_values().max();
     assert!(most <= Some(2), "at most one restart connected the group:\n{before}");
 
-    env.stays_quiet(A_MINUTE).await;
+    env.observe_idle_operator(A_MINUTE).await;
 
     let after = env.recorder().history();
-    assert_eq!(after.lives(), before.lives(), "{after}");
+    assert_eq!(after.pod_counts(), before.pod_counts(), "{after}");
     assert_eq!(after.voting().len(), FOUR.len(), "{after}");
-    let down = after.down_at_once(&[]);
+    let down = after.max_concurrent_outages(&[]);
     assert!(down.len() <= 1, "down at once: {down:?}\n{after}");
 }

@@ -1,7 +1,7 @@
 //! Two operators that share nothing keep an organisation's validator up while another one is missing.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
 
 use crate::join::are_connected;
 
@@ -36,19 +36,23 @@ async fn cluster(validators: &Validators, numbers: &[usize]) -> TestEnv {
 fn change(env: &TestEnv, name: &str, spec: &Value) {
     let patch = json!({ "spec": spec }).to_string();
     env.kubectl(&["patch", "stellarnode", name, "--type=merge", "-p", &patch])
-        .ok(&patch);
+        .expect_success(&patch);
 }
 
 async fn allows_evictions(env: &TestEnv, count: u32) {
-    wait_for(&format!("the budget to allow {count} evictions"), SOON, async || {
-        let budget = env.get("poddisruptionbudget/stellar-peers")?;
-        (budget["status"]["disruptionsAllowed"] == count).then_some(())
-    })
+    wait_for(
+        &format!("the budget to allow {count} evictions"),
+        DEFAULT_TIMEOUT,
+        async || {
+            let budget = env.get("poddisruptionbudget/stellar-peers")?;
+            (budget["status"]["disruptionsAllowed"] == count).then_some(())
+        },
+    )
     .await;
 }
 
 async fn status_says(env: &TestEnv, words: &str) {
-    wait_for(&format!("the status to say {words:?}"), SOON, async || {
+    wait_for(&format!("the status to say {words:?}"), DEFAULT_TIMEOUT, async || {
         let conditions = env.get("stellarnode/validator-1")?["status"]["conditions"].to_string();
         conditions.contains(words).then_some(())
     })
@@ -63,7 +67,7 @@ async fn a_restart_waits_for_a_colleague_under_another_operator() {
     let here = cluster(&validators, &[1]).await;
     are_connected(&here, &["validator-1"]).await;
     allows_evictions(&here, 1).await;
-    let pods = || here.recorder().history().lives()["validator-1"];
+    let pods = || here.recorder().history().pod_counts()["validator-1"];
     let before = pods();
 
     change(&there, "validator-3", &json!({ "suspended": true }));
@@ -75,5 +79,8 @@ async fn a_restart_waits_for_a_colleague_under_another_operator() {
     change(&there, "validator-3", &json!({ "suspended": false }));
     status_says(&here, "was missing at ledger").await;
     // Its window comes every 72 ledgers, each of one second.
-    wait_for("its restart", 4 * SOON, async || (pods() > before).then_some(())).await;
+    wait_for("its restart", 4 * DEFAULT_TIMEOUT, async || {
+        (pods() > before).then_some(())
+    })
+    .await;
 }

@@ -17,7 +17,7 @@ async fn restarts_without_a_validator_to_spare_are_warned_of() {
     let env = TestEnv::start("quorum-sets", options).await;
     let validators = Validators::new(4);
     env.cold_start(&validators, 4).await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     wait_for("the public keys", Duration::from_secs(60), async || {
         let has_key = |(name, number): (&&str, usize)| {
             let node = env.get(&format!("stellarnode/{name}"))?;
@@ -34,7 +34,7 @@ async fn restarts_without_a_validator_to_spare_are_warned_of() {
     let patched = env.kubectl(&["patch", "stellarnode/validator-2", "--type=merge", "-p", &suspend]);
     let warning = "needs 3 of its 4 members, and 3 remain: all of them are needed";
     assert!(patched.success && patched.stderr.contains(warning), "{patched:?}");
-    env.settled(&REMAINING).await;
+    env.wait_until_converged(&REMAINING).await;
     for name in REMAINING {
         env.wait_for_event(name, "NetworkHalts", "needs 3 of its 4").await;
     }

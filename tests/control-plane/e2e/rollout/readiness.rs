@@ -13,7 +13,7 @@ use kube::runtime::watcher::{Config, Event, watcher};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use stellar_k8s::crd::StellarNode;
-use test_kit::{FOUR, Options, SOON, TestEnv, Validators, reason_of, root, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, Validators, reason_of, root, wait_for};
 use tokio::task::JoinSet;
 
 const HEALTH: &str = "manifests/gitops/argocd-health.lua";
@@ -78,7 +78,7 @@ fn image(pod: &DynamicObject) -> &str {
 
 /// Waits until a node is what its spec says, by its own conditions.
 async fn is_done(env: &TestEnv, validator: &str, generation: i64) {
-    wait_for("its change to be rolled out", SOON, async || {
+    wait_for("its change to be rolled out", DEFAULT_TIMEOUT, async || {
         let node = env.get(&format!("stellarnode/{validator}"))?;
         let holds = |about: &str| {
             let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
@@ -93,7 +93,8 @@ async fn is_done(env: &TestEnv, validator: &str, generation: i64) {
 fn patch(env: &TestEnv, validator: &str, spec: &Value) {
     let patch = json!({ "spec": spec }).to_string();
     let node = format!("stellarnode/{validator}");
-    env.kubectl(&["patch", &node, "--type=merge", "-p", &patch]).ok("patch");
+    env.kubectl(&["patch", &node, "--type=merge", "-p", &patch])
+        .expect_success("patch");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,7 +124,7 @@ async fn a_node_counts_as_done_only_when_its_change_is_rolled_out() {
         "--all",
         "--timeout=180s",
     ];
-    env.kubectl(&wait).ok("kubectl waits");
+    env.kubectl(&wait).expect_success("kubectl waits");
     for name in FOUR {
         let pod = env.get(&format!("pod/{name}-0")).expect("its pod");
         let image = pod["spec"]["containers"][0]["image"].as_str().expect("an image");
@@ -138,11 +139,11 @@ async fn a_node_counts_as_done_only_when_its_change_is_rolled_out() {
     let pause = |value: &str| {
         let value = format!("stellar.org/pause-restarts{value}");
         env.kubectl(&["annotate", "stellarnode/validator-1", &value])
-            .ok("annotate");
+            .expect_success("annotate");
     };
     pause("=maintenance");
     patch(&env, "validator-1", &json!({ "version": "26.2.0-1.jammy" }));
-    wait_for("the pause to be reported", SOON, async || {
+    wait_for("the pause to be reported", DEFAULT_TIMEOUT, async || {
         let node = env.get("stellarnode/validator-1")?;
         let is_seen = node["status"]["observedGeneration"] == 3;
         (is_seen && reason_of(&node, "Stalled")? == "UpdatePending").then_some(())
@@ -156,7 +157,7 @@ async fn a_node_counts_as_done_only_when_its_change_is_rolled_out() {
 
     let last = env.get("stellarnode/validator-4").expect("the node");
     let last: u64 = last["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
-    wait_for("the watches to catch up", SOON, async || {
+    wait_for("the watches to catch up", DEFAULT_TIMEOUT, async || {
         let (nodes, pods) = (nodes.lock().unwrap(), pods.lock().unwrap());
         let (pod, is_gone) = pods.values().rfind(|(pod, _)| pod.name_any() == "validator-4-0")?;
         (nodes.contains_key(&last) && *is_gone && image(pod).ends_with(NEXT)).then_some(())

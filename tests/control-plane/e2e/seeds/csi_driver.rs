@@ -2,7 +2,7 @@
 //! under the name that the operator knows, and only `render-config` reads it.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn validator_starts_with_the_seed_from_its_csi_driver() {
@@ -30,7 +30,7 @@ async fn validator_starts_with_the_seed_from_its_csi_driver() {
     );
     env.apply(&vault.to_string());
     env.apply(&node.to_string());
-    wait_for("it to vote", SOON, async || {
+    wait_for("it to vote", DEFAULT_TIMEOUT, async || {
         (env.reason("validator-1", "Ready")? == "PodReady").then_some(())
     })
     .await;

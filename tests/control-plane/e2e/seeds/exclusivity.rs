@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use stellar_k8s::labels;
-use test_kit::{Options, SOON, TWO, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TWO, TestEnv, Validators, wait_for};
 
 fn is_held(env: &TestEnv, name: &str) -> bool {
     env.reason(name, "Ready").as_deref() == Some("SeedInUse")
@@ -11,12 +11,13 @@ fn is_held(env: &TestEnv, name: &str) -> bool {
 fn suspend(env: &TestEnv, name: &str, suspended: bool) {
     let patch = json!({ "spec": { "suspended": suspended } }).to_string();
     let node = format!("stellarnode/{name}");
-    env.kubectl(&["patch", &node, "--type=merge", "-p", &patch]).ok("patch");
+    env.kubectl(&["patch", &node, "--type=merge", "-p", &patch])
+        .expect_success("patch");
 }
 
 async fn runs(env: &TestEnv, name: &str) {
     let what = format!("{name} to run");
-    wait_for(&what, SOON, async || {
+    wait_for(&what, DEFAULT_TIMEOUT, async || {
         (env.reason(name, "Ready").as_deref() == Some("PodReady")).then_some(())
     })
     .await;
@@ -30,25 +31,26 @@ async fn younger_validator_starts_only_after_the_older_has_stopped() {
     second["spec"]["validatorConfig"]["seedSecretRef"] = json!("validator-1-seed");
     // With the webhook in place, the API server refuses the second, as soon as the operator has seen the first.
     env.apply(&validators.manifests([1]));
-    wait_for("the webhook to refuse the second", SOON, async || {
+    wait_for("the webhook to refuse the second", DEFAULT_TIMEOUT, async || {
         let refused = env.kubectl_with(&["create", "--dry-run=server", "-f", "-"], &second.to_string());
         let words = "already the seed of validator \"validator-1\"";
         (!refused.success && refused.stderr.contains(words)).then_some(())
     })
     .await;
-    env.kubectl(&["delete", "stellarnode/validator-1"]).ok("delete");
-    wait_for("its pod to be gone", SOON, async || {
+    env.kubectl(&["delete", "stellarnode/validator-1"])
+        .expect_success("delete");
+    wait_for("its pod to be gone", DEFAULT_TIMEOUT, async || {
         env.get("pod/validator-1-0").is_none().then_some(())
     })
     .await;
 
     env.delete_validating_webhook();
     let both = json!({ "apiVersion": "v1", "kind": "List", "items": [validators.node(1), second] }).to_string();
-    wait_for("the API server to store both", SOON, async || {
+    wait_for("the API server to store both", DEFAULT_TIMEOUT, async || {
         env.kubectl_with(&["apply", "-f", "-"], &both).success.then_some(())
     })
     .await;
-    let held = wait_for("one to be held back", SOON, async || {
+    let held = wait_for("one to be held back", DEFAULT_TIMEOUT, async || {
         TWO.into_iter().find(|name| is_held(&env, name))
     })
     .await;
@@ -59,14 +61,14 @@ async fn younger_validator_starts_only_after_the_older_has_stopped() {
     suspend(&env, first, true);
     runs(&env, held).await;
     suspend(&env, first, false);
-    wait_for("the first to be held back", SOON, async || {
+    wait_for("the first to be held back", DEFAULT_TIMEOUT, async || {
         is_held(&env, first).then_some(())
     })
     .await;
     let set = env.get(&format!("statefulset/{first}")).expect("it was suspended");
     assert_eq!(set["spec"]["replicas"], 0);
     let history = env.recorder().history();
-    assert_eq!(history.most_alive_at_once(), 1, "{history}");
+    assert_eq!(history.max_concurrent_pods(), 1, "{history}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,32 +80,33 @@ async fn a_remaining_pod_of_a_deleted_validator_keeps_its_seed() {
     // The finalizer keeps the pod, as on a machine that is cut off.
     let stays = r#"{"metadata":{"finalizers":["test.stellar.org/stays"]}}"#;
     env.kubectl(&["patch", "pod/validator-1-0", "--type=merge", "-p", stays])
-        .ok("a pod that cannot be deleted");
-    env.kubectl(&["delete", "stellarnode/validator-1"]).ok("delete");
-    wait_for("its StatefulSet to be gone", SOON, async || {
+        .expect_success("a pod that cannot be deleted");
+    env.kubectl(&["delete", "stellarnode/validator-1"])
+        .expect_success("delete");
+    wait_for("its StatefulSet to be gone", DEFAULT_TIMEOUT, async || {
         env.get("statefulset/validator-1").is_none().then_some(())
     })
     .await;
     let mut renamed = validators.node(2);
     renamed["spec"]["validatorConfig"]["seedSecretRef"] = json!("validator-1-seed");
     env.apply(&renamed.to_string());
-    wait_for("the renamed one to be held back", SOON, async || {
+    wait_for("the renamed one to be held back", DEFAULT_TIMEOUT, async || {
         is_held(&env, "validator-2").then_some(())
     })
     .await;
     assert!(env.get("statefulset/validator-2").is_none());
     let goes = r#"{"metadata":{"finalizers":null}}"#;
     env.kubectl(&["patch", "pod/validator-1-0", "--type=merge", "-p", goes])
-        .ok("the pod can be deleted");
+        .expect_success("the pod can be deleted");
     runs(&env, "validator-2").await;
     let history = env.recorder().history();
-    assert_eq!(history.most_alive_at_once(), 1, "{history}");
+    assert_eq!(history.max_concurrent_pods(), 1, "{history}");
 }
 
 fn patch_first(env: &TestEnv, patch: &Value) {
     let patch = patch.to_string();
     env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", &patch])
-        .ok("the first is changed");
+        .expect_success("the first is changed");
 }
 
 /// Starts the first validator and changes its seed; restarts are paused, so the change waits.
@@ -123,7 +126,7 @@ async fn second_is_held_back(env: &TestEnv, validators: &Validators) -> String {
     let mut second = validators.node(2);
     second["spec"]["validatorConfig"]["seedSecretRef"] = json!("validator-1-seed");
     env.apply(&second.to_string());
-    wait_for("the second to be held back", SOON, async || {
+    wait_for("the second to be held back", DEFAULT_TIMEOUT, async || {
         is_held(env, "validator-2").then_some(())
     })
     .await;
@@ -149,14 +152,14 @@ async fn a_moved_seed_is_used_again_only_after_its_old_pod_is_gone() {
         ("pod/validator-2-0", "validator-1-seed"),
     ] {
         // Between the end of the old pod and the creation of the new one, there is none.
-        let found = wait_for(pod, SOON, async || env.get(pod)).await;
+        let found = wait_for(pod, DEFAULT_TIMEOUT, async || env.get(pod)).await;
         let variables = found["spec"]["initContainers"][0]["env"].to_string();
         assert!(
             variables.contains(seed),
             "the pod with the old seed had to end first: {variables}"
         );
     }
-    assert_eq!(env.restarts(&["validator-2"]).len(), 1);
+    assert_eq!(env.last_restarts(&["validator-2"]).len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -169,14 +172,14 @@ async fn a_moved_seed_is_used_again_only_after_no_stored_template_has_it() {
         "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": "full" }, "spec": { "hard": { "pods": "0" } },
     });
     env.apply(&full.to_string());
-    wait_for("the quota to be enforced", SOON, async || {
+    wait_for("the quota to be enforced", DEFAULT_TIMEOUT, async || {
         let quota = env.get("resourcequota/full")?;
         (quota["status"]["hard"]["pods"] == "0").then_some(())
     })
     .await;
     env.kubectl(&["delete", "pod/validator-1-0", "--wait=false"])
-        .ok("delete the pod");
-    wait_for("its pod to be gone", SOON, async || {
+        .expect_success("delete the pod");
+    wait_for("its pod to be gone", DEFAULT_TIMEOUT, async || {
         env.get("pod/validator-1-0").is_none().then_some(())
     })
     .await;
@@ -188,10 +191,10 @@ async fn a_moved_seed_is_used_again_only_after_no_stored_template_has_it() {
     assert!(env.get("statefulset/validator-2").is_none());
     // Suspending the first is always possible, and releases its seed.
     suspend(&env, "validator-1", true);
-    env.kubectl(&["delete", "resourcequota/full"]).ok("room");
+    env.kubectl(&["delete", "resourcequota/full"]).expect_success("room");
     runs(&env, "validator-2").await;
     let history = env.recorder().history();
-    assert_eq!(history.most_alive_at_once(), 1, "{history}");
+    assert_eq!(history.max_concurrent_pods(), 1, "{history}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,20 +207,23 @@ async fn one_seed_in_two_secrets_is_reported_on_both_validators_until_one_stops(
     copy["stringData"] = validators.secret(1)["stringData"].clone();
     let items = [copy, validators.node(2)];
     env.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string());
-    wait_for("both to report the shared seed", SOON, async || {
+    wait_for("both to report the shared seed", DEFAULT_TIMEOUT, async || {
         let reporting = TWO.iter().filter(|name| env.reason(name, "SeedInUse").is_some());
         (reporting.count() == 2).then_some(())
     })
     .await;
     for (name, other) in [(TWO[0], "validator-2-0"), (TWO[1], "validator-1-0")] {
-        let note = wait_for("an Event", SOON, async || env.events(name, "SeedInUse").pop()).await;
+        let note = wait_for("an Event", DEFAULT_TIMEOUT, async || {
+            env.events(name, "SeedInUse").pop()
+        })
+        .await;
         assert!(note.contains(other), "{note}");
         // The operator stops neither. While one restarts, it has no pod for a moment.
-        wait_for("its pod", SOON, async || env.get(&format!("pod/{name}-0"))).await;
+        wait_for("its pod", DEFAULT_TIMEOUT, async || env.get(&format!("pod/{name}-0"))).await;
     }
     assert_eq!(env.reason("validator-3", "SeedInUse"), None);
     suspend(&env, "validator-2", true);
-    wait_for("the condition to be removed", SOON, async || {
+    wait_for("the condition to be removed", DEFAULT_TIMEOUT, async || {
         env.reason("validator-1", "SeedInUse").is_none().then_some(())
     })
     .await;
@@ -254,13 +260,13 @@ async fn two_validators_never_share_or_wipe_a_database() {
         refused.stderr
     );
     env.delete_validating_webhook();
-    wait_for("the API server to store it", SOON, async || {
+    wait_for("the API server to store it", DEFAULT_TIMEOUT, async || {
         env.kubectl_with(&["apply", "-f", "-"], &with_database(2))
             .success
             .then_some(())
     })
     .await;
-    wait_for("the second to be held back", SOON, async || {
+    wait_for("the second to be held back", DEFAULT_TIMEOUT, async || {
         (env.reason("validator-2", "Ready").as_deref() == Some("DatabaseInUse")).then_some(())
     })
     .await;
@@ -268,7 +274,7 @@ async fn two_validators_never_share_or_wipe_a_database() {
     let mut third: Value = serde_json::from_str(&with_database(3)).expect("JSON");
     third["items"][1]["spec"]["suspended"] = json!(true);
     env.apply(&third.to_string());
-    wait_for("the third to be held back", SOON, async || {
+    wait_for("the third to be held back", DEFAULT_TIMEOUT, async || {
         (env.reason("validator-3", "Ready").as_deref() == Some("DatabaseInUse")).then_some(())
     })
     .await;

@@ -27,7 +27,7 @@ async fn seed_is_in_no_log_object_argument_or_other_file() {
             "{verb}: {said}"
         );
     }
-    let objects = env.kubectl(&["get", KINDS, "-o", "json"]).ok("all objects");
+    let objects = env.kubectl(&["get", KINDS, "-o", "json"]).expect_success("all objects");
     let log = env.log();
     let pods = Cluster::kubelet_directory().join(env.namespace());
     for (number, name) in (1..).zip(TWO) {

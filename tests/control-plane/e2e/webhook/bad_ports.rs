@@ -118,7 +118,7 @@ async fn webhook_refuses_a_bad_port_annotation_of_a_stateful_set() {
     );
     let mut good = object;
     good["metadata"]["annotations"]["stellar.org/peer-port"] = json!("21625");
-    create(&env, &good).ok("a port that works");
+    create(&env, &good).expect_success("a port that works");
     let annotate = [
         "annotate",
         "--overwrite",

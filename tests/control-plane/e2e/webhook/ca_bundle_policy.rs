@@ -4,7 +4,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use test_kit::{Output, SOON, TestEnv, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Output, TestEnv, wait_for};
 
 const KINDS: [&str; 2] = ["mutatingwebhookconfiguration", "validatingwebhookconfiguration"];
 const SENTENCE: &str = "stellar-operator changes nothing of a webhook";
@@ -17,7 +17,7 @@ fn as_operator(env: &TestEnv, arguments: &[&str], stdin: &str) -> Output {
 }
 
 fn patch(env: &TestEnv, kind: &str, operations: &Value) -> Output {
-    let (name, operations) = (env.configuration(), operations.to_string());
+    let (name, operations) = (env.webhook_configuration_name(), operations.to_string());
     as_operator(env, &["patch", kind, &name, "--type=json", "-p", &operations], "")
 }
 
@@ -66,14 +66,14 @@ fn changes() -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operator_can_change_only_the_ca_bundle() {
-    let env = TestEnv::installed("policy").await;
+    let env = TestEnv::without_operator("policy").await;
     // The API server enforces a new policy only some time after it was stored.
-    wait_for("the policy to be in force", SOON, async || {
+    wait_for("the policy to be in force", DEFAULT_TIMEOUT, async || {
         let label = write("add", "/metadata/labels/other", &json!("label")).to_string();
         let try_it = [
             "patch",
             KINDS[0],
-            &env.configuration(),
+            &env.webhook_configuration_name(),
             "--dry-run=server",
             "--type=json",
             "-p",
@@ -91,8 +91,8 @@ async fn operator_can_change_only_the_ca_bundle() {
             { "op": "add", "path": bundle(0), "value": authority },
             { "op": "add", "path": bundle(1), "value": authority },
         ]);
-        patch(&env, kind, &both).ok("a bundle");
-        patch(&env, kind, &write("remove", &bundle(0), &Value::Null)).ok("none");
+        patch(&env, kind, &both).expect_success("a bundle");
+        patch(&env, kind, &write("remove", &bundle(0), &Value::Null)).expect_success("none");
 
         for change in changes() {
             let output = patch(&env, kind, &change);
@@ -101,20 +101,27 @@ async fn operator_can_change_only_the_ca_bundle() {
         }
         // The administrator can still change the configuration.
         let restored = write("add", "/metadata/labels/note", &json!("mine")).to_string();
-        env.kubectl(&["patch", kind, &env.configuration(), "--type=json", "-p", &restored])
-            .ok("the administrator");
+        env.kubectl(&[
+            "patch",
+            kind,
+            &env.webhook_configuration_name(),
+            "--type=json",
+            "-p",
+            &restored,
+        ])
+        .expect_success("the administrator");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operator_cannot_create_or_delete_webhook_configurations() {
-    let env = TestEnv::installed("policy-all").await;
-    let name = env.configuration();
+    let env = TestEnv::without_operator("policy-all").await;
+    let name = env.webhook_configuration_name();
     for kind in KINDS {
         let mut other = env.get(&format!("{kind}/{name}")).expect("it is there");
         other["metadata"] = json!({ "name": format!("{name}-other") });
         other["webhooks"] = json!([]);
-        wait_for("the creation to be refused", SOON, async || {
+        wait_for("the creation to be refused", DEFAULT_TIMEOUT, async || {
             let create = ["create", "--dry-run=server", "-f", "-"];
             let output = as_operator(&env, &create, &other.to_string());
             output

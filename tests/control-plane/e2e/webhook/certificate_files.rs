@@ -9,15 +9,18 @@ use jiff::SignedDuration;
 use serde_json::{Value, json};
 use stellar_k8s::tls::issue;
 use stellar_k8s::util::clock;
-use test_kit::{Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
 
 const OVERLAY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/manifests/overlays/cert-manager");
 
 /// Removes the rights that the overlay for cert-manager removes.
 fn take_rights(env: &TestEnv) {
-    let overlay = env.kubectl(&["kustomize", OVERLAY]).ok("the overlay");
+    let overlay = env.kubectl(&["kustomize", OVERLAY]).expect_success("the overlay");
     let objects: Vec<Value> = serde_saphyr::from_multiple(&overlay).expect("YAML");
-    for (kind, name) in [("Role", "stellar-operator"), ("ClusterRole", &env.configuration())] {
+    for (kind, name) in [
+        ("Role", "stellar-operator"),
+        ("ClusterRole", &env.webhook_configuration_name()),
+    ] {
         let is_it = |object: &&Value| object["kind"] == kind && object["metadata"]["name"] == "stellar-operator";
         let role = objects.iter().find(is_it).expect("the role");
         let rules = json!({ "rules": role["rules"] }).to_string();
@@ -26,13 +29,13 @@ fn take_rights(env: &TestEnv) {
             "{rules}"
         );
         env.kubectl(&["patch", kind, name, "--type=merge", "-p", &rules])
-            .ok(kind);
+            .expect_success(kind);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn webhook_serves_with_only_the_rights_of_the_cert_manager_overlay() {
-    let env = TestEnv::installed("cert-files").await;
+    let env = TestEnv::without_operator("cert-files").await;
     take_rights(&env);
     // The work of cert-manager: a CA, a certificate signed by it, and the CA in caBundle.
     let authority = issue::authority(clock::now(), SignedDuration::from_hours(1)).unwrap();
@@ -51,8 +54,15 @@ async fn webhook_serves_with_only_the_rights_of_the_cert_manager_overlay() {
         ("validatingwebhookconfiguration", 3),
     ] {
         let injected = (0..webhooks).map(write).collect::<Value>().to_string();
-        env.kubectl(&["patch", kind, &env.configuration(), "--type=json", "-p", &injected])
-            .ok("caBundle");
+        env.kubectl(&[
+            "patch",
+            kind,
+            &env.webhook_configuration_name(),
+            "--type=json",
+            "-p",
+            &injected,
+        ])
+        .expect_success("caBundle");
     }
 
     let options = Options::default()
@@ -62,7 +72,7 @@ async fn webhook_serves_with_only_the_rights_of_the_cert_manager_overlay() {
     let validators = Validators::new(2);
     let mut wrong = validators.node(2);
     wrong["spec"]["validatorConfig"]["peerPort"] = json!(11626);
-    wait_for("the webhook to refuse", SOON, async || {
+    wait_for("the webhook to refuse", DEFAULT_TIMEOUT, async || {
         let output = env.kubectl_with(&["create", "--dry-run=server", "-f", "-"], &wrong.to_string());
         output.stderr.contains("11626").then_some(())
     })
@@ -70,7 +80,7 @@ async fn webhook_serves_with_only_the_rights_of_the_cert_manager_overlay() {
     env.apply(&validators.manifests([1]));
     let node = env.get("stellarnode/validator-1").unwrap();
     assert_eq!(node["spec"]["validatorConfig"]["peerPort"], 11625);
-    wait_for("the validator to be reconciled", SOON, async || {
+    wait_for("the validator to be reconciled", DEFAULT_TIMEOUT, async || {
         env.get("statefulset/validator-1")
     })
     .await;

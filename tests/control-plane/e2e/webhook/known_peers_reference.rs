@@ -1,7 +1,7 @@
 //! The stored StatefulSet of a validator takes KNOWN_PEERS from the peers ConfigMap.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
 
 fn container<'a>(stateful_set: &'a Value, name: &str) -> &'a Value {
     let containers = stateful_set["spec"]["template"]["spec"]["containers"].as_array();
@@ -49,7 +49,10 @@ async fn validator_stateful_set_has_the_known_peers_reference_and_the_port() {
     let env = TestEnv::start("reference", Options::default()).await;
     let validators = Validators::new(1);
     env.apply(&validators.manifests([1]));
-    let stored = wait_for("the StatefulSet", SOON, async || env.get("statefulset/validator-1")).await;
+    let stored = wait_for("the StatefulSet", DEFAULT_TIMEOUT, async || {
+        env.get("statefulset/validator-1")
+    })
+    .await;
     let core = container(&stored, "stellar-core");
     assert_eq!(known_peers(core), Some(&reference()));
     let ports = core["ports"].as_array().expect("ports");

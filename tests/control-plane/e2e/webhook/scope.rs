@@ -2,7 +2,7 @@
 //! older StatefulSet can be scaled, annotated and relabelled without a change of its pod template.
 
 use serde_json::{Value, json};
-use test_kit::{Operator, Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Operator, Options, TestEnv, Validators, wait_for};
 
 fn stateful_set(name: &str, labels: &Value) -> Value {
     json!({
@@ -38,7 +38,7 @@ async fn reviews(operator: &Operator) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_stateful_set_keeps_its_template_until_its_owner_changes_the_template() {
-    let env = TestEnv::installed("older-set").await;
+    let env = TestEnv::without_operator("older-set").await;
     env.apply(&stateful_set("core", &validators_labels()).to_string());
     let template = |env: &TestEnv| env.get("statefulset/core").expect("it is there")["spec"]["template"].to_string();
     let before = template(&env);
@@ -62,39 +62,40 @@ async fn an_older_stateful_set_keeps_its_template_until_its_owner_changes_the_te
         ],
     ];
     for touch in touches {
-        env.kubectl(touch).ok(&touch.join(" "));
+        env.kubectl(touch).expect_success(&touch.join(" "));
         assert_eq!(template(&env), before, "{touch:?}");
     }
     assert_eq!(reviews(&operator).await, 0, "none of these changes calls the webhook");
     // If the StatefulSet's status changed meanwhile, the API server would call the webhook again.
-    wait_for("its controller to have seen all changes", SOON, async || {
+    wait_for("its controller to have seen all changes", DEFAULT_TIMEOUT, async || {
         let set = env.get("statefulset/core")?;
         (set["status"]["observedGeneration"] == set["metadata"]["generation"]).then_some(())
     })
     .await;
     // The webhook checks the port annotation and leaves the template unchanged.
     env.kubectl(&["annotate", "statefulset/core", "stellar.org/peer-port=21625"])
-        .ok("annotate");
+        .expect_success("annotate");
     assert_eq!((template(&env), reviews(&operator).await), (before, 1));
 
-    env.kubectl(&["rollout", "restart", "statefulset/core"]).ok("restart");
+    env.kubectl(&["rollout", "restart", "statefulset/core"])
+        .expect_success("restart");
     assert!(template(&env).contains("KNOWN_PEERS"), "the owner changed the template");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn webhook_is_not_called_for_objects_that_the_operator_ignores() {
-    let env = TestEnv::installed("not-called").await;
+    let env = TestEnv::without_operator("not-called").await;
     let operator = env.ready_replica(&Options::default()).await;
     let mut node = Validators::new(1).node(1);
     node["spec"]["suspended"] = json!(true);
     env.apply(&node.to_string());
     env.apply(&stateful_set("other", &json!({ "app.kubernetes.io/name": "something-else" })).to_string());
-    wait_for("its StatefulSet and its status", SOON, async || {
+    wait_for("its StatefulSet and its status", DEFAULT_TIMEOUT, async || {
         env.get("statefulset/validator-1")?;
         env.reason("validator-1", "Ready")
     })
     .await;
-    let before = wait_for("the controller to finish", SOON, async || {
+    let before = wait_for("the controller to finish", DEFAULT_TIMEOUT, async || {
         // The node and its StatefulSet each cause one mutating and one validating review; status writes cause none.
         let reviews = reviews(&operator).await;
         (reviews >= 4).then_some(reviews)
@@ -122,17 +123,21 @@ async fn webhook_is_not_called_for_objects_that_the_operator_ignores() {
         &["delete", "stellarnode/validator-1", "--wait=false"],
     ];
     for command in commands {
-        env.kubectl(command).ok(&command.join(" "));
+        env.kubectl(command).expect_success(&command.join(" "));
     }
     // The API server first applies a change to the object in its cache and calls the webhook with the result.
     let cached = format!(
         "/apis/stellar.org/v1alpha1/namespaces/{}/stellarnodes/validator-1?resourceVersion=0",
         env.namespace()
     );
-    wait_for("the API server's cache to have the deletion", SOON, async || {
-        let node = env.kubectl(&["get", "--raw", &cached]).ok("the node");
-        node.contains("deletionTimestamp").then_some(())
-    })
+    wait_for(
+        "the API server's cache to have the deletion",
+        DEFAULT_TIMEOUT,
+        async || {
+            let node = env.kubectl(&["get", "--raw", &cached]).expect_success("the node");
+            node.contains("deletionTimestamp").then_some(())
+        },
+    )
     .await;
     // A change of an object that is being deleted calls no webhook.
     let late: [&[&str]; 3] = [
@@ -147,7 +152,7 @@ async fn webhook_is_not_called_for_objects_that_the_operator_ignores() {
         &["get", "stellarnodes"],
     ];
     for command in late {
-        env.kubectl(command).ok(&command.join(" "));
+        env.kubectl(command).expect_success(&command.join(" "));
     }
     // The webhook is not called for other namespaces.
     let dry_run = [
@@ -159,7 +164,10 @@ async fn webhook_is_not_called_for_objects_that_the_operator_ignores() {
         "-f",
         "-",
     ];
-    let other = env.cluster().kubectl(&dry_run, &elsewhere).ok("in another namespace");
+    let other = env
+        .cluster()
+        .kubectl(&dry_run, &elsewhere)
+        .expect_success("in another namespace");
     assert!(!other.contains("KNOWN_PEERS"), "{other}");
     assert_eq!(reviews(&operator).await, before);
 }

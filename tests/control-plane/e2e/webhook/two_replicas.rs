@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 use stellar_k8s::labels;
-use test_kit::{Balancer, Load, Operator, Options, SOON, TestEnv, free_port, wait_for};
+use test_kit::{Balancer, DEFAULT_TIMEOUT, Load, Operator, Options, TestEnv, free_port, wait_for};
 
 fn options() -> Options {
     // Longer than the balancer needs to notice that a replica is ending.
@@ -28,7 +28,7 @@ fn authorities(env: &TestEnv) -> (String, Vec<String>) {
         .get(&format!("secret/{}", labels::DEFAULT_CERTIFICATE_SECRET))
         .expect("the certificate Secret");
     let authority = secret["data"][labels::CA_CERT].as_str().expect("an authority");
-    let name = env.configuration();
+    let name = env.webhook_configuration_name();
     let trusted = ["mutatingwebhookconfiguration", "validatingwebhookconfiguration"]
         .into_iter()
         .flat_map(|kind| {
@@ -46,10 +46,10 @@ fn authorities(env: &TestEnv) -> (String, Vec<String>) {
 }
 
 async fn one_leads(replicas: &mut [&mut Operator]) -> usize {
-    wait_for("exactly one replica to lead", SOON, async || {
+    wait_for("exactly one replica to lead", DEFAULT_TIMEOUT, async || {
         let mut leaders = Vec::new();
         for (place, replica) in replicas.iter().enumerate() {
-            if replica.leads().await {
+            if replica.is_leader().await {
                 leaders.push(place);
             }
         }
@@ -66,18 +66,19 @@ fn create_horizon(env: &TestEnv, name: &str) {
             "horizonConfig": { "databaseSecretRef": "db", "stellarCoreUrl": "http://core:11626" },
         },
     });
-    env.kubectl_with(&["create", "-f", "-"], &node.to_string()).ok(name);
+    env.kubectl_with(&["create", "-f", "-"], &node.to_string())
+        .expect_success(name);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_started_together_share_one_ca_and_both_serve() {
-    let env = TestEnv::installed("replicas-start").await;
+    let env = TestEnv::without_operator("replicas-start").await;
     let (mut first, mut second) = (
         env.replica(&options(), free_port()),
         env.replica(&options(), free_port()),
     );
     for replica in [&mut first, &mut second] {
-        wait_for("both replicas to be ready", SOON, async || {
+        wait_for("both replicas to be ready", DEFAULT_TIMEOUT, async || {
             replica.is_ready().await.then_some(())
         })
         .await;
@@ -93,7 +94,7 @@ async fn replicas_started_together_share_one_ca_and_both_serve() {
         create_horizon(&env, name);
         drop(balancer);
         // An open connection would keep reaching the same replica.
-        wait_for("the balancer to stop", SOON, async || {
+        wait_for("the balancer to stop", DEFAULT_TIMEOUT, async || {
             std::net::TcpListener::bind(("127.0.0.1", env.webhook_port()))
                 .is_ok()
                 .then_some(())
@@ -104,12 +105,12 @@ async fn replicas_started_together_share_one_ca_and_both_serve() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_restart_one_by_one_without_a_failed_request() {
-    let env = TestEnv::installed("replicas-restart").await;
+    let env = TestEnv::without_operator("replicas-restart").await;
     let balancer = Balancer::listen(env.webhook_port()).await;
     let options = options();
     let mut first = ready_replica(&env, &balancer, &options, 0).await;
     let mut second = ready_replica(&env, &balancer, &options, 1).await;
-    let load = Load::begin(env.cluster(), env.namespace()).await;
+    let load = Load::start(env.cluster(), env.namespace()).await;
     // Restart the leader twice, so that each replica restarts once.
     for _ in 0..2 {
         let leader = one_leads(&mut [&mut first, &mut second]).await;
@@ -118,10 +119,13 @@ async fn replicas_restart_one_by_one_without_a_failed_request() {
         }
         first.terminate().await;
         balancer.wait_for_ready(1).await;
-        wait_for("the other to lead", SOON, async || second.leads().await.then_some(())).await;
+        wait_for("the other to lead", DEFAULT_TIMEOUT, async || {
+            second.is_leader().await.then_some(())
+        })
+        .await;
         first = ready_replica(&env, &balancer, &options, 1).await;
     }
-    let counts = load.end().await;
+    let counts = load.stop().await;
     assert_eq!(counts.failed, Vec::<String>::new(), "of {}", counts.admitted);
     assert!(counts.admitted > 0);
     eprintln!("{} creates while both replicas restarted, 0 failures", counts.admitted);
@@ -129,7 +133,7 @@ async fn replicas_restart_one_by_one_without_a_failed_request() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crash_loses_only_the_requests_in_flight() {
-    let env = TestEnv::installed("replicas-crash").await;
+    let env = TestEnv::without_operator("replicas-crash").await;
     let balancer = Balancer::listen(env.webhook_port()).await;
     let options = options();
     let mut first = ready_replica(&env, &balancer, &options, 0).await;
@@ -137,12 +141,15 @@ async fn a_crash_loses_only_the_requests_in_flight() {
     if one_leads(&mut [&mut first, &mut second]).await == 1 {
         std::mem::swap(&mut first, &mut second);
     }
-    let load = Load::begin(env.cluster(), env.namespace()).await;
+    let load = Load::start(env.cluster(), env.namespace()).await;
     first.kill();
     balancer.wait_for_ready(1).await;
-    wait_for("the other to lead", SOON, async || second.leads().await.then_some(())).await;
+    wait_for("the other to lead", DEFAULT_TIMEOUT, async || {
+        second.is_leader().await.then_some(())
+    })
+    .await;
     let under_way = load.tasks();
-    let counts = load.end().await;
+    let counts = load.stop().await;
     assert!(
         counts.failed.len() <= under_way,
         "{} failed of {}: {:?}",
@@ -159,7 +166,7 @@ async fn a_crash_loses_only_the_requests_in_flight() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_renew_certificate_and_ca_without_a_failed_request() {
-    let env = TestEnv::installed("replicas-renew").await;
+    let env = TestEnv::without_operator("replicas-renew").await;
     let balancer = Balancer::listen(env.webhook_port()).await;
     let options = options()
         // A third of the lifetime is left for a renewal, even on a busy machine.
@@ -167,21 +174,27 @@ async fn replicas_renew_certificate_and_ca_without_a_failed_request() {
         .with("--ca-lifetime", "54s");
     let _first = ready_replica(&env, &balancer, &options, 0).await;
     let _second = ready_replica(&env, &balancer, &options, 1).await;
-    let load = Load::begin(env.cluster(), env.namespace()).await;
+    let load = Load::start(env.cluster(), env.namespace()).await;
     let (mut leaves, mut roots) = (BTreeSet::new(), BTreeSet::new());
-    wait_for("three more certificates and one more CA", SOON * 2, async || {
-        let secret = env.get(&format!("secret/{}", labels::DEFAULT_CERTIFICATE_SECRET))?;
-        let text = |key: &str| secret["data"][key].as_str().map(str::to_owned);
-        leaves.insert(text(labels::TLS_CERT));
-        roots.insert(text(labels::CA_CERT));
-        (leaves.len() > 3 && roots.len() > 1).then_some(())
-    })
+    wait_for(
+        "three more certificates and one more CA",
+        DEFAULT_TIMEOUT * 2,
+        async || {
+            let secret = env.get(&format!("secret/{}", labels::DEFAULT_CERTIFICATE_SECRET))?;
+            let text = |key: &str| secret["data"][key].as_str().map(str::to_owned);
+            leaves.insert(text(labels::TLS_CERT));
+            roots.insert(text(labels::CA_CERT));
+            (leaves.len() > 3 && roots.len() > 1).then_some(())
+        },
+    )
     .await;
-    wait_for("both replicas to serve the new certificates", SOON, async || {
-        (env.log().matches("serving a new certificate").count() >= 2 * 3).then_some(())
-    })
+    wait_for(
+        "both replicas to serve the new certificates",
+        DEFAULT_TIMEOUT,
+        async || (env.log().matches("serving a new certificate").count() >= 2 * 3).then_some(()),
+    )
     .await;
-    let counts = load.end().await;
+    let counts = load.stop().await;
     assert_eq!(counts.failed, Vec::<String>::new(), "of {}", counts.admitted);
     eprintln!(
         "{} creates, {} certificates, {} authorities, 0 failures",

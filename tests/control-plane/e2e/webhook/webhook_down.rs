@@ -2,7 +2,7 @@
 //! in the defaults of objects that were stored without the webhook.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TestEnv, Validators, free_port, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, free_port, wait_for};
 
 /// A StatefulSet that the operator did not build, with the labels of a validator.
 fn stateful_set() -> Value {
@@ -36,7 +36,10 @@ fn suspended() -> Value {
 async fn only_stellar_node_writes_fail() {
     let mut env = TestEnv::start("webhook-down", Options::default()).await;
     env.apply(&suspended().to_string());
-    wait_for("the StatefulSet", SOON, async || env.get("statefulset/validator-1")).await;
+    wait_for("the StatefulSet", DEFAULT_TIMEOUT, async || {
+        env.get("statefulset/validator-1")
+    })
+    .await;
     env.kill_operator();
 
     // A new StellarNode or a changed spec is refused, and the message names the webhook that did not answer.
@@ -50,7 +53,7 @@ async fn only_stellar_node_writes_fail() {
     ];
     for (write, input) in writes {
         // The first attempt may use a connection that ended with the operator.
-        let said = wait_for("a refused connection", SOON, async || {
+        let said = wait_for("a refused connection", DEFAULT_TIMEOUT, async || {
             let refused = env.kubectl_with(write, input);
             assert!(!refused.success, "{}", refused.stdout);
             let said = refused.stderr.to_lowercase();
@@ -101,14 +104,14 @@ async fn only_stellar_node_writes_fail() {
         ],
     ];
     for command in rest {
-        env.kubectl(command).ok(&command.join(" "));
+        env.kubectl(command).expect_success(&command.join(" "));
     }
     assert!(
         env.get("stellarnode/validator-1").is_none(),
         "it is gone with its last finalizer"
     );
     env.kubectl(&["delete", "namespace", env.namespace(), "--timeout=300s"])
-        .ok("the namespace is deleted");
+        .expect_success("the namespace is deleted");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,7 +122,10 @@ async fn controller_fills_in_the_webhook_defaults() {
     let stored = async |env: &TestEnv| {
         env.apply(&manifest);
         let node = env.get("stellarnode/validator-1").expect("it was stored");
-        let stateful_set = wait_for("the StatefulSet", SOON, async || env.get("statefulset/validator-1")).await;
+        let stateful_set = wait_for("the StatefulSet", DEFAULT_TIMEOUT, async || {
+            env.get("statefulset/validator-1")
+        })
+        .await;
         // Each new StatefulSet gives its volume a new name.
         let annotations = &stateful_set["spec"]["template"]["metadata"]["annotations"];
         let volume = annotations["stellar.org/volume"].as_str().expect("a name");
@@ -128,8 +134,9 @@ async fn controller_fills_in_the_webhook_defaults() {
     };
     let (port, with_webhook) = stored(&env).await;
     assert_eq!(port, json!(11625));
-    env.kubectl(&["delete", "stellarnode/validator-1"]).ok("delete");
-    wait_for("the StatefulSet to be gone", SOON, async || {
+    env.kubectl(&["delete", "stellarnode/validator-1"])
+        .expect_success("delete");
+    wait_for("the StatefulSet to be gone", DEFAULT_TIMEOUT, async || {
         env.get("statefulset/validator-1").is_none().then_some(())
     })
     .await;
@@ -138,10 +145,14 @@ async fn controller_fills_in_the_webhook_defaults() {
     env.kill_operator();
     env.delete_validating_webhook();
     env.delete_mutating_webhook();
-    wait_for("the API server to store the node without defaults", SOON, async || {
-        env.kubectl_with(&["apply", "-f", "-"], &manifest);
-        env.get("stellarnode/validator-1")
-    })
+    wait_for(
+        "the API server to store the node without defaults",
+        DEFAULT_TIMEOUT,
+        async || {
+            env.kubectl_with(&["apply", "-f", "-"], &manifest);
+            env.get("stellarnode/validator-1")
+        },
+    )
     .await;
     let _operator = env.replica(&Options::default(), free_port());
     let (port, without_webhook) = stored(&env).await;
@@ -151,6 +162,10 @@ async fn controller_fills_in_the_webhook_defaults() {
         assert_eq!(without_webhook.pointer(&part), with_webhook.pointer(&part), "{part}");
     }
     for kind in ["mutatingwebhookconfiguration", "validatingwebhookconfiguration"] {
-        assert!(env.get(&format!("{kind}/{}", env.configuration())).is_none(), "{kind}");
+        assert!(
+            env.get(&format!("{kind}/{}", env.webhook_configuration_name()))
+                .is_none(),
+            "{kind}"
+        );
     }
 }

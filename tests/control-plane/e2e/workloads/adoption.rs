@@ -2,7 +2,7 @@
 //! validator's slot.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, THREE, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, THREE, TestEnv, Validators, wait_for};
 
 const PAUSE: &str = "stellar.org/pause-restarts";
 
@@ -40,7 +40,7 @@ fn by_hand(name: &str, strategy: &str) -> Value {
 fn hand_over(env: &TestEnv, name: &str) {
     let label = "app.kubernetes.io/managed-by=stellar-operator";
     env.kubectl(&["label", &format!("statefulset/{name}"), label, "--overwrite"])
-        .ok("label");
+        .expect_success("label");
 }
 
 fn template(env: &TestEnv, name: &str) -> Value {
@@ -58,19 +58,21 @@ fn message(env: &TestEnv, validator: &str, condition: &str) -> Option<String> {
 
 async fn says(env: &TestEnv, condition: &str, words: &str) {
     for name in THREE {
-        wait_for(&format!("{condition} of {name} to say {words:?}"), SOON, async || {
-            message(env, name, condition).filter(|message| message.contains(words))
-        })
+        wait_for(
+            &format!("{condition} of {name} to say {words:?}"),
+            DEFAULT_TIMEOUT,
+            async || message(env, name, condition).filter(|message| message.contains(words)),
+        )
         .await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn adoption_sets_the_owner_at_once_and_the_template_in_its_slot() {
-    let env = TestEnv::installed("adopted").await;
+    let env = TestEnv::without_operator("adopted").await;
     let namespace = format!("namespace/{}", env.namespace());
     env.kubectl(&["annotate", &namespace, &format!("{PAUSE}=moving-in")])
-        .ok("pause");
+        .expect_success("pause");
     // Start the operator after the annotation: it polls its namespace and would see a later one only after a while.
     let _operator = env.run(&Options::default().with("--look-again", "1s")).await;
     let sets = [
@@ -81,7 +83,7 @@ async fn adoption_sets_the_owner_at_once_and_the_template_in_its_slot() {
     for (name, strategy) in sets {
         env.apply(&by_hand(name, strategy).to_string());
     }
-    wait_for("their pods to run", SOON, async || {
+    wait_for("their pods to run", DEFAULT_TIMEOUT, async || {
         (env.recorder().history().voting().len() == 3).then_some(())
     })
     .await;
@@ -94,7 +96,7 @@ async fn adoption_sets_the_owner_at_once_and_the_template_in_its_slot() {
     }
     for name in THREE {
         let uid = env.get(&format!("stellarnode/{name}")).expect(name)["metadata"]["uid"].clone();
-        wait_for("it to be owned", SOON, async || {
+        wait_for("it to be owned", DEFAULT_TIMEOUT, async || {
             let metadata = env.get(&format!("statefulset/{name}"))?["metadata"].clone();
             let owners = metadata["ownerReferences"].as_array()?.clone();
             let owned = owners.len() == 1 && owners[0]["uid"] == uid && owners[0]["controller"] == true;
@@ -105,7 +107,7 @@ async fn adoption_sets_the_owner_at_once_and_the_template_in_its_slot() {
         .await;
     }
     for name in &THREE[..2] {
-        wait_for("its restart to be held", SOON, async || {
+        wait_for("its restart to be held", DEFAULT_TIMEOUT, async || {
             message(&env, name, "UpdatePending").filter(|message| message.contains(PAUSE))
         })
         .await;
@@ -116,11 +118,12 @@ async fn adoption_sets_the_owner_at_once_and_the_template_in_its_slot() {
         "unchanged, byte for byte"
     );
     let history = env.recorder().history();
-    assert!(history.lives().values().all(|lives| *lives == 1), "{history}");
+    assert!(history.pod_counts().values().all(|lives| *lives == 1), "{history}");
 
-    env.kubectl(&["annotate", &namespace, &format!("{PAUSE}-")]).ok("go on");
+    env.kubectl(&["annotate", &namespace, &format!("{PAUSE}-")])
+        .expect_success("go on");
     for name in &THREE[..2] {
-        wait_for("it to be built from its spec", SOON, async || {
+        wait_for("it to be built from its spec", DEFAULT_TIMEOUT, async || {
             let template = template(&env, name);
             let built = template["metadata"]["annotations"]["stellar.org/spec-hash"].is_string();
             let votes = env.recorder().history().voting().contains(*name);
@@ -128,27 +131,28 @@ async fn adoption_sets_the_owner_at_once_and_the_template_in_its_slot() {
         })
         .await;
     }
-    env.all_slots_free().await;
-    wait_for("the third to wait for a person", SOON, async || {
+    env.wait_for_free_slots().await;
+    wait_for("the third to wait for a person", DEFAULT_TIMEOUT, async || {
         message(&env, "validator-3", "UpdatePending").filter(|message| message.contains("restarted manually"))
     })
     .await;
     let history = env.recorder().history();
-    let downs = history.downs();
+    let downs = history.outage_counts();
     assert_eq!(
         (downs["validator-1"], downs["validator-2"], downs["validator-3"]),
         (1, 1, 0),
         "{history}"
     );
-    assert!(history.down_at_once(&[]).len() <= 1, "{history}");
+    assert!(history.max_concurrent_outages(&[]).len() <= 1, "{history}");
     assert_eq!(
         template(&env, "validator-3"),
         templates[2],
         "the template stays unchanged, byte for byte"
     );
 
-    env.kubectl(&["delete", "stellarnode/validator-3"]).ok("delete");
-    wait_for("its objects to be deleted with it", SOON, async || {
+    env.kubectl(&["delete", "stellarnode/validator-3"])
+        .expect_success("delete");
+    wait_for("its objects to be deleted with it", DEFAULT_TIMEOUT, async || {
         env.get("statefulset/validator-3").is_none().then_some(())
     })
     .await;
@@ -166,7 +170,7 @@ async fn a_stateful_set_controlled_by_another_object_is_left_alone() {
     hand_over(&env, "validator-1");
     let before = env.get("statefulset/validator-1").expect("it is there");
     env.apply(&Validators::new(4).manifests([1]));
-    wait_for("the conflict to be reported", SOON, async || {
+    wait_for("the conflict to be reported", DEFAULT_TIMEOUT, async || {
         message(&env, "validator-1", "Degraded").filter(|message| message.contains("belongs to ConfigMap fleet"))
     })
     .await;
@@ -179,8 +183,8 @@ async fn a_stateful_set_controlled_by_another_object_is_left_alone() {
 
     let disowned = r#"{"metadata":{"ownerReferences":null}}"#;
     env.kubectl(&["patch", "statefulset/validator-1", "--type=merge", "-p", disowned])
-        .ok("hand it over");
-    wait_for("it to be built from its spec", SOON, async || {
+        .expect_success("hand it over");
+    wait_for("it to be built from its spec", DEFAULT_TIMEOUT, async || {
         let built = template(&env, "validator-1")["metadata"]["annotations"]["stellar.org/spec-hash"].is_string();
         (built && env.reason("validator-1", "Ready")? == "PodReady").then_some(())
     })

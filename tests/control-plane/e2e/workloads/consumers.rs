@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-use test_kit::{FOUR, Options, SOON, TestEnv, plain_sample, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, plain_sample, wait_for};
 
 use super::try_patch;
 
@@ -16,12 +16,16 @@ fn trusted(env: &TestEnv, server: &str) -> Option<Value> {
 
 /// Waits until a server is ready with the quorum set of `count` validators. Returns its template.
 async fn follows(env: &TestEnv, server: &str, count: usize) -> Value {
-    wait_for(&format!("{server} to follow {count} validators"), SOON, async || {
-        let set = env.get("stellarnode/validator-1")?["status"]["peers"]["quorum"]["validators"].clone();
-        let follows = set.as_array()?.len() == count && trusted(env, server)? == set;
-        let is_ready = env.reason(server, "Ready")? == "PodsReady";
-        template(env, server).filter(|_| follows && is_ready)
-    })
+    wait_for(
+        &format!("{server} to follow {count} validators"),
+        DEFAULT_TIMEOUT,
+        async || {
+            let set = env.get("stellarnode/validator-1")?["status"]["peers"]["quorum"]["validators"].clone();
+            let follows = set.as_array()?.len() == count && trusted(env, server)? == set;
+            let is_ready = env.reason(server, "Ready")? == "PodsReady";
+            template(env, server).filter(|_| follows && is_ready)
+        },
+    )
     .await
 }
 
@@ -35,7 +39,7 @@ fn requested_millicores(env: &TestEnv) -> u32 {
                  {.initContainers[?(@.restartPolicy)].resources.requests.cpu} {end}";
     let amounts = env
         .kubectl(&["get", "statefulsets,deployments", "-o", query])
-        .ok("the requests");
+        .expect_success("the requests");
     let millicores = |amount: &str| amount.strip_suffix('m')?.parse::<u32>().ok();
     amounts
         .split_whitespace()
@@ -60,15 +64,15 @@ async fn the_network_of_init_starts_and_its_servers_follow_the_validators() {
         env.namespace(),
         "pod-security.kubernetes.io/warn=restricted",
     ])
-    .ok("the label");
+    .expect_success("the label");
     env.kubectl(&["apply", "--warnings-as-errors", "-k", path])
-        .ok("the network");
+        .expect_success("the network");
 
-    env.settled(&FOUR).await;
+    env.wait_until_converged(&FOUR).await;
     let (rpc, horizon) = (follows(&env, "rpc", 4).await, follows(&env, "horizon", 4).await);
     assert_eq!(Some(env.peers()), env.addresses(&FOUR), "no server is on the list");
     assert_eq!(requested_millicores(&env), 560, "as docs/first-network.md says");
-    let budget = wait_for("the budget", SOON, async || {
+    let budget = wait_for("the budget", DEFAULT_TIMEOUT, async || {
         env.get("poddisruptionbudget/stellar-peers")
             .filter(|one| one["status"]["currentHealthy"] == 4)
     });
@@ -83,8 +87,8 @@ async fn the_network_of_init_starts_and_its_servers_follow_the_validators() {
         "{slower:?}"
     );
 
-    try_patch(&env, "validator-4", &json!({ "suspended": true })).ok("the suspension");
-    wait_for("Horizon to get new pods", SOON, async || {
+    try_patch(&env, "validator-4", &json!({ "suspended": true })).expect_success("the suspension");
+    wait_for("Horizon to get new pods", DEFAULT_TIMEOUT, async || {
         (follows(&env, "horizon", 3).await != horizon).then_some(())
     })
     .await;
@@ -93,7 +97,7 @@ async fn the_network_of_init_starts_and_its_servers_follow_the_validators() {
         .await;
     assert_eq!(template(&env, "rpc"), Some(rpc), "all three are three of its four");
 
-    try_patch(&env, "rpc", &json!({ "podAnnotations": { "a": "b" } })).ok("a new spec");
+    try_patch(&env, "rpc", &json!({ "podAnnotations": { "a": "b" } })).expect_success("a new spec");
     follows(&env, "rpc", 3).await;
 }
 
@@ -102,7 +106,7 @@ async fn one_pod_of_a_new_horizon_migrates_its_database_alone() {
     let env = TestEnv::start("first-migration", Options::default()).await;
     let never_ready = "  podAnnotations: { test.stellar.org/core-ready-after: never }\n";
     env.apply(&format!("{}{never_ready}", plain_sample("horizon.yaml")));
-    wait_for("its status", SOON, async || {
+    wait_for("its status", DEFAULT_TIMEOUT, async || {
         (env.get("stellarnode/horizon")?["status"]["replicas"] == 1).then_some(())
     })
     .await;
@@ -110,8 +114,8 @@ async fn one_pod_of_a_new_horizon_migrates_its_database_alone() {
         env.get("deployment/horizon").expect("it is there")["spec"]["replicas"],
         1
     );
-    try_patch(&env, "horizon", &json!({ "podAnnotations": null })).ok("the spec");
-    wait_for("both pods", SOON, async || {
+    try_patch(&env, "horizon", &json!({ "podAnnotations": null })).expect_success("the spec");
+    wait_for("both pods", DEFAULT_TIMEOUT, async || {
         (env.get("stellarnode/horizon")?["status"]["readyReplicas"] == 2).then_some(())
     })
     .await;

@@ -2,7 +2,7 @@
 //! others.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TestEnv, plain_sample, reason_of, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, plain_sample, reason_of, wait_for};
 
 /// The reasons of Ready, Progressing and Degraded, in this order, if they belong to the current spec. Reads the object
 /// once, because a second read could return another spec or status.
@@ -16,7 +16,10 @@ fn reasons(env: &TestEnv, node: &str) -> Option<[String; 3]> {
 
 async fn has_reasons(env: &TestEnv, node: &str, expected: [&str; 3]) {
     let what = format!("{node} to have the reasons {expected:?}");
-    wait_for(&what, SOON, async || (reasons(env, node)? == expected).then_some(())).await;
+    wait_for(&what, DEFAULT_TIMEOUT, async || {
+        (reasons(env, node)? == expected).then_some(())
+    })
+    .await;
 }
 
 async fn serves(env: &TestEnv, node: &str) {
@@ -26,18 +29,18 @@ async fn serves(env: &TestEnv, node: &str) {
 fn patch(env: &TestEnv, node: &str, spec: &Value) {
     let patch = json!({ "spec": spec }).to_string();
     env.kubectl(&["patch", &format!("stellarnode/{node}"), "--type=merge", "-p", &patch])
-        .ok("patch");
+        .expect_success("patch");
 }
 
 async fn comes(env: &TestEnv, object: &str, is_right: impl Fn(&Value) -> bool) -> Value {
-    wait_for(&format!("{object} to be correct"), SOON, async || {
+    wait_for(&format!("{object} to be correct"), DEFAULT_TIMEOUT, async || {
         env.get(object).filter(|found| is_right(found))
     })
     .await
 }
 
 async fn goes(env: &TestEnv, object: &str) {
-    wait_for(&format!("{object} to be gone"), SOON, async || {
+    wait_for(&format!("{object} to be gone"), DEFAULT_TIMEOUT, async || {
         env.get(object).is_none().then_some(())
     })
     .await;
@@ -61,7 +64,7 @@ async fn samples_serve_and_can_be_suspended_resumed_and_deleted() {
         );
         let endpoint = format!("http://{node}.{}.svc:8000", env.namespace());
         assert_eq!(status["endpoint"], json!(endpoint));
-        wait_for("its Service to have its pods", SOON, async || {
+        wait_for("its Service to have its pods", DEFAULT_TIMEOUT, async || {
             (addresses(&env, node) == replicas).then_some(())
         })
         .await;
@@ -89,7 +92,8 @@ async fn samples_serve_and_can_be_suspended_resumed_and_deleted() {
     env.apply(&second);
     serves(&env, "rpc-2").await;
     env.kill_operator();
-    env.kubectl(&["delete", "stellarnode", "--all"]).ok("delete");
+    env.kubectl(&["delete", "stellarnode", "--all"])
+        .expect_success("delete");
     for node in ["horizon", "rpc", "rpc-2"] {
         goes(&env, &format!("deployment/{node}")).await;
         goes(&env, &format!("service/{node}")).await;
@@ -119,21 +123,22 @@ async fn deleted_or_changed_objects_are_restored() {
         "persistentvolumeclaim/rpc-data",
     ] {
         let uid = env.get(object).expect(object)["metadata"]["uid"].clone();
-        env.kubectl(&["delete", object, "--wait=false"]).ok(object);
+        env.kubectl(&["delete", object, "--wait=false"]).expect_success(object);
         comes(&env, object, |found| found["metadata"]["uid"] != uid).await;
     }
     patch(&env, "rpc", &json!({ "suspended": false }));
     env.kubectl(&["scale", "deployment/horizon", "--replicas=5"])
-        .ok("scale");
+        .expect_success("scale");
     env.kubectl(&[
         "label",
         "deployment/horizon",
         "app.kubernetes.io/component=other",
         "--overwrite",
     ])
-    .ok("label");
+    .expect_success("label");
     let relabel = r#"{"spec":{"ports":[{"name":"http","port":8000,"targetPort":9999}]}}"#;
-    env.kubectl(&["patch", "service/horizon", "-p", relabel]).ok("patch");
+    env.kubectl(&["patch", "service/horizon", "-p", relabel])
+        .expect_success("patch");
     comes(&env, "deployment/horizon", |deployment| {
         deployment["spec"]["replicas"] == 2
             && deployment["metadata"]["labels"]["app.kubernetes.io/component"] == "horizon"
@@ -229,7 +234,7 @@ async fn a_changed_spec_updates_its_objects_and_deletes_obsolete_ones() {
     serves(&env, "horizon").await;
     let text = env
         .kubectl(&["get", "persistentvolumeclaims", "-o", "name"])
-        .ok("claims");
+        .expect_success("claims");
     assert_eq!(
         text.lines().filter(|line| line.contains("/horizon-")).count(),
         3,
@@ -262,11 +267,11 @@ async fn status_reports_what_cannot_be_built_and_objects_of_others_are_left_alon
     let after = env.get("deployment/horizon").expect("it stays");
     assert_eq!(after["metadata"]["generation"], before);
     assert!(after["metadata"]["ownerReferences"].is_null());
-    env.kubectl(&["delete", "deployment/horizon"]).ok("delete");
+    env.kubectl(&["delete", "deployment/horizon"]).expect_success("delete");
     serves(&env, "horizon").await;
 
     env.apply(&plain_sample("soroban-rpc.yaml").replace("testnet", "A network of its own"));
-    wait_for("the rpc to report the missing config", SOON, async || {
+    wait_for("the rpc to report the missing config", DEFAULT_TIMEOUT, async || {
         (env.reason("rpc", "ConfigInvalid")? == "Refused").then_some(())
     })
     .await;
@@ -281,7 +286,7 @@ async fn status_reports_what_cannot_be_built_and_objects_of_others_are_left_alon
     patch(&env, "rpc", &json!({ "sorobanConfig": config }));
     serves(&env, "rpc").await;
     patch(&env, "rpc", &json!({ "sorobanConfig": { "captiveCoreConfig": null } }));
-    wait_for("the rpc to report the invalid spec", SOON, async || {
+    wait_for("the rpc to report the invalid spec", DEFAULT_TIMEOUT, async || {
         (env.reason("rpc", "ConfigInvalid")? == "Refused").then_some(())
     })
     .await;
@@ -296,7 +301,7 @@ async fn status_reports_what_cannot_be_built_and_objects_of_others_are_left_alon
         "spec": { "hard": { "persistentvolumeclaims": "0" } },
     });
     env.apply(&quota.to_string());
-    wait_for("the quota to be enforced", SOON, async || {
+    wait_for("the quota to be enforced", DEFAULT_TIMEOUT, async || {
         env.get("resourcequota/none")
             .filter(|quota| quota["status"]["used"].is_object())
     })

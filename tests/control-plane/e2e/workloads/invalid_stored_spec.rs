@@ -2,20 +2,20 @@
 //! conflict with it are not changed.
 
 use serde_json::json;
-use test_kit::{Options, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_validator_with_an_invalid_stored_spec_keeps_running_and_can_be_suspended() {
     let env = TestEnv::start("later-rules", Options::default()).await;
     env.apply(&Validators::new(4).manifests([1]));
-    env.settled(&["validator-1"]).await;
-    let lives = env.recorder().history().lives();
+    env.wait_until_converged(&["validator-1"]).await;
+    let lives = env.recorder().history().pod_counts();
 
     env.delete_validating_webhook();
     // The API server sees the change only some time later.
     wait_for(
         "the API server to store what the webhook would refuse",
-        SOON,
+        DEFAULT_TIMEOUT,
         async || {
             let broken = r#"{"spec":{"validatorConfig":{"quorumSet":"[QUORUM_SET"}}}"#;
             env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", broken]);
@@ -24,16 +24,16 @@ async fn a_validator_with_an_invalid_stored_spec_keeps_running_and_can_be_suspen
         },
     )
     .await;
-    wait_for("the validator to report it", SOON, async || {
+    wait_for("the validator to report it", DEFAULT_TIMEOUT, async || {
         (env.reason("validator-1", "ConfigInvalid").as_deref() == Some("Refused")).then_some(())
     })
     .await;
-    assert_eq!(env.recorder().history().lives(), lives, "the pod keeps running");
+    assert_eq!(env.recorder().history().pod_counts(), lives, "the pod keeps running");
 
     let suspend = r#"{"spec":{"suspended":true}}"#;
     env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", suspend])
-        .ok("suspend");
-    wait_for("the StatefulSet to be scaled to 0", SOON, async || {
+        .expect_success("suspend");
+    wait_for("the StatefulSet to be scaled to 0", DEFAULT_TIMEOUT, async || {
         (env.get("statefulset/validator-1")?["spec"]["replicas"] == json!(0)).then_some(())
     })
     .await;
@@ -47,7 +47,7 @@ async fn a_config_map_of_another_owner_is_left_alone() {
     });
     env.apply(&foreign.to_string());
     env.apply(&Validators::new(4).manifests([1]));
-    wait_for("the validator to report it", SOON, async || {
+    wait_for("the validator to report it", DEFAULT_TIMEOUT, async || {
         (env.reason("validator-1", "Degraded").as_deref() == Some("NotOurs")).then_some(())
     })
     .await;
@@ -62,18 +62,18 @@ async fn a_config_map_of_another_owner_is_left_alone() {
 async fn suspension_works_despite_a_name_conflict() {
     let env = TestEnv::start("foreign-service", Options::default()).await;
     env.apply(&Validators::new(4).manifests([1]));
-    env.settled(&["validator-1"]).await;
+    env.wait_until_converged(&["validator-1"]).await;
     let theirs = "app.kubernetes.io/managed-by=Helm";
     env.kubectl(&["label", "service/validator-1-headless", "--overwrite", theirs])
-        .ok("another owner takes its Service");
+        .expect_success("another owner takes its Service");
     let suspend = r#"{"spec":{"suspended":true}}"#;
     env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", suspend])
-        .ok("suspend");
-    wait_for("the StatefulSet to be scaled to 0", SOON, async || {
+        .expect_success("suspend");
+    wait_for("the StatefulSet to be scaled to 0", DEFAULT_TIMEOUT, async || {
         (env.get("statefulset/validator-1")?["spec"]["replicas"] == json!(0)).then_some(())
     })
     .await;
-    wait_for("the validator to report the Service", SOON, async || {
+    wait_for("the validator to report the Service", DEFAULT_TIMEOUT, async || {
         (env.reason("validator-1", "Degraded").as_deref() == Some("NotOurs")).then_some(())
     })
     .await;

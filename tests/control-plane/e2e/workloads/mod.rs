@@ -15,7 +15,7 @@ mod upgrades;
 mod volumes;
 
 use serde_json::{Value, json};
-use test_kit::{Output, SOON, TestEnv, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Output, TestEnv, wait_for};
 
 /// Merges a part into the spec of a node; the output says whether the API server accepted it.
 fn try_patch(env: &TestEnv, node: &str, spec: &Value) -> Output {
@@ -25,14 +25,18 @@ fn try_patch(env: &TestEnv, node: &str, spec: &Value) -> Output {
 
 /// Waits until a condition of a node has these words in its message.
 async fn says(env: &TestEnv, node: &str, condition: &str, words: &str) {
-    wait_for(&format!("{condition} of {node} to say {words:?}"), SOON, async || {
-        let node = env.get(&format!("stellarnode/{node}"))?;
-        let found = node["status"]["conditions"]
-            .as_array()?
-            .iter()
-            .find(|one| one["type"] == condition)?;
-        found["message"].as_str()?.contains(words).then_some(())
-    })
+    wait_for(
+        &format!("{condition} of {node} to say {words:?}"),
+        DEFAULT_TIMEOUT,
+        async || {
+            let node = env.get(&format!("stellarnode/{node}"))?;
+            let found = node["status"]["conditions"]
+                .as_array()?
+                .iter()
+                .find(|one| one["type"] == condition)?;
+            found["message"].as_str()?.contains(words).then_some(())
+        },
+    )
     .await;
 }
 
@@ -43,7 +47,7 @@ async fn allow(env: &TestEnv, resource: &str, count: &str) {
         "spec": { "hard": { resource: count } },
     });
     env.apply(&quota.to_string());
-    wait_for("the quota to be enforced", SOON, async || {
+    wait_for("the quota to be enforced", DEFAULT_TIMEOUT, async || {
         let quota = env.get("resourcequota/few")?;
         (quota["status"]["hard"][resource] == count && quota["status"]["used"].is_object()).then_some(())
     })

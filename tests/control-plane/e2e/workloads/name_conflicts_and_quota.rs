@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
-use test_kit::{FOUR, Fate, Options, Proxy, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, Proxy, RequestAction, TestEnv, Validators, wait_for};
 
 use super::allow;
 
@@ -13,7 +13,7 @@ fn options() -> Options {
 }
 
 async fn has_reason(env: &TestEnv, condition: &str, reason: &str) {
-    wait_for(&format!("{condition} to be {reason}"), SOON, async || {
+    wait_for(&format!("{condition} to be {reason}"), DEFAULT_TIMEOUT, async || {
         (env.reason("validator-1", condition)? == reason).then_some(())
     })
     .await;
@@ -78,8 +78,8 @@ async fn validator_starts_once_conflicting_objects_are_deleted_or_handed_over() 
         "service/validator-1-headless",
         "app.kubernetes.io/managed-by=stellar-operator",
     ])
-    .ok("label");
-    wait_for("the operator to own the Service", SOON, async || {
+    .expect_success("label");
+    wait_for("the operator to own the Service", DEFAULT_TIMEOUT, async || {
         let service = env.get("service/validator-1-headless")?;
         (service["metadata"]["ownerReferences"][0]["name"] == "validator-1").then_some(())
     })
@@ -87,26 +87,27 @@ async fn validator_starts_once_conflicting_objects_are_deleted_or_handed_over() 
     has_reason(&env, "Degraded", "NotOurs").await;
     let untouched = env.get("statefulset/validator-1").expect("it stays");
     assert!(untouched["metadata"]["ownerReferences"].is_null());
-    env.kubectl(&["delete", "statefulset/validator-1"]).ok("delete");
+    env.kubectl(&["delete", "statefulset/validator-1"])
+        .expect_success("delete");
     is_well(&env).await;
     assert_eq!(generation(&env), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_object_created_between_read_and_write_is_not_overwritten() {
-    let env = TestEnv::installed("in-between").await;
+    let env = TestEnv::without_operator("in-between").await;
     let proxy = Proxy::start(env.cluster()).await;
     let _operator = env.ready_replica_behind(&options(), &proxy).await;
     let (cluster, namespace) = (env.cluster().clone(), env.namespace().to_owned());
     let came = AtomicBool::new(false);
-    proxy.judge(move |call| {
+    proxy.set_handler(move |call| {
         let write = call.is_write() && call.path.contains("/configmaps/validator-1-config");
         if write && !came.swap(true, Ordering::Relaxed) {
             let theirs = ["create", "configmap", "validator-1-config", "--from-literal=theirs=1"];
             let arguments = [&["--namespace", &namespace][..], &theirs].concat();
-            cluster.kubectl(&arguments, "").ok("theirs");
+            cluster.kubectl(&arguments, "").expect_success("theirs");
         }
-        Fate::Pass
+        RequestAction::Pass
     });
     env.apply(&Validators::new(4).manifests([1]));
     has_reason(&env, "Degraded", "NotOurs").await;
@@ -123,18 +124,18 @@ async fn an_object_created_between_read_and_write_is_not_overwritten() {
 async fn a_validator_that_cannot_be_updated_does_not_delay_the_others() {
     let env = TestEnv::start("refused-change", options()).await;
     let validators = Validators::new(4);
-    env.create_at_rest(&validators, 4).await;
-    let lives = env.recorder().history().lives();
+    env.create_stable_network(&validators, 4).await;
+    let lives = env.recorder().history().pod_counts();
     let managed_by = |value: &str| {
         let label = format!("app.kubernetes.io/managed-by={value}");
         env.kubectl(&["label", "configmap/validator-1-config", "--overwrite", &label])
-            .ok("a label");
+            .expect_success("a label");
     };
     managed_by("Helm");
     let version = r#"{"spec":{"version":"27.0.0"}}"#;
     for name in FOUR {
         env.kubectl(&["patch", &format!("stellarnode/{name}"), "--type=merge", "-p", version])
-            .ok("a new version");
+            .expect_success("a new version");
     }
     let has_it = |name: &str| {
         let set = env.get(&format!("statefulset/{name}")).expect("there");
@@ -144,28 +145,32 @@ async fn a_validator_that_cannot_be_updated_does_not_delay_the_others() {
         let images = containers.iter().filter_map(|container| container["image"].as_str());
         images.into_iter().any(|image| image.ends_with(":27.0.0"))
     };
-    wait_for("the others to have the new version", SOON * 4, async || {
+    wait_for("the others to have the new version", DEFAULT_TIMEOUT * 4, async || {
         (has_it("validator-2") && has_it("validator-3") && has_it("validator-4")).then_some(())
     })
     .await;
     assert!(!has_it("validator-1"));
-    wait_for("its Event", SOON, async || {
+    wait_for("its Event", DEFAULT_TIMEOUT, async || {
         let events = env.kubectl(&["events", "--for", "stellarnode/validator-1"]);
         (events.stdout.contains("RestartFailed") && events.stdout.contains("validator-1-config")).then_some(())
     })
     .await;
     let history = env.recorder().history();
-    assert_eq!(history.lives()["validator-1"], lives["validator-1"], "{history}");
+    assert_eq!(history.pod_counts()["validator-1"], lives["validator-1"], "{history}");
 
     managed_by("stellar-operator");
-    wait_for("the last to have the new version", SOON * 2, async || {
+    wait_for("the last to have the new version", DEFAULT_TIMEOUT * 2, async || {
         has_it("validator-1").then_some(())
     })
     .await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     let history = env.recorder().history();
     let expected: Vec<usize> = lives.values().map(|count| count + 1).collect();
-    assert_eq!(history.lives().into_values().collect::<Vec<_>>(), expected, "{history}");
-    let down = history.down_at_once(&[]);
+    assert_eq!(
+        history.pod_counts().into_values().collect::<Vec<_>>(),
+        expected,
+        "{history}"
+    );
+    let down = history.max_concurrent_outages(&[]);
     assert!(down.len() <= 1, "down at once: {down:?}\n{history}");
 }

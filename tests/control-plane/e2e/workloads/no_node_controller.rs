@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use serde_json::json;
-use test_kit::{Options, SOON, THREE, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, THREE, TestEnv, Validators, wait_for};
 
 /// Longer than every wait of the operator in this test except the fuse.
 const CALM: Duration = Duration::from_secs(6);
@@ -14,7 +14,7 @@ async fn discovery_works_and_nothing_is_built() {
     let mut env = TestEnv::start("no-controller", Options::default()).await;
     // A set of seven has a quorum without the fourth and the fifth.
     let validators = Validators::new(7);
-    env.create_at_rest(&validators, 4).await;
+    env.create_stable_network(&validators, 4).await;
     env.kill_operator();
     // Short waits, because validator-5 never becomes ready and some validators may have been restarted recently.
     let mut options = Options::default()
@@ -29,21 +29,22 @@ async fn discovery_works_and_nothing_is_built() {
     env.apply(&validators.manifests([5]));
     let version = json!({ "spec": { "version": "27.0.0" } }).to_string();
     env.kubectl(&["patch", "stellarnode/validator-1", "--type=merge", "-p", &version])
-        .ok("patch");
+        .expect_success("patch");
     tokio::time::sleep(CALM).await;
     assert!(set("validator-5").is_none(), "nothing is built");
     assert_eq!(set("validator-1").expect("a StatefulSet")["spec"], before);
 
     // Discovery and restarts for peers continue.
-    env.kubectl(&["delete", "configmap/stellar-peers"]).ok("delete");
-    wait_for("the list to be recreated", SOON, async || {
+    env.kubectl(&["delete", "configmap/stellar-peers"])
+        .expect_success("delete");
+    wait_for("the list to be recreated", DEFAULT_TIMEOUT, async || {
         (env.peers().len() == 4).then_some(())
     })
     .await;
     env.kubectl(&["scale", "statefulset/validator-4", "--replicas=0"])
-        .ok("scale");
-    env.settled(&THREE).await;
-    env.all_slots_free().await;
+        .expect_success("scale");
+    env.wait_until_converged(&THREE).await;
+    env.wait_for_free_slots().await;
     assert_eq!(
         set("validator-4").expect("a StatefulSet")["spec"]["replicas"],
         0,

@@ -1,7 +1,7 @@
 //! A validator's StatefulSet never gets a second pod, even while no operator runs: the API server refuses it.
 
 use serde_json::{Value, json};
-use test_kit::{Options, Output, SOON, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, Output, TestEnv, Validators, wait_for};
 
 const SENTENCE: &str = "a validator has one pod, because two with one seed harm consensus";
 
@@ -31,23 +31,23 @@ fn refused(output: &Output, what: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn policy_refuses_a_second_pod_while_no_operator_runs() {
-    let env = TestEnv::installed("one-pod").await;
+    let env = TestEnv::without_operator("one-pod").await;
     let dry = |set: &str| env.kubectl_with(&["create", "--dry-run=server", "-f", "-"], set);
     let two = stateful_set("validator-1", 2, &of_validator("validator-1"));
     // The API server enforces a new policy only some time after it was stored.
-    wait_for("the policy to be in force", SOON, async || {
+    wait_for("the policy to be in force", DEFAULT_TIMEOUT, async || {
         dry(&two).stderr.contains(SENTENCE).then_some(())
     })
     .await;
     refused(&dry(&two), "a StatefulSet with two");
 
     let one = stateful_set("validator-1", 1, &of_validator("validator-1"));
-    env.kubectl_with(&["create", "-f", "-"], &one).ok("one");
+    env.kubectl_with(&["create", "-f", "-"], &one).expect_success("one");
     let scale = |count: &str| env.kubectl(&["scale", "statefulset/validator-1", &format!("--replicas={count}")]);
     refused(&scale("2"), "kubectl scale");
-    scale("0").ok("none");
+    scale("0").expect_success("none");
     refused(&scale("3"), "kubectl scale from none");
-    scale("1").ok("one again");
+    scale("1").expect_success("one again");
     let patch = |arguments: &[&str]| env.kubectl(&[&["patch", "statefulset/validator-1"], arguments].concat());
     let replicas = r#"{"spec":{"replicas":2}}"#;
     refused(&patch(&["--type=merge", "-p", replicas]), "a patch");
@@ -83,13 +83,14 @@ async fn policy_refuses_a_second_pod_while_no_operator_runs() {
 
     // Other StatefulSets can be scaled.
     let other = stateful_set("other", 1, &json!({ "app": "other" }));
-    env.kubectl_with(&["create", "-f", "-"], &other).ok("another");
+    env.kubectl_with(&["create", "-f", "-"], &other)
+        .expect_success("another");
     env.kubectl(&["scale", "statefulset/other", "--replicas=3"])
-        .ok("another is scaled");
+        .expect_success("another is scaled");
     let mut part = of_validator("redis");
     part["app.kubernetes.io/component"] = json!("redis");
     env.kubectl_with(&["create", "-f", "-"], &stateful_set("redis", 3, &part))
-        .ok("another part");
+        .expect_success("another part");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,19 +98,22 @@ async fn without_the_policy_operator_scales_back_and_names_the_remaining_claim()
     let env = TestEnv::start("second-pod", Options::default()).await;
     let validators = Validators::new(4);
     env.apply(&validators.manifests([1]));
-    wait_for("validator-1 to run", SOON, async || {
+    wait_for("validator-1 to run", DEFAULT_TIMEOUT, async || {
         (env.reason("validator-1", "Ready").as_deref() == Some("PodReady")).then_some(())
     })
     .await;
     let policy = format!("stellar-operator-one-pod-{}", env.namespace());
     env.kubectl(&["delete", "validatingadmissionpolicybinding", &policy])
-        .ok("no policy");
-    wait_for("a scale to be accepted", SOON, async || {
+        .expect_success("no policy");
+    wait_for("a scale to be accepted", DEFAULT_TIMEOUT, async || {
         let scaled = env.kubectl(&["scale", "statefulset/validator-1", "--replicas=2"]);
         scaled.success.then_some(())
     })
     .await;
-    let note = wait_for("an Event", SOON, async || env.events("validator-1", "SecondPod").pop()).await;
+    let note = wait_for("an Event", DEFAULT_TIMEOUT, async || {
+        env.events("validator-1", "SecondPod").pop()
+    })
+    .await;
     assert!(note.contains("data-validator-1-1"), "{note}");
     let set = env.get("statefulset/validator-1").expect("it is there");
     assert_eq!(set["spec"]["replicas"], 1);

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use stellar_k8s::labels;
-use test_kit::{Options, SOON, TestEnv, Validators, plain_sample, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, plain_sample, wait_for};
 
 use super::allow;
 
@@ -17,7 +17,7 @@ async fn blocked(env: &TestEnv, reason: &str) -> String {
 }
 
 async fn blocked_node(env: &TestEnv, node: &str, reason: &str) -> String {
-    wait_for(&format!("PodBlocked with {reason}"), SOON, async || {
+    wait_for(&format!("PodBlocked with {reason}"), DEFAULT_TIMEOUT, async || {
         let node = env.get(&format!("stellarnode/{node}"))?;
         let conditions = node["status"]["conditions"].as_array()?;
         let found = conditions
@@ -50,7 +50,7 @@ fn secret(key: &str, value: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_mistake_with_a_seed_is_explained_until_it_is_mended() {
-    let env = TestEnv::installed("pod-blocked").await;
+    let env = TestEnv::without_operator("pod-blocked").await;
     let operator = env.ready_replica(&Options::default()).await;
     let validators = Validators::new(1);
     env.apply(&validators.node(1).to_string());
@@ -75,7 +75,7 @@ async fn each_mistake_with_a_seed_is_explained_until_it_is_mended() {
     assert!(metrics.contains(&series), "{metrics}");
 
     env.apply(&secret("seed", validators.seed(1)));
-    wait_for("the key that is missing", SOON, async || {
+    wait_for("the key that is missing", DEFAULT_TIMEOUT, async || {
         let message = blocked(&env, "CreateContainerConfigError").await;
         message.contains(labels::SEED_KEY).then_some(())
     })
@@ -93,8 +93,8 @@ async fn each_mistake_with_a_seed_is_explained_until_it_is_mended() {
     );
 
     env.apply(&secret(labels::SEED_KEY, validators.seed(1)));
-    env.settled(&[NODE]).await;
-    wait_for("the condition to end", SOON, async || {
+    env.wait_until_converged(&[NODE]).await;
+    wait_for("the condition to end", DEFAULT_TIMEOUT, async || {
         env.reason(NODE, "PodBlocked").is_none().then_some(())
     })
     .await;
@@ -123,7 +123,7 @@ async fn pods_of_horizon_that_no_node_takes_say_so_until_one_does() {
     let select = |selector: Value| {
         let patch = json!({ "spec": { "nodeSelector": selector } }).to_string();
         env.kubectl(&["patch", "stellarnode/horizon", "--type=merge", "-p", &patch])
-            .ok("patch the node selector");
+            .expect_success("patch the node selector");
     };
     select(json!({ "disk": "of-gold" }));
     let message = blocked_node(&env, "horizon", "Unschedulable").await;
@@ -137,7 +137,7 @@ async fn pods_of_horizon_that_no_node_takes_say_so_until_one_does() {
     assert!(node["status"]["peers"].is_null(), "a Horizon has no peers: {node}");
 
     select(Value::Null);
-    wait_for("the condition to end", SOON, async || {
+    wait_for("the condition to end", DEFAULT_TIMEOUT, async || {
         (env.reason("horizon", "Ready")? == "PodsReady" && env.reason("horizon", "PodBlocked").is_none()).then_some(())
     })
     .await;
@@ -165,8 +165,8 @@ async fn a_volume_that_cannot_be_mounted_is_named_until_it_can() {
         "stringData": { "the-seed": validators.seed(1) },
     });
     env.apply(&vault.to_string());
-    env.settled(&[NODE]).await;
-    wait_for("the condition to end", SOON, async || {
+    env.wait_until_converged(&[NODE]).await;
+    wait_for("the condition to end", DEFAULT_TIMEOUT, async || {
         env.reason(NODE, "PodBlocked").is_none().then_some(())
     })
     .await;
@@ -217,7 +217,7 @@ async fn a_pod_that_a_policy_refuses_says_so() {
         "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "any" },
         "spec": { "containers": [container], "securityContext": security },
     });
-    wait_for("the policy to be enforced", SOON, async || {
+    wait_for("the policy to be enforced", DEFAULT_TIMEOUT, async || {
         let created = env.kubectl_with(&["create", "--dry-run=server", "-f", "-"], &pod.to_string());
         created.stderr.contains("pods need a cost centre").then_some(())
     })
@@ -225,7 +225,7 @@ async fn a_pod_that_a_policy_refuses_says_so() {
     env.apply(&Validators::new(1).manifests([1]));
     let message = blocked(&env, "PodRefused").await;
     for kind in ["validatingadmissionpolicybinding", "validatingadmissionpolicy"] {
-        env.kubectl(&["delete", kind, name]).ok("delete the policy");
+        env.kubectl(&["delete", kind, name]).expect_success("delete the policy");
     }
     assert!(message.contains("pods need a cost centre"), "{message}");
 }
@@ -243,9 +243,9 @@ async fn a_pod_that_a_quota_refuses_says_so_until_it_may_be_created() {
     allow(&env, "pods", "9").await;
     // The StatefulSet controller waits longer after each attempt; its deletion begins anew.
     env.kubectl(&["delete", "statefulset", NODE])
-        .ok("delete the StatefulSet");
-    env.settled(&[NODE]).await;
-    wait_for("the condition to end", SOON, async || {
+        .expect_success("delete the StatefulSet");
+    env.wait_until_converged(&[NODE]).await;
+    wait_for("the condition to end", DEFAULT_TIMEOUT, async || {
         env.reason(NODE, "PodBlocked").is_none().then_some(())
     })
     .await;
@@ -253,7 +253,7 @@ async fn a_pod_that_a_quota_refuses_says_so_until_it_may_be_created() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_right_to_read_events_only_the_reason_is_missing() {
-    let env = TestEnv::installed("pod-no-events").await;
+    let env = TestEnv::without_operator("pod-no-events").await;
     // The roles of an earlier version, as after an upgrade of the image alone.
     let mut role = env.get("role/stellar-operator-nodes").expect("the role");
     let rules = role["rules"].as_array_mut().expect("rules");
@@ -261,10 +261,10 @@ async fn without_the_right_to_read_events_only_the_reason_is_missing() {
     rules.retain(|rule| rule["apiGroups"] != json!([""]) || rule["resources"] != json!(["events"]));
     assert_eq!(rules.len(), before - 1, "the right to read Events is a rule of its own");
     env.kubectl_with(&["replace", "-f", "-"], &role.to_string())
-        .ok("replace the role");
+        .expect_success("replace the role");
     let mut operator = env.ready_replica(&Options::default()).await;
-    env.create_settled(&Validators::new(2), 2).await;
-    wait_for("the log to say that a watch failed", SOON, async || {
+    env.create_converged(&Validators::new(2), 2).await;
+    wait_for("the log to say that a watch failed", DEFAULT_TIMEOUT, async || {
         env.log().contains("a watch failed").then_some(())
     })
     .await;

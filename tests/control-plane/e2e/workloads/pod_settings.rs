@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TWO, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TWO, TestEnv, Validators, wait_for};
 
 /// Longer than every wait of the operator in this test.
 const CALM: Duration = Duration::from_secs(6);
@@ -92,7 +92,7 @@ async fn settings_reach_the_pods_and_a_changed_field_restarts_its_validator_once
         validators.node(2)
     ]);
     env.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string());
-    wait_for("both to vote and to be connected", SOON, async || {
+    wait_for("both to vote and to be connected", DEFAULT_TIMEOUT, async || {
         // Each has loaded the other, so that none has to restart any more.
         let config = env.rendered_config("validator-1-0")?;
         let loaded = config.contains_key("PREFERRED_PEERS") && env.rendered_peers("validator-2")?.len() == 1;
@@ -102,7 +102,7 @@ async fn settings_reach_the_pods_and_a_changed_field_restarts_its_validator_once
         (loaded && met && TWO.iter().all(|name| voting.contains(*name))).then_some(())
     })
     .await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
 
     let given = more();
     let set = env.get("statefulset/validator-1").expect("its StatefulSet");
@@ -123,12 +123,12 @@ async fn settings_reach_the_pods_and_a_changed_field_restarts_its_validator_once
     assert_eq!(config["DATABASE"].as_str(), Some(DATABASE[1]));
     assert!(config.contains_key("PREFERRED_PEERS") && !config.contains_key("KNOWN_PEERS"));
     let everything = env.kubectl(&["get", "pods,statefulsets,configmaps,events,stellarnodes", "-o", "json"]);
-    assert!(!everything.ok("get").contains("hunter2"));
+    assert!(!everything.expect_success("get").contains("hunter2"));
     assert!(!env.log().contains("hunter2"));
 
     // Nothing may happen in this time, so there is no condition to wait for.
     tokio::time::sleep(CALM).await;
-    let before = env.recorder().history().lives();
+    let before = env.recorder().history().pod_counts();
     // Fields that `StellarNodeSpec` lacks: both loops must see them.
     let mount = json!({ "name": "late", "mountPath": "/late" });
     let patch = json!({ "spec": { "volumes": [{ "name": "late", "emptyDir": {} }], "volumeMounts": [mount] } });
@@ -139,8 +139,8 @@ async fn settings_reach_the_pods_and_a_changed_field_restarts_its_validator_once
         "-p",
         &patch.to_string(),
     ])
-    .ok("patch");
-    wait_for("it to have the field and to vote", SOON, async || {
+    .expect_success("patch");
+    wait_for("it to have the field and to vote", DEFAULT_TIMEOUT, async || {
         let pod = env.get("pod/validator-2-0")?;
         let is_mounted = pod["spec"]["containers"][0]["volumeMounts"]
             .as_array()?
@@ -148,10 +148,14 @@ async fn settings_reach_the_pods_and_a_changed_field_restarts_its_validator_once
         (is_mounted && env.recorder().history().voting().contains("validator-2")).then_some(())
     })
     .await;
-    env.all_slots_free().await;
-    env.stays_quiet(CALM).await;
+    env.wait_for_free_slots().await;
+    env.observe_idle_operator(CALM).await;
     let history = env.recorder().history();
     let mut expected = before;
     *expected.get_mut("validator-2").expect("it was there") += 1;
-    assert_eq!(history.lives(), expected, "one restart of one validator:\n{history}");
+    assert_eq!(
+        history.pod_counts(),
+        expected,
+        "one restart of one validator:\n{history}"
+    );
 }

@@ -1,7 +1,7 @@
 //! Validators run in a namespace with a LimitRange and a quota, and take their seeds from one Secret.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TWO, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TWO, TestEnv, Validators, wait_for};
 
 /// The smallest container that the namespace allows, larger than the operator's own.
 const LEAST: &str = "100Mi";
@@ -39,7 +39,7 @@ async fn validators_meet_limits_and_quotas_of_their_namespace() {
     let env = TestEnv::start("limits", Options::default()).await;
     let validators = Validators::new(4);
     env.apply(&manifests(&validators, &Value::Null));
-    wait_for("the pod to be refused", SOON, async || {
+    wait_for("the pod to be refused", DEFAULT_TIMEOUT, async || {
         env.reason("validator-1", "PodBlocked").map(|_| ())
     })
     .await;
@@ -47,7 +47,7 @@ async fn validators_meet_limits_and_quotas_of_their_namespace() {
 
     let helper = json!({ "requests": { "memory": LEAST, "ephemeral-storage": "10Mi" }, "limits": { "memory": LEAST } });
     env.apply(&manifests(&validators, &helper));
-    env.settled(&TWO).await;
+    env.wait_until_converged(&TWO).await;
     for (number, name) in [(1, "validator-1-0"), (2, "validator-2-0")] {
         let config = env.rendered_config(name).expect("it was rendered");
         let seed = config["NODE_SEED"].as_str().expect("a seed");

@@ -1,7 +1,7 @@
 //! `kubectl scale` and a HorizontalPodAutoscaler scale a Horizon. A validator keeps its one pod.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TestEnv, Validators, plain_sample, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, plain_sample, wait_for};
 
 fn autoscaler() -> Value {
     json!({
@@ -18,7 +18,7 @@ fn autoscaler() -> Value {
 
 /// Waits until the Deployment is to have, and the status says, this number of pods.
 async fn has_pods(env: &TestEnv, count: i32) {
-    wait_for(&format!("{count} pods"), SOON, async || {
+    wait_for(&format!("{count} pods"), DEFAULT_TIMEOUT, async || {
         let deployment = env.get("deployment/horizon")?;
         let node = env.get("stellarnode/horizon")?;
         (deployment["spec"]["replicas"] == count && node["status"]["replicas"] == count).then_some(())
@@ -32,12 +32,12 @@ async fn horizon_is_scaled_by_editors_and_by_an_autoscaler() {
     env.apply(&plain_sample("horizon.yaml"));
     has_pods(&env, 2).await;
 
-    let editor = env.account("editor").display().to_string();
+    let editor = env.create_service_account("editor").display().to_string();
     let account = format!("--serviceaccount={}:editor", env.namespace());
     env.kubectl(&["create", "rolebinding", "editor", "--clusterrole=edit", &account])
-        .ok("the binding");
+        .expect_success("the binding");
     // Kubernetes adds the shipped role to `edit` shortly after it was applied.
-    wait_for("the editor to scale it", SOON, async || {
+    wait_for("the editor to scale it", DEFAULT_TIMEOUT, async || {
         let scaled = env.kubectl(&["scale", "sn/horizon", "--replicas=3", "--kubeconfig", &editor]);
         scaled.success.then_some(())
     })

@@ -1,12 +1,12 @@
 //! `validatorConfig.upgrades` reaches the pod of a validator without a restart, once every node can take it.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TWO, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TWO, TestEnv, Validators, wait_for};
 
 use super::{says, try_patch};
 
 fn vote(env: &TestEnv, validator: &str, upgrades: &Value) {
-    try_patch(env, validator, &json!({ "validatorConfig": { "upgrades": upgrades } })).ok("the vote");
+    try_patch(env, validator, &json!({ "validatorConfig": { "upgrades": upgrades } })).expect_success("the vote");
 }
 
 fn pod(env: &TestEnv, validator: &str) -> Option<Value> {
@@ -16,7 +16,7 @@ fn pod(env: &TestEnv, validator: &str) -> Option<Value> {
 async fn is_armed_with(env: &TestEnv, validator: &str, expected: Option<&str>) {
     wait_for(
         &format!("the pod of {validator} to have {expected:?}"),
-        SOON,
+        DEFAULT_TIMEOUT,
         async || {
             (pod(env, validator)?["metadata"]["annotations"]["stellar.org/upgrades"].as_str() == expected).then_some(())
         },
@@ -28,7 +28,7 @@ async fn is_armed_with(env: &TestEnv, validator: &str, expected: Option<&str>) {
 async fn a_vote_restarts_nobody_and_waits_for_a_server_that_is_too_old() {
     let env = TestEnv::start("upgrades", Options::default()).await;
     let validators = Validators::new(2);
-    env.create_at_rest(&validators, 2).await;
+    env.create_stable_network(&validators, 2).await;
     let pods = || TWO.map(|name| pod(&env, name).expect("a pod")["metadata"]["uid"].clone());
     let before = pods();
     let spec = json!({ "nodeType": "SorobanRpc", "network": validators.passphrase(), "version": "25.0.0", "sorobanConfig": {} });
@@ -40,23 +40,23 @@ async fn a_vote_restarts_nobody_and_waits_for_a_server_that_is_too_old() {
     is_armed_with(&env, "validator-1", Some(r#"{"baseFee":200,"time":0}"#)).await;
 
     let unschedulable = json!({ "version": "26.0.0", "nodeSelector": { "no-such": "machine" } });
-    try_patch(&env, "rpc", &json!({ "suspended": true })).ok("the suspension");
+    try_patch(&env, "rpc", &json!({ "suspended": true })).expect_success("the suspension");
     vote(&env, "validator-1", &json!({ "protocolVersion": 25 }));
-    wait_for("the old pod of the RPC to end", SOON, async || {
+    wait_for("the old pod of the RPC to end", DEFAULT_TIMEOUT, async || {
         let pods = env.kubectl(&["get", "pods", "-l", "app.kubernetes.io/instance=rpc", "-o", "name"]);
-        pods.ok("the pods").is_empty().then_some(())
+        pods.expect_success("the pods").is_empty().then_some(())
     })
     .await;
     let old_protocol = r#"{"protocolVersion":25,"baseFee":200,"time":0}"#;
     is_armed_with(&env, "validator-1", Some(old_protocol)).await;
 
-    try_patch(&env, "rpc", &unschedulable).ok("the version");
-    try_patch(&env, "rpc", &json!({ "suspended": false })).ok("the resumption");
+    try_patch(&env, "rpc", &unschedulable).expect_success("the version");
+    try_patch(&env, "rpc", &json!({ "suspended": false })).expect_success("the resumption");
     vote(&env, "validator-1", &json!({ "protocolVersion": "Newest" }));
     says(&env, "validator-1", "Upgraded", "/rpc, which is not Ready").await;
     is_armed_with(&env, "validator-1", Some(old_protocol)).await;
 
-    try_patch(&env, "rpc", &json!({ "suspended": true })).ok("the advice");
+    try_patch(&env, "rpc", &json!({ "suspended": true })).expect_success("the advice");
     is_armed_with(
         &env,
         "validator-1",
@@ -67,7 +67,7 @@ async fn a_vote_restarts_nobody_and_waits_for_a_server_that_is_too_old() {
 
     vote(&env, "validator-1", &Value::Null);
     is_armed_with(&env, "validator-1", None).await;
-    wait_for("the condition to go", SOON, async || {
+    wait_for("the condition to go", DEFAULT_TIMEOUT, async || {
         env.reason("validator-1", "Upgraded").is_none().then_some(())
     })
     .await;
@@ -88,23 +88,23 @@ async fn a_pod_of_an_earlier_release_restarts_once_when_it_gets_the_field() {
     };
     let earlier = r#"{"spec":{"template":{"metadata":{"annotations":{"stellar.org/arms-upgrades":null}}}}}"#;
     for name in TWO {
-        wait_for("it to vote", SOON, async || can_vote(name)).await;
+        wait_for("it to vote", DEFAULT_TIMEOUT, async || can_vote(name)).await;
         env.kubectl(&["patch", &format!("statefulset/{name}"), "--type=merge", "-p", earlier])
-            .ok("the template");
-        wait_for("a pod as of an earlier release", SOON, async || {
+            .expect_success("the template");
+        wait_for("a pod as of an earlier release", DEFAULT_TIMEOUT, async || {
             can_vote(name).filter(|can| !can)
         })
         .await;
     }
-    let mut lives = env.recorder().history().lives();
+    let mut lives = env.recorder().history().pod_counts();
 
     vote(&env, "validator-1", &json!({ "protocolVersion": "Newest" }));
     is_armed_with(&env, "validator-1", Some(r#"{"protocolVersion":26,"time":0}"#)).await;
-    wait_for("it to vote again", SOON, async || {
+    wait_for("it to vote again", DEFAULT_TIMEOUT, async || {
         can_vote("validator-1").filter(|can| *can)
     })
     .await;
-    env.all_slots_free().await;
+    env.wait_for_free_slots().await;
     lives.entry("validator-1".to_owned()).and_modify(|lives| *lives += 1);
-    assert_eq!(env.recorder().history().lives(), lives);
+    assert_eq!(env.recorder().history().pod_counts(), lives);
 }

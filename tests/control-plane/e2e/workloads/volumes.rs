@@ -1,7 +1,7 @@
 //! A validator's volume is retained or deleted as its policy says, and grows.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, THREE, TestEnv, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, THREE, TestEnv, Validators, wait_for};
 
 use super::{says, try_patch};
 
@@ -17,11 +17,11 @@ fn is_owned(env: &TestEnv, validator: &str) -> Option<bool> {
 }
 
 fn patch(env: &TestEnv, validator: &str, spec: &Value) {
-    try_patch(env, validator, spec).ok("patch");
+    try_patch(env, validator, spec).expect_success("patch");
 }
 
 async fn voting(env: &TestEnv, validators: &[&str]) {
-    wait_for("all to vote", SOON, async || {
+    wait_for("all to vote", DEFAULT_TIMEOUT, async || {
         let voting = env.recorder().history().voting();
         validators.iter().all(|name| voting.contains(*name)).then_some(())
     })
@@ -30,7 +30,7 @@ async fn voting(env: &TestEnv, validators: &[&str]) {
 
 async fn owned(env: &TestEnv, validator: &str, wanted: bool) {
     let what = format!("the claim of {validator} to be owned: {wanted}");
-    wait_for(&what, SOON, async || {
+    wait_for(&what, DEFAULT_TIMEOUT, async || {
         (is_owned(env, validator) == Some(wanted)).then_some(())
     })
     .await;
@@ -38,7 +38,7 @@ async fn owned(env: &TestEnv, validator: &str, wanted: bool) {
 
 async fn in_force(env: &TestEnv, validator: &str, policy: &str) {
     let what = format!("the status of {validator} to say {policy}");
-    wait_for(&what, SOON, async || {
+    wait_for(&what, DEFAULT_TIMEOUT, async || {
         let status = env.get(&format!("stellarnode/{validator}"))?["status"]["storage"].clone();
         (status["retentionPolicy"] == *policy).then_some(())
     })
@@ -78,7 +78,7 @@ async fn claim_is_deleted_with_its_validator_or_retained() {
         "app.kubernetes.io/managed-by=somebody",
         "--overwrite",
     ])
-    .ok("label");
+    .expect_success("label");
     patch(
         &env,
         "validator-3",
@@ -90,8 +90,8 @@ async fn claim_is_deleted_with_its_validator_or_retained() {
     // Deleting a StatefulSet deletes no claim, whatever the policy is.
     let before = claim(&env, "validator-1").expect("a claim")["metadata"]["uid"].clone();
     env.kubectl(&["delete", "statefulset/validator-1", "--wait=true"])
-        .ok("delete");
-    wait_for("the StatefulSet to come back", SOON, async || {
+        .expect_success("delete");
+    wait_for("the StatefulSet to come back", DEFAULT_TIMEOUT, async || {
         env.get("statefulset/validator-1").map(drop)
     })
     .await;
@@ -102,9 +102,9 @@ async fn claim_is_deleted_with_its_validator_or_retained() {
     env.delete_validating_webhook();
     env.kill_operator();
     env.kubectl(&["delete", "stellarnode", "--all", "--wait=false"])
-        .ok("delete");
-    wait_for("the pods and the owned claim to go", SOON, async || {
-        let pods = env.kubectl(&["get", "pods", "-o", "name"]).ok("pods");
+        .expect_success("delete");
+    wait_for("the pods and the owned claim to go", DEFAULT_TIMEOUT, async || {
+        let pods = env.kubectl(&["get", "pods", "-o", "name"]).expect_success("pods");
         (pods.is_empty() && claim(&env, "validator-1").is_none()).then_some(())
     })
     .await;
@@ -119,10 +119,10 @@ async fn claim_grows_and_the_validator_can_still_be_updated() {
     let env = TestEnv::start("storage-grows", Options::default()).await;
     env.apply(&Validators::new(4).manifests([1]));
     voting(&env, &["validator-1"]).await;
-    let lives = env.recorder().history().lives();
+    let lives = env.recorder().history().pod_counts();
 
     patch(&env, "validator-1", &json!({ "storage": { "size": "2Gi" } }));
-    wait_for("the claim to ask for more", SOON, async || {
+    wait_for("the claim to ask for more", DEFAULT_TIMEOUT, async || {
         let claim = claim(&env, "validator-1")?;
         (claim["spec"]["resources"]["requests"]["storage"] == "2Gi").then_some(())
     })
@@ -133,14 +133,14 @@ async fn claim_grows_and_the_validator_can_still_be_updated() {
     };
     assert_eq!(template(&env), "1Gi", "the immutable claim template is unchanged");
     assert_eq!(
-        env.recorder().history().lives(),
+        env.recorder().history().pod_counts(),
         lives,
         "no validator is restarted for it"
     );
 
     // The new pod template is applied and the old claim template stays.
     patch(&env, "validator-1", &json!({ "version": "27.0.0" }));
-    wait_for("the new version", SOON, async || {
+    wait_for("the new version", DEFAULT_TIMEOUT, async || {
         let pod = env.get("pod/validator-1-0")?;
         let image = pod["spec"]["containers"][0]["image"].as_str()?.to_owned();
         image.ends_with(":27.0.0").then_some(())
@@ -182,7 +182,7 @@ async fn a_mistyped_class_is_corrected_and_a_refused_resize_is_taken_back() {
     )
     .await;
     env.kubectl(&["delete", objects[0], objects[1]])
-        .ok("the command of the condition");
+        .expect_success("the command of the condition");
     voting(&env, &["validator-1"]).await;
     let other = try_patch(
         &env,
@@ -194,9 +194,10 @@ async fn a_mistyped_class_is_corrected_and_a_refused_resize_is_taken_back() {
     patch(&env, "validator-1", &json!({ "storage": { "size": "30Gi" } }));
     says(&env, "validator-1", "Degraded", "the volume cannot be expanded").await;
     patch(&env, "validator-1", &json!({ "storage": { "size": "1Gi" } }));
-    wait_for("Degraded to end", SOON, async || {
+    wait_for("Degraded to end", DEFAULT_TIMEOUT, async || {
         env.reason("validator-1", "Degraded").is_none().then_some(())
     })
     .await;
-    env.kubectl(&["delete", "storageclass", &class]).ok("the class");
+    env.kubectl(&["delete", "storageclass", &class])
+        .expect_success("the class");
 }

@@ -1,6 +1,6 @@
 //! The documented commands for the first validator, for reading its state, and for removing everything.
 
-use test_kit::{SOON, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Validators, wait_for};
 
 use super::{left, overlay, put_definition_back, tries, types, uninstalls};
 use crate::deployed::Deployed;
@@ -11,15 +11,15 @@ async fn first_validator_to_complete_removal() {
     let deployed = Deployed::of(overlay());
     let seed = Validators::new(4).seed(1).to_owned();
     let secret = "kubectl create secret generic sample-testnet-seed --namespace stellar --from-file=STELLAR_CORE_SEED=/dev/stdin";
-    tries(secret, &seed).ok(secret);
+    tries(secret, &seed).expect_success(secret);
     types("kubectl apply --namespace stellar -f manifests/samples/validator.yaml");
-    wait_for("the validator to vote", SOON, async || {
+    wait_for("the validator to vote", DEFAULT_TIMEOUT, async || {
         types("stellar-operator peers --namespace stellar")
             .contains("yes")
             .then_some(())
     })
     .await;
-    let nodes = wait_for("its status to say so", SOON, async || {
+    let nodes = wait_for("its status to say so", DEFAULT_TIMEOUT, async || {
         let nodes = types("kubectl get stellarnodes --namespace stellar");
         nodes.contains("PodReady").then_some(nodes)
     })
@@ -76,8 +76,8 @@ async fn first_validator_to_complete_removal() {
         version,
     ];
     types("kubectl annotate namespace stellar stellar.org/pause-restarts=true");
-    deployed.alone().kubectl(&patch, "").ok("patch");
-    wait_for("the change to be pending", SOON, async || {
+    deployed.alone().kubectl(&patch, "").expect_success("patch");
+    wait_for("the change to be pending", DEFAULT_TIMEOUT, async || {
         let hash = types(
             "kubectl get stellarnode sample-testnet --namespace stellar -o jsonpath='{.status.peers.pendingHash}'",
         );
@@ -89,7 +89,7 @@ async fn first_validator_to_complete_removal() {
     );
     types("kubectl annotate stellarnode sample-testnet --namespace stellar --overwrite stellar.org/restart=2026-03-01");
     types("kubectl annotate namespace stellar stellar.org/pause-restarts-");
-    wait_for("its Event", SOON, async || {
+    wait_for("its Event", DEFAULT_TIMEOUT, async || {
         let events = types("kubectl events --for stellarnode/sample-testnet --namespace stellar");
         events.contains("Restarting").then_some(())
     })

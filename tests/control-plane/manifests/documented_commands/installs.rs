@@ -1,6 +1,6 @@
 //! The documented commands for each way to install and uninstall, and for monitoring.
 
-use test_kit::{SOON, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, wait_for};
 
 use super::page::{Section, Shell};
 use super::{UNINSTALL, left, put_definition_back, types, uninstalls};
@@ -23,7 +23,7 @@ impl Fresh {
         let alone = Alone::new();
         alone
             .kubectl(&["delete", "crd", "stellarnodes.stellar.org", "--ignore-not-found"], "")
-            .ok("delete the CRD");
+            .expect_success("delete the CRD");
         Self(alone)
     }
 }
@@ -125,7 +125,7 @@ impl<'a> Second<'a> {
     fn created(alone: &'a Alone) -> Self {
         alone
             .kubectl(&["create", "namespace", "stellar-two"], "")
-            .ok("another namespace");
+            .expect_success("another namespace");
         Self(alone)
     }
 }
@@ -175,7 +175,7 @@ fn wait_a_moment(mut is_so: impl FnMut() -> bool, what: &str) {
         .enable_time()
         .build()
         .expect("a runtime");
-    runtime.block_on(wait_for(what, SOON, async || is_so().then_some(())));
+    runtime.block_on(wait_for(what, DEFAULT_TIMEOUT, async || is_so().then_some(())));
 }
 
 #[test]

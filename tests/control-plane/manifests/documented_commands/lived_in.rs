@@ -118,7 +118,7 @@ impl User {
         let create = commands(INSTALL, "## The first validator", "create secret");
         let create = create.lines().next().expect("a command");
         self.own.extend(stored(&objects(
-            &tries(&format!("{create} -o yaml"), "mine").ok(create),
+            &tries(&format!("{create} -o yaml"), "mine").expect_success(create),
         )));
         self.shell.write("samples.yaml", &samples().join("---\n"));
         self.types("kubectl apply --namespace stellar -f samples.yaml");
@@ -144,7 +144,7 @@ fn commands(page: &str, heading: &str, words: &str) -> String {
 /// Those of these objects that exist, without the fields that Kubernetes changes by itself.
 fn stored(wanted: &Objects) -> Objects {
     let wanted: String = wanted.values().map(Value::to_string).collect();
-    let found = tries("kubectl get --ignore-not-found -o json -f -", &wanted).ok("the user's objects");
+    let found = tries("kubectl get --ignore-not-found -o json -f -", &wanted).expect_success("the user's objects");
     let found: Value = serde_json::from_str(&found).expect("JSON");
     let items = found["items"]
         .as_array()
@@ -174,7 +174,9 @@ fn the_manual_changes_no_object_of_the_user() {
     let mut user = User::new();
     user.installs_and_removes_the_operator();
     user.adds_the_health_script();
-    Cluster::connect().established(labels::CRD_NAME).ok("the CRD");
+    Cluster::connect()
+        .wait_until_established(labels::CRD_NAME)
+        .expect_success("the CRD");
     user.runs_the_first_network();
     user.tries_the_samples_after_the_first_validator();
     types("kubectl delete namespace argocd --wait=false");

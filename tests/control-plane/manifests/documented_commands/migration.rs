@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use stellar_k8s::labels;
-use test_kit::{Cluster, SOON, TWO, Validators, wait_for};
+use test_kit::{Cluster, DEFAULT_TIMEOUT, TWO, Validators, wait_for};
 
 use super::page::{Section, Shell};
 use super::volumes::{printed_steps, volume_of};
@@ -19,7 +19,7 @@ fn section(heading: &str) -> Section {
 
 fn create(items: &[Value]) {
     let list = json!({ "apiVersion": "v1", "kind": "List", "items": items });
-    tries("kubectl create --namespace stellar -f -", &list.to_string()).ok("create");
+    tries("kubectl create --namespace stellar -f -", &list.to_string()).expect_success("create");
 }
 
 /// The labels that the page wants on this object, which is "StatefulSet" or "pods".
@@ -60,7 +60,7 @@ fn revision(alone: &Alone, name: &str) -> Value {
 }
 
 async fn runs(alone: &Alone, name: &str) {
-    wait_for("the pod of an old validator to run", SOON, async || {
+    wait_for("the pod of an old validator to run", DEFAULT_TIMEOUT, async || {
         (alone.get(&format!("statefulset/{name}"))["status"]["readyReplicas"] == 1).then_some(())
     })
     .await;
@@ -84,7 +84,7 @@ async fn own_stateful_sets_are_adopted_in_place() {
 
     // The page's labels bring a StatefulSet before both webhooks.
     let dry_run = "kubectl create --namespace stellar --dry-run=server -o yaml -f -";
-    let admitted = tries(dry_run, &own_stateful_set("other", 11625).to_string()).ok(dry_run);
+    let admitted = tries(dry_run, &own_stateful_set("other", 11625).to_string()).expect_success(dry_run);
     assert!(admitted.contains("name: KNOWN_PEERS"), "{admitted}");
     let refused = tries(dry_run, &own_stateful_set("other", 11626).to_string());
     assert!(
@@ -95,7 +95,7 @@ async fn own_stateful_sets_are_adopted_in_place() {
 
     let adoption = Section::of("docs/adoption.md", "## Adopt a StatefulSet in place");
     shell.types(&adoption.block("namespace stellar stellar.org/pause-restarts=true"));
-    tries("kubectl apply --namespace stellar -f -", &validators.manifests(1..=2)).ok("apply");
+    tries("kubectl apply --namespace stellar -f -", &validators.manifests(1..=2)).expect_success("apply");
     shell.types(&adoption.block("kubectl label"));
     let waiting = |name: &str| {
         let node = deployed.alone().get(&format!("stellarnode/{name}"));
@@ -108,11 +108,11 @@ async fn own_stateful_sets_are_adopted_in_place() {
                     .is_some_and(|message| message.contains("stellar.org/pause-restarts"))
         })
     };
-    wait_for("both to report that they wait", SOON, async || {
+    wait_for("both to report that they wait", DEFAULT_TIMEOUT, async || {
         (waiting("validator-1") && waiting("validator-2")).then_some(())
     })
     .await;
-    wait_for("the operator to update the list", SOON, async || {
+    wait_for("the operator to update the list", DEFAULT_TIMEOUT, async || {
         let list = deployed.alone().get("configmap/stellar-peers");
         (list["data"]["KNOWN_PEERS"].as_str()?.lines().count() == 2).then_some(())
     })
@@ -126,13 +126,13 @@ async fn own_stateful_sets_are_adopted_in_place() {
 
     // Resume one validator first, then the other.
     shell.types(&adoption.block("stellarnode validator-2"));
-    wait_for("the first to get its slot", SOON, async || {
+    wait_for("the first to get its slot", DEFAULT_TIMEOUT, async || {
         (revision(deployed.alone(), "validator-1") != before[0]).then_some(())
     })
     .await;
     assert_eq!(revision(deployed.alone(), "validator-2"), before[1]);
     types("kubectl annotate stellarnode validator-2 --namespace stellar stellar.org/pause-restarts-");
-    wait_for("the second to get its slot", SOON, async || {
+    wait_for("the second to get its slot", DEFAULT_TIMEOUT, async || {
         (revision(deployed.alone(), "validator-2") != before[1]).then_some(())
     })
     .await;
@@ -158,7 +158,9 @@ fn install_other_operator(shell: &Shell) {
     shell.write("old/templates/deployment.yaml", &deployment.to_string());
     types("kubectl delete crd stellarnodes.stellar.org --ignore-not-found");
     shell.types("helm install old ./old --namespace stellar --create-namespace");
-    Cluster::connect().established(labels::CRD_NAME).ok("the CRD");
+    Cluster::connect()
+        .wait_until_established(labels::CRD_NAME)
+        .expect_success("the CRD");
 }
 
 /// Creates a validator as the other operator stores it: with a finalizer, and as the owner of all its objects.
@@ -253,10 +255,14 @@ async fn a_validator_of_another_operator_keeps_its_volume_passphrase_and_databas
     std::fs::write(content.join("ledger"), "5000").expect("a ledger");
     shell.types(bind);
     shell.types(start);
-    wait_for("the only validator to ask for a confirmation", SOON, async || {
-        let node = deployed.alone().get("stellarnode/validator-1");
-        (node["status"]["recovery"]["phase"] == "NeedsConfirmation").then_some(())
-    })
+    wait_for(
+        "the only validator to ask for a confirmation",
+        DEFAULT_TIMEOUT,
+        async || {
+            let node = deployed.alone().get("stellarnode/validator-1");
+            (node["status"]["recovery"]["phase"] == "NeedsConfirmation").then_some(())
+        },
+    )
     .await;
     let plan = shell.types(&section("### If it waits").block("recover").replace('\n', " --yes 2>&1"));
     assert!(plan.contains("its volume holds ledger 5000"), "{plan}");

@@ -78,7 +78,7 @@ fn tries(line: &str, input: &str) -> Output {
 
 /// Runs a command line without an input; it must succeed.
 fn types(line: &str) -> String {
-    tries(line, "").ok(line)
+    tries(line, "").expect_success(line)
 }
 
 /// Removes the operator.
@@ -91,7 +91,7 @@ fn uninstalls() {
 fn put_definition_back(alone: &Alone) {
     alone.kubectl(&["delete", "crd", "stellarnodes.stellar.org", "--ignore-not-found"], "");
     alone.kubectl(&["apply", "--server-side", "-k", "manifests/crd"], "");
-    Cluster::connect().established(labels::CRD_NAME);
+    Cluster::connect().wait_until_established(labels::CRD_NAME);
 }
 
 fn overlay() -> Objects {
@@ -107,9 +107,9 @@ fn left(alone: &Alone) -> Vec<String> {
     let label = "app.kubernetes.io/name=stellar-operator";
     let names = alone
         .kubectl(&["get", kinds, "-A", "-l", label, "-o", "name"], "")
-        .ok("names");
+        .expect_success("names");
     let own = ["get", "secrets,leases", "--namespace", NAMESPACE, "-o", "name"];
-    let own = alone.kubectl(&own, "").ok("names");
+    let own = alone.kubectl(&own, "").expect_success("names");
     let own = own.lines().filter(|name| name.contains("stellar-operator"));
     let all = names.lines().chain(own).map(str::to_owned);
     all.chain(alone.cluster_scoped()).collect()

@@ -44,7 +44,9 @@ impl Section {
             panic!("{block}")
         };
         types(definition);
-        Cluster::connect().established(labels::CRD_NAME).ok("the CRD");
+        Cluster::connect()
+            .wait_until_established(labels::CRD_NAME)
+            .expect_success("the CRD");
         types(&format!("{overlay} --dry-run=server"));
         let (_, directory) = overlay.split_once("-k manifests/").expect(overlay);
         let deployed = Deployed::on(alone, objects(&kustomize(directory)));
@@ -93,7 +95,7 @@ impl Shell {
 
     /// Runs commands that must succeed; returns their output.
     pub(super) fn types(&self, commands: &str) -> String {
-        self.tries(commands).ok(commands)
+        self.tries(commands).expect_success(commands)
     }
 
     /// Runs every code block of a section.

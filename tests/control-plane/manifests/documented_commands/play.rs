@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use test_kit::{SOON, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, wait_for};
 
 use crate::rendering::ROOT;
 
@@ -78,7 +78,7 @@ async fn make_up_leads_to_a_network_that_votes() {
         play.types(&format!("{environment}\n{command}"));
     }
     // The last command suspends a validator, so the operator takes it from the list.
-    wait_for("the list to have three members", SOON, async || {
+    wait_for("the list to have three members", DEFAULT_TIMEOUT, async || {
         let list = format!("{environment}\nkubectl get configmap stellar-peers -o jsonpath='{{.data.KNOWN_PEERS}}'");
         (play.types(&list).lines().count() == 3).then_some(())
     })

@@ -2,7 +2,7 @@
 //! outside, and restore StellarNodes and seeds from a backup.
 
 use serde_json::json;
-use test_kit::{Cluster, SOON, Validators, plain_sample, wait_for};
+use test_kit::{Cluster, DEFAULT_TIMEOUT, Validators, plain_sample, wait_for};
 
 use super::page::{Section, Shell};
 use super::{overlay, tries, types};
@@ -32,7 +32,7 @@ async fn run_release(deployed: &Deployed, shell: &Shell) {
     shell.types("helm install old ./chart --namespace stellar");
     wait_for(
         "the namespace to admit the old validator after the install",
-        SOON,
+        DEFAULT_TIMEOUT,
         async || (deployed.alone().get("statefulset/old")["status"]["readyReplicas"] == 1).then_some(()),
     )
     .await;
@@ -65,7 +65,7 @@ fn hand_over(old_claim: &str) -> String {
         "kubectl apply -f -",
         &filled(section.block("kind: PersistentVolumeClaim")),
     )
-    .ok("the PVC");
+    .expect_success("the PVC");
     volume
 }
 
@@ -131,13 +131,13 @@ async fn an_existing_volume_is_handed_over_by_hand() {
     let seed = Validators::new(4).seed(1).to_owned();
     let secret =
         "kubectl create secret generic validator-1-seed --namespace stellar --from-file=STELLAR_CORE_SEED=/dev/stdin";
-    tries(secret, &seed).ok(secret);
+    tries(secret, &seed).expect_success(secret);
     tries(
         "kubectl apply --namespace stellar -f -",
         &plain_sample("validator.yaml"),
     )
-    .ok("the validator");
-    wait_for("the new validator to vote", SOON, async || {
+    .expect_success("the validator");
+    wait_for("the new validator to vote", DEFAULT_TIMEOUT, async || {
         types("stellar-operator peers --namespace stellar")
             .contains("yes")
             .then_some(())
@@ -148,7 +148,7 @@ async fn an_existing_volume_is_handed_over_by_hand() {
     types("kubectl apply --namespace stellar -f manifests/samples/outside.yaml");
     let service = types("kubectl get service sample-validator-1-outside --namespace stellar");
     assert!(service.contains("11625"), "{service}");
-    wait_for("the Service to lead to the validator", SOON, async || {
+    wait_for("the Service to lead to the validator", DEFAULT_TIMEOUT, async || {
         (Cluster::connect().endpoints(NAMESPACE, "sample-validator-1-outside") == ["validator-1-0:11625"]).then_some(())
     })
     .await;
@@ -161,7 +161,7 @@ async fn validators_are_restored_from_a_backup() {
     let deployed = Deployed::of(overlay());
     let apply = ["apply", "--namespace", NAMESPACE, "-f", "-"];
     let manifests = Validators::new(2).manifests(1..=2);
-    deployed.alone().kubectl(&apply, &manifests).ok("apply");
+    deployed.alone().kubectl(&apply, &manifests).expect_success("apply");
     deployed.both_know_each_other().await;
     let claims = ["data-validator-1-0", "data-validator-2-0"];
     let volumes = claims.map(volume_of);
@@ -173,8 +173,8 @@ async fn validators_are_restored_from_a_backup() {
     deployed
         .alone()
         .kubectl(&["delete", "-f", "-", "--namespace", NAMESPACE], &manifests)
-        .ok("lose them");
-    wait_for("their StatefulSets to be gone", SOON, async || {
+        .expect_success("lose them");
+    wait_for("their StatefulSets to be gone", DEFAULT_TIMEOUT, async || {
         types("kubectl get statefulsets --namespace stellar -o name")
             .is_empty()
             .then_some(())

@@ -2,7 +2,7 @@
 
 use regex::Regex;
 use serde_json::Value;
-use test_kit::{SOON, Validators, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Validators, wait_for};
 
 use super::page::{Section, Shell};
 use super::{overlay, tries, types};
@@ -22,7 +22,7 @@ fn before_and_after(section: &Section) -> [String; 2] {
 
 /// The annotations and the spec that the API server would store.
 fn admitted(object: &str) -> [Value; 2] {
-    let stored = tries(&format!("{CREATE} --dry-run=server -o json"), object).ok(object);
+    let stored = tries(&format!("{CREATE} --dry-run=server -o json"), object).expect_success(object);
     let mut stored: Value = serde_json::from_str(&stored).expect("JSON");
     [stored["metadata"]["annotations"].take(), stored["spec"].take()]
 }
@@ -59,11 +59,11 @@ async fn the_examples_show_what_the_webhook_and_the_loop_do() {
 
     let validators = Validators::new(2);
     for number in 1..=2 {
-        tries(CREATE, &validators.secret(number).to_string()).ok("a seed");
-        tries(CREATE, &node.replace("validator-1", &Validators::name(number))).ok("a validator");
+        tries(CREATE, &validators.secret(number).to_string()).expect_success("a seed");
+        tries(CREATE, &node.replace("validator-1", &Validators::name(number))).expect_success("a validator");
     }
-    tries(CREATE, &set).ok("the StatefulSet");
-    wait_for("the list to have both validators", SOON, async || {
+    tries(CREATE, &set).expect_success("the StatefulSet");
+    wait_for("the list to have both validators", DEFAULT_TIMEOUT, async || {
         let list = "kubectl get configmap stellar-peers --namespace stellar -o jsonpath={.data.KNOWN_PEERS}";
         (tries(list, "").stdout.lines().count() == 2).then_some(())
     })
@@ -83,11 +83,15 @@ async fn the_examples_show_what_the_webhook_and_the_loop_do() {
 
     // Without the webhook, only the `+` lines give the same objects. So the pages show all that it adds.
     types("kubectl delete validatingwebhookconfigurations stellar-operator-stellar");
-    wait_for("the API server to stop calling the webhook", SOON, async || {
-        tries(&format!("{CREATE} --dry-run=server"), &node)
-            .success
-            .then_some(())
-    })
+    wait_for(
+        "the API server to stop calling the webhook",
+        DEFAULT_TIMEOUT,
+        async || {
+            tries(&format!("{CREATE} --dry-run=server"), &node)
+                .success
+                .then_some(())
+        },
+    )
     .await;
     for (written, shown, expected) in [(node, mutated_node, admitted_node), (set, mutated_set, admitted_set)] {
         assert_ne!(admitted(&written), expected);

@@ -11,7 +11,6 @@
 
 mod cluster;
 mod env;
-mod guests;
 mod load;
 mod loss;
 mod operator;
@@ -19,17 +18,18 @@ mod paths;
 pub mod random;
 mod releases;
 mod samples;
+mod user_managed;
 mod validators;
 mod wait;
 
 pub use cluster::{Audit, Calls, Cluster, History, Output, Recorder};
 pub use env::{Options, Running, SecondNamespace, TestEnv, reason_of};
-pub use guests::Guests;
 pub use load::{Counts, Load};
-pub use loss::Loss;
-pub use operator::{Balancer, Call, Fate, Operator, Pair, Proxy, free_port};
+pub use loss::PodLoss;
+pub use operator::{Balancer, Call, Operator, Pair, Proxy, RequestAction, free_port};
 pub use paths::{operator_binary, root};
 pub use releases::Release;
 pub use samples::plain_sample;
+pub use user_managed::UserManagedNodes;
 pub use validators::{EIGHT, FIVE, FOUR, SIX, THREE, TWO, Validators};
-pub use wait::{PATIENCE, SOON, wait_for};
+pub use wait::{DEFAULT_TIMEOUT, TIMEOUT_FACTOR, wait_for};

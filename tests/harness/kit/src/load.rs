@@ -36,7 +36,7 @@ impl Load {
     /// It creates a validator as a dry run, which calls the same webhooks, and expects the default port in the answer:
     /// the API server ignores a mutating webhook that does not answer. It also stores a Horizon server, on a network
     /// without defaults, so that nothing is started for it.
-    pub async fn begin(cluster: &Cluster, namespace: &str) -> Self {
+    pub async fn start(cluster: &Cluster, namespace: &str) -> Self {
         let api: Api<StellarNode> = Api::namespaced(cluster.client().await, namespace);
         let done = Arc::new(AtomicBool::new(false));
         let tasks = (0..TASKS)
@@ -51,7 +51,7 @@ impl Load {
     }
 
     /// Ends the load and returns the counts.
-    pub async fn end(self) -> Counts {
+    pub async fn stop(self) -> Counts {
         self.done.store(true, Ordering::Relaxed);
         let mut counts = Counts::default();
         for task in self.tasks {

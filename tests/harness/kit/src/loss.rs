@@ -9,7 +9,7 @@ use crate::{Options, SIX, TestEnv, Validators, wait_for};
 
 /// The lost pods and the time limits.
 #[derive(Debug)]
-pub struct Loss {
+pub struct PodLoss {
     /// How many of the six validators lose their pods.
     pub lost: usize,
     /// Whether their pods dial the members of their list while they run. Those of earlier versions do not.
@@ -23,9 +23,9 @@ pub struct Loss {
     pub patience: Duration,
 }
 
-impl Loss {
+impl PodLoss {
     /// Deletes the pods and counts the operator's restarts until the group is connected again and at rest.
-    pub async fn costs(&self, name: &str, options: Options, allowed: RangeInclusive<usize>) {
+    pub async fn assert_restart_count(&self, name: &str, options: Options, allowed: RangeInclusive<usize>) {
         let env = TestEnv::start(name, options).await;
         env.apply(&self.manifests());
         // A pod votes only while it is connected.
@@ -35,10 +35,10 @@ impl Loss {
             (env.peers() == addresses && SIX.iter().all(|name| voting.contains(*name))).then_some(())
         };
         wait_for("six validators to be connected", self.patience, connected).await;
-        env.all_slots_free_within(self.patience).await;
+        env.wait_for_free_slots_within(self.patience).await;
         // Wait until the restarts for the first lists are done, so that only those for the loss count.
         tokio::time::sleep(self.calm).await;
-        env.all_slots_free_within(self.patience).await;
+        env.wait_for_free_slots_within(self.patience).await;
         // Count by the operator's log: Kubernetes itself may replace a pod more than once after such a loss.
         let restarts_of_ours = || env.log().matches("reason=\"Restarting\"").count();
         let before = restarts_of_ours();
@@ -47,19 +47,19 @@ impl Loss {
         let pods: Vec<String> = SIX[..self.lost].iter().map(|name| format!("pod/{name}-0")).collect();
         let mut delete = vec!["delete", "--wait=false"];
         delete.extend(pods.iter().map(String::as_str));
-        env.kubectl(&delete).ok("delete");
+        env.kubectl(&delete).expect_success("delete");
         wait_for("new addresses", Duration::from_secs(60), async || {
             let now = env.peers();
             (now.len() == 6 && now.intersection(&addresses).count() == 6 - self.lost).then_some(())
         })
         .await;
         wait_for("the group to be connected again", self.patience, connected).await;
-        env.all_slots_free_within(self.patience).await;
-        let lives = env.recorder().history().lives();
-        env.stays_quiet(self.calm).await;
+        env.wait_for_free_slots_within(self.patience).await;
+        let lives = env.recorder().history().pod_counts();
+        env.observe_idle_operator(self.calm).await;
 
         let history = env.recorder().history();
-        assert_eq!(history.lives(), lives, "there was no restart at rest:\n{history}");
+        assert_eq!(history.pod_counts(), lives, "there was no restart at rest:\n{history}");
         assert!(connected().await.is_some(), "the group stays connected");
         let restarts = restarts_of_ours() - before;
         println!("{name}: {} of six lost, {restarts} restarts", self.lost);

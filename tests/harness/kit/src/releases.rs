@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::{Guests, Output};
+use crate::{Output, UserManagedNodes};
 
 #[derive(Clone, Debug)]
 pub struct Release {
@@ -37,7 +37,7 @@ impl Release {
     }
 
     /// The same with this key in its config.
-    pub fn with(&self, key: &str, value: impl Into<Value>) -> Self {
+    pub fn with_config(&self, key: &str, value: impl Into<Value>) -> Self {
         let mut changed = self.clone();
         changed.config[key] = value.into();
         changed
@@ -45,11 +45,11 @@ impl Release {
 
     /// The same with a config that cannot vote, although stellar-core says `Synced!`.
     pub fn broken(&self) -> Self {
-        self.with("PREFERRED_PEERS_ONLY", true)
+        self.with_config("PREFERRED_PEERS_ONLY", true)
     }
 
     /// The same without the label and the annotations.
-    pub fn plain(&self) -> Self {
+    pub fn without_join_label(&self) -> Self {
         Self {
             is_protected: false,
             ..self.clone()
@@ -67,7 +67,7 @@ impl Release {
     }
 
     /// The config of each pod, by the name of its file.
-    fn configs(&self, guests: &Guests) -> BTreeMap<String, String> {
+    fn configs(&self, guests: &UserManagedNodes) -> BTreeMap<String, String> {
         let config = |(ordinal, seed): (usize, &usize)| {
             (
                 format!("{}-{ordinal}.cfg", self.name),
@@ -77,8 +77,8 @@ impl Release {
         self.seeds.iter().enumerate().map(config).collect()
     }
 
-    pub fn manifests(&self, guests: &Guests) -> String {
-        let (name, shape) = (&self.name, Guests::stateful_set(0).to_string());
+    pub fn manifests(&self, guests: &UserManagedNodes) -> String {
+        let (name, shape) = (&self.name, UserManagedNodes::stateful_set(0).to_string());
         let shape = shape.replace("core-0", name).replace("stellar-core.cfg", "$(POD).cfg");
         let mut set: Value = serde_json::from_str(&shape).expect("JSON");
         set["spec"]["replicas"] = json!(self.replicas);
@@ -101,7 +101,7 @@ impl Release {
     }
 
     /// The same with the ledger on an `emptyDir`.
-    pub fn manifests_without_claim(&self, guests: &Guests) -> String {
+    pub fn manifests_without_pvc(&self, guests: &UserManagedNodes) -> String {
         let manifests = self.manifests(guests);
         let (others, set) = manifests.rsplit_once("---").expect("documents");
         let mut set: Value = serde_json::from_str(set).expect("JSON");
@@ -114,8 +114,8 @@ impl Release {
     }
 
     /// The values of SDF's chart: its init script writes the config of its pod.
-    fn values(&self, guests: &Guests) -> Value {
-        let image = &Guests::stateful_set(0)["spec"]["template"]["spec"]["containers"][0]["image"];
+    fn values(&self, guests: &UserManagedNodes) -> Value {
+        let image = &UserManagedNodes::stateful_set(0)["spec"]["template"]["spec"]["containers"][0]["image"];
         let files = self
             .configs(guests)
             .into_iter()
@@ -139,7 +139,7 @@ impl Release {
     }
 
     /// `helm upgrade --install`.
-    pub fn upgrade(&self, guests: &Guests) -> Output {
+    pub fn upgrade(&self, guests: &UserManagedNodes) -> Output {
         let directory = tempfile::tempdir().expect("a directory");
         let write = |file: &str, text: &str| std::fs::write(directory.path().join(file), text).expect("a file");
         let path = directory.path().display();
@@ -156,7 +156,7 @@ impl Release {
     }
 }
 
-impl Guests {
+impl UserManagedNodes {
     pub fn helm(&self, command: &str) -> Output {
         self.call(std::env::var_os("HELM").unwrap_or_else(|| "helm".into()), command)
     }
@@ -165,7 +165,7 @@ impl Guests {
     pub fn pods(&self) -> BTreeMap<String, String> {
         let listed = self
             .kubectl("get pods -l apps.kubernetes.io/pod-index -o json", "")
-            .ok("the pods");
+            .expect_success("the pods");
         let listed: Value = serde_json::from_str(&listed).expect("JSON");
         let all = listed["items"]
             .as_array()

@@ -4,9 +4,9 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 /// Time limit for one change on an idle machine.
-pub const SOON: Duration = Duration::from_secs(90);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(90);
 /// Each wait may take this many times as long, so that a busy machine fails no test.
-pub const PATIENCE: u32 = 3;
+pub const TIMEOUT_FACTOR: u32 = 3;
 /// How often a condition is checked.
 const POLL: Duration = Duration::from_millis(200);
 /// The same on real nodes, where most checks start kubectl and the pods need the processors.
@@ -17,7 +17,7 @@ const REMINDER: Duration = Duration::from_secs(240);
 
 /// Waits until `probe` returns a value, and returns it. Fails the test if that takes far longer than `timeout`.
 pub async fn wait_for<T>(what: &str, timeout: Duration, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let (start, timeout) = (Instant::now(), timeout * PATIENCE);
+    let (start, timeout) = (Instant::now(), timeout * TIMEOUT_FACTOR);
     let mut next_reminder = REMINDER;
     let pause = std::env::var_os("STELLAR_NODE_DIR").map_or(POLL, |_| POLL_ON_NODES);
     loop {

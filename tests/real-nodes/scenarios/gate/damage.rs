@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use test_kit::{Guests, wait_for};
+use test_kit::{UserManagedNodes, wait_for};
 use tokio::time::sleep;
 
 use super::stellar_nodes::{at_rest, generated, good_change, patch_all};
@@ -26,7 +26,7 @@ fn changed_pods(network: &Network) -> Vec<String> {
 }
 
 /// Waits until `count` pods have `good_change`, and the network is idle.
-async fn wait_for_change(network: &Network, guests: &Guests, count: usize) {
+async fn wait_for_change(network: &Network, guests: &UserManagedNodes, count: usize) {
     wait_for(&format!("{count} changed pods"), 3 * LONG, async || {
         sleep(Duration::from_secs(3)).await;
         (changed_pods(network).len() == count).then_some(())
@@ -51,7 +51,7 @@ async fn wait_for_ready_pods(network: &Network, count: usize, jsonpath: &str, va
 }
 
 /// Makes all validators depend on a new ConfigMap, in place of any other.
-fn use_config_map(network: &Network, guests: &Guests, name: &str) {
+fn use_config_map(network: &Network, guests: &UserManagedNodes, name: &str) {
     network.kubectl(&format!("create configmap {name} --from-literal key=value"));
 
     let mut env: Vec<Value> =

@@ -4,20 +4,22 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use test_kit::{Cluster, Guests, wait_for};
+use test_kit::{Cluster, UserManagedNodes, wait_for};
 
 use super::closes_ledgers;
 use super::stellar_nodes::{at_rest, patch};
 use crate::install_overlay;
 use crate::network::{LONG, Network};
 
-async fn start(cluster: &Cluster, namespace: &'static str) -> (Network, Guests) {
-    cluster.kubectl(&["create", "namespace", namespace], "").ok(namespace);
+async fn start(cluster: &Cluster, namespace: &'static str) -> (Network, UserManagedNodes) {
+    cluster
+        .kubectl(&["create", "namespace", namespace], "")
+        .expect_success(namespace);
     let network = Network::in_namespace(cluster.clone(), namespace, "--throwaway --quickstart --validators=1");
     network.edit("kustomization.yaml", "  - rpc.yaml\n  - friendbot.yaml\n", "");
     network.directory("apply");
 
-    let guests = Guests::new(cluster, namespace, 1);
+    let guests = UserManagedNodes::new(cluster, namespace, 1);
     at_rest(&guests, 1, &BTreeMap::new()).await;
     (network, guests)
 }

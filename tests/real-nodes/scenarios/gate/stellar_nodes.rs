@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use test_kit::{Cluster, Guests, SOON, wait_for};
+use test_kit::{Cluster, DEFAULT_TIMEOUT, UserManagedNodes, wait_for};
 
 use super::{HOLD_SECONDS, closes_ledgers};
 use crate::network::{LONG, Network, version};
@@ -16,35 +16,35 @@ fn missing_version() -> String {
 }
 
 /// A network of `init` that is at rest.
-pub(crate) async fn generated(flags: &str, count: usize) -> (Network, Guests) {
+pub(crate) async fn generated(flags: &str, count: usize) -> (Network, UserManagedNodes) {
     let network = Network::new(flags).await;
     network.directory("apply");
-    let guests = Guests::new(&Cluster::connect(), NAMESPACE, 4);
+    let guests = UserManagedNodes::new(&Cluster::connect(), NAMESPACE, 4);
     at_rest(&guests, count, &BTreeMap::new()).await;
     (network, guests)
 }
 
 /// The first `count` of four validators that name each other, at rest.
-async fn written(count: usize) -> Guests {
-    let guests = Guests::new(&install().await, NAMESPACE, 4);
+async fn written(count: usize) -> UserManagedNodes {
+    let guests = UserManagedNodes::new(&install().await, NAMESPACE, 4);
     for number in 1..=count {
         let mut node = guests.keys.node(number);
         node["spec"]["version"] = json!(version("core"));
         guests
             .kubectl("apply -f -", &format!("{}\n{node}", guests.keys.secret(number)))
-            .ok("a validator");
+            .expect_success("a validator");
     }
     at_rest(&guests, count, &BTreeMap::new()).await;
     guests
 }
 
 /// Waits until `count` validators vote with nothing left to roll out, and none of the `old` pods is left.
-pub(crate) async fn at_rest(guests: &Guests, count: usize, old: &BTreeMap<String, String>) {
+pub(crate) async fn at_rest(guests: &UserManagedNodes, count: usize, old: &BTreeMap<String, String>) {
     let mut shown = String::new();
     wait_for(&format!("{count} validators at rest"), LONG, async || {
         tokio::time::sleep(Duration::from_secs(3)).await;
         let reasons = "get stellarnodes --no-headers -o custom-columns=:.metadata.name,:.status.conditions[*].reason";
-        let reasons = guests.kubectl(reasons, "").ok("the conditions");
+        let reasons = guests.kubectl(reasons, "").expect_success("the conditions");
         if reasons != shown {
             println!("{reasons}");
             shown = reasons;
@@ -58,15 +58,17 @@ pub(crate) async fn at_rest(guests: &Guests, count: usize, old: &BTreeMap<String
     .await;
 }
 
-pub(super) fn patch(guests: &Guests, name: &str, spec: &Value) {
+pub(super) fn patch(guests: &UserManagedNodes, name: &str, spec: &Value) {
     let patch = format!("patch stellarnode {name} --type merge --patch-file /dev/stdin");
-    guests.kubectl(&patch, &json!({ "spec": spec }).to_string()).ok(name);
+    guests
+        .kubectl(&patch, &json!({ "spec": spec }).to_string())
+        .expect_success(name);
 }
 
-pub(super) fn patch_all(guests: &Guests, spec: &Value) {
+pub(super) fn patch_all(guests: &UserManagedNodes, spec: &Value) {
     let names = guests
         .kubectl("get stellarnodes -o jsonpath={.items[*].metadata.name}", "")
-        .ok("the names");
+        .expect_success("the names");
     patch(guests, &names, spec);
 }
 
@@ -75,18 +77,18 @@ pub(super) fn good_change() -> Value {
 }
 
 /// The validators whose pod template has the image that does not exist.
-fn with_bad_image(guests: &Guests) -> Vec<String> {
+fn with_bad_image(guests: &UserManagedNodes) -> Vec<String> {
     let images = "get statefulsets -o custom-columns=:.metadata.name,:.spec.template.spec.containers[0].image";
-    let images = guests.kubectl(images, "").ok("the images");
+    let images = guests.kubectl(images, "").expect_success("the images");
     let bad = images.lines().filter(|line| line.contains(&missing_version()));
     bad.map(|line| line.split(' ').next().unwrap().to_owned()).collect()
 }
 
 /// Gives all that image, and removes the one that gets stuck. Returns the approval for which the others then wait.
-async fn remove_the_stuck_one(guests: &Guests, remove: impl Fn(&str)) -> String {
+async fn remove_the_stuck_one(guests: &UserManagedNodes, remove: impl Fn(&str)) -> String {
     let pods = guests.pods();
     patch_all(guests, &json!({ "version": missing_version() }));
-    let pod = wait_for("a slot", SOON, async || guests.replaced(&pods).pop()).await;
+    let pod = wait_for("a slot", DEFAULT_TIMEOUT, async || guests.replaced(&pods).pop()).await;
     let stuck = pod.strip_suffix("-0").unwrap();
     let other = if stuck == "validator-1" {
         "validator-2"
@@ -97,7 +99,9 @@ async fn remove_the_stuck_one(guests: &Guests, remove: impl Fn(&str)) -> String 
     assert_eq!(with_bad_image(guests), [stuck]);
 
     remove(stuck);
-    let approval = guests.way_out(other, "let that validator vote again").await;
+    let approval = guests
+        .wait_for_suggested_command(other, "let that validator vote again")
+        .await;
     closes_ledgers(guests, other, HOLD_SECONDS).await;
     println!("{}", guests.run("peers"));
     assert!(with_bad_image(guests).iter().all(|name| name == stuck));
@@ -127,7 +131,7 @@ async fn a_fifth_joins_and_deleting_the_stuck_one_releases_no_bad_image() {
     at_rest(&guests, 4, &BTreeMap::new()).await;
     let pods = guests.pods();
     patch_all(&guests, &good_change());
-    guests.kubectl(&approval, "").ok("the approval");
+    guests.kubectl(&approval, "").expect_success("the approval");
     at_rest(&guests, 4, &pods).await;
 }
 

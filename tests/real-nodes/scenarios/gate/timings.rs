@@ -1,14 +1,14 @@
 //! Measures an upgrade and a join, from the change to the last Ready pod.
 
 use jiff::Timestamp;
-use test_kit::Guests;
+use test_kit::UserManagedNodes;
 
 use super::stellar_nodes::{at_rest, generated, good_change, patch_all};
 use super::{HOLD_SECONDS, closes_ledgers};
 
 /// Makes a change that must replace every pod and end with `count` validators. Returns its duration in seconds.
 #[expect(clippy::disallowed_methods, reason = "the kubelets use the real clock")]
-async fn measure(guests: &Guests, count: usize, change: impl FnOnce()) -> i64 {
+async fn measure(guests: &UserManagedNodes, count: usize, change: impl FnOnce()) -> i64 {
     let pods = guests.pods();
     let began = Timestamp::now();
     change();
@@ -20,7 +20,7 @@ async fn measure(guests: &Guests, count: usize, change: impl FnOnce()) -> i64 {
 
     let field = "{.items[*].status.conditions[?(@.type=='Ready')].lastTransitionTime}";
     let command = format!("get pods -l app.kubernetes.io/component=validator -o jsonpath={field}");
-    let times = guests.kubectl(&command, "").ok("the pods");
+    let times = guests.kubectl(&command, "").expect_success("the pods");
     let last_ready: Timestamp = times.split(' ').max().unwrap().parse().unwrap();
     assert!(last_ready > began);
     last_ready.duration_since(began).as_secs()

@@ -2,7 +2,7 @@
 //! refused.
 
 use serde_json::{Value, json};
-use test_kit::{Cluster, Options, SOON, TestEnv, wait_for};
+use test_kit::{Cluster, DEFAULT_TIMEOUT, Options, TestEnv, wait_for};
 
 use super::objects::{configured, validator};
 use super::request::{Server, Step};
@@ -72,7 +72,7 @@ async fn an_old_problem_causes_a_warning_and_a_new_one_is_refused() {
     // The API server sees the change only some time later.
     let is_judged = async |judged: bool| {
         let probe = Step::create(wrong("probe")).dry();
-        wait_for("the API server to see the registration", SOON, async || {
+        wait_for("the API server to see the registration", DEFAULT_TIMEOUT, async || {
             (server.send(&probe).await.is_success() != judged).then_some(())
         })
         .await;

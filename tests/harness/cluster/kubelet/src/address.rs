@@ -18,7 +18,7 @@ use crate::now;
 use crate::status::in_time;
 
 /// kwok gives an address within a second; a busy machine may take longer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after each touch, for all pods together. A kwok that is merely busy would fall further behind with each.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Annotation of a pod: when it was last touched.
@@ -58,7 +58,7 @@ async fn show_again(client: Client, pod: Pod, uid: String, turn: Arc<Mutex<()>>)
     let name = pod.name_any();
     let api: Api<Pod> = Api::namespaced(client, &pod.namespace().unwrap_or_default());
     loop {
-        tokio::time::sleep(PATIENCE).await;
+        tokio::time::sleep(TIMEOUT).await;
         let _turn = turn.lock().await;
         match in_time(api.get_opt(&name)).await {
             Ok(Some(found)) if found.uid().as_ref() == Some(&uid) && lacks(&found) => {

@@ -22,7 +22,7 @@ pub struct Calls(BTreeMap<String, usize>);
 
 impl Audit {
     /// The entries for the operator of this test.
-    pub fn of(env: &TestEnv) -> Self {
+    pub fn new(env: &TestEnv) -> Self {
         let directory = std::env::var_os("STELLAR_TEST_CLUSTER_DIR").expect("a cluster made by tests/harness/cluster");
         let log = Path::new(&directory).join("audit.log");
         assert!(log.exists(), "run it with: make scale, or make soak");
@@ -86,7 +86,7 @@ impl Calls {
     }
 
     /// Calls of one verb for one resource.
-    pub fn of(&self, what: &str) -> usize {
+    pub fn count_matching(&self, what: &str) -> usize {
         self.0.get(what).copied().unwrap_or_default()
     }
 

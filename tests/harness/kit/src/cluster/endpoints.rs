@@ -9,7 +9,7 @@ impl Cluster {
     pub fn endpoints(&self, namespace: &str, service: &str) -> Vec<String> {
         let get = |what: &[&str]| -> Value {
             let text = self.kubectl(&[&["get", "-o", "json", "--namespace", namespace], what].concat(), "");
-            serde_json::from_str(&text.ok(service)).expect("JSON")
+            serde_json::from_str(&text.expect_success(service)).expect("JSON")
         };
         let spec = get(&["service", service])["spec"].take();
         let labels = spec["selector"].as_object().expect("a selector").iter();

@@ -26,7 +26,7 @@ pub struct Output {
 
 impl Output {
     /// Standard output of a successful command; otherwise the test fails with the standard error.
-    pub fn ok(self, what: &str) -> String {
+    pub fn expect_success(self, what: &str) -> String {
         assert!(self.success, "{what}: {}", self.stderr);
         self.stdout
     }

@@ -18,7 +18,7 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use serde_json::Value;
 use stellar_k8s::labels;
 
-use crate::SOON;
+use crate::DEFAULT_TIMEOUT;
 
 /// The cluster, with the rights of its administrator.
 #[derive(Clone, Debug)]
@@ -49,14 +49,14 @@ impl Cluster {
     }
 
     /// Waits until a CustomResourceDefinition is established; returns kubectl's last answer.
-    pub fn established(&self, definition: &str) -> Output {
+    pub fn wait_until_established(&self, definition: &str) -> Output {
         let definition = format!("crd/{definition}");
         let wait = ["wait", "--for=condition=Established", &definition, "--timeout=30s"];
         // kubectl fails instead of waiting while a new CRD has no conditions.
         let asked = Instant::now();
         loop {
             let answer = self.kubectl(&wait, "");
-            if answer.success || asked.elapsed() > SOON {
+            if answer.success || asked.elapsed() > DEFAULT_TIMEOUT {
                 return answer;
             }
             std::thread::sleep(Duration::from_millis(100));
@@ -77,7 +77,7 @@ impl Cluster {
 
     /// Reads an object, `None` if it does not exist, without starting a kubectl process; an error for a kind that is
     /// missing in `path`.
-    pub async fn look(client: &Client, namespace: &str, object: &str) -> Result<Option<Value>, String> {
+    pub async fn get_object(client: &Client, namespace: &str, object: &str) -> Result<Option<Value>, String> {
         let path = path(namespace, object).ok_or_else(|| format!("{object} has a kind that the kit does not know"))?;
         let request = Request::get(path).body(Vec::new()).expect("a request");
         match client.request(request).await {

@@ -76,17 +76,17 @@ impl History {
 
     /// A one-line summary for `make faults`.
     pub fn summary(&self) -> String {
-        let lives = self.lives();
+        let lives = self.pod_counts();
         format!(
             "{} validators had {} pods, at most {} down at once",
             lives.len(),
             lives.values().sum::<usize>(),
-            self.down_at_once(&[]).len()
+            self.max_concurrent_outages(&[]).len()
         )
     }
 
     /// How many pods each validator has had.
-    pub fn lives(&self) -> BTreeMap<String, usize> {
+    pub fn pod_counts(&self) -> BTreeMap<String, usize> {
         let pods: BTreeSet<(&str, &str)> = self
             .0
             .iter()
@@ -101,7 +101,7 @@ impl History {
 
     /// How often each validator stopped voting. Kubernetes may create a pod from the old template and replace it at
     /// once, so one change of a template can need more than one pod.
-    pub fn downs(&self) -> BTreeMap<String, usize> {
+    pub fn outage_counts(&self) -> BTreeMap<String, usize> {
         let mut downs = BTreeMap::new();
         let mut voting = BTreeSet::new();
         for seen in self.ups_and_downs() {
@@ -123,7 +123,7 @@ impl History {
     }
 
     /// The most pods that existed at one moment, terminating ones included.
-    pub fn most_alive_at_once(&self) -> usize {
+    pub fn max_concurrent_pods(&self) -> usize {
         let mut alive = BTreeSet::new();
         let counts = self.0.iter().map(|seen| {
             if seen.state == State::Gone {
@@ -150,7 +150,7 @@ impl History {
 
     /// The largest set of validators that were down at one moment, without those in `leaving`. A validator is down if
     /// it voted before and does not vote now.
-    pub fn down_at_once(&self, leaving: &[&str]) -> BTreeSet<String> {
+    pub fn max_concurrent_outages(&self, leaving: &[&str]) -> BTreeSet<String> {
         let mut down = BTreeSet::new();
         let mut most = BTreeSet::new();
         let mut voted = BTreeSet::new();
@@ -237,7 +237,7 @@ impl Recorder {
 
     /// From now on the watch may break off, because the API server stops. Restarts are still recorded by the uid of the
     /// pods; simultaneous downtimes may be missed.
-    pub fn may_break_off(&self) {
+    pub fn allow_watch_errors(&self) {
         self.may_break_off.store(true, Ordering::Relaxed);
     }
 
@@ -296,8 +296,8 @@ mod tests {
             for (name, state) in [("a", Ready), ("b", Ready)].iter().chain(changes) {
                 history.note(name, name, *state);
             }
-            assert_eq!(history.downs()["b"], downs, "{history}");
-            assert_eq!(history.down_at_once(&[]).len(), at_once, "{history}");
+            assert_eq!(history.outage_counts()["b"], downs, "{history}");
+            assert_eq!(history.max_concurrent_outages(&[]).len(), at_once, "{history}");
         }
     }
 }

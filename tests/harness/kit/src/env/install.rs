@@ -33,8 +33,10 @@ pub(crate) fn crd(cluster: &Cluster) {
     APPLIED.call_once(|| {
         let crd = root().join("manifests/crd").display().to_string();
         let apply = ["apply", "--server-side", "--force-conflicts", "-k", crd.as_str()];
-        cluster.kubectl(&apply, "").ok("the CRD");
-        cluster.established(labels::CRD_NAME).ok("the CRD is established");
+        cluster.kubectl(&apply, "").expect_success("the CRD");
+        cluster
+            .wait_until_established(labels::CRD_NAME)
+            .expect_success("the CRD is established");
     });
 }
 
@@ -84,7 +86,9 @@ fn manifests(cluster: &Cluster, namespace: &str, port: u16) -> Vec<DynamicObject
         std::fs::create_dir_all(&directory).expect("a directory");
         render(&directory);
         let path = directory.display().to_string();
-        let text = cluster.kubectl(&["kustomize", &path], "").ok("the manifests render");
+        let text = cluster
+            .kubectl(&["kustomize", &path], "")
+            .expect_success("the manifests render");
         let _ = std::fs::remove_dir_all(&directory);
         let objects: Vec<Value> = serde_saphyr::from_multiple(&text).expect("YAML");
         Value::from(objects).to_string()

@@ -91,7 +91,7 @@ impl fmt::Debug for TestEnv {
 impl TestEnv {
     /// Installs the manifests in a new namespace named after `name`, and waits until its operator is ready.
     pub async fn start(name: &str, options: Options) -> Self {
-        let mut env = Self::installed(name).await;
+        let mut env = Self::without_operator(name).await;
         install::allow_slow_reviews(&env.cluster, &env.client, &env.namespace).await;
         let running = env.run(&options).await;
         env.running = Some(running);
@@ -157,7 +157,7 @@ impl TestEnv {
 
     /// Installs the manifests in a new namespace named after `name`, without an operator. The webhooks have the shipped
     /// time limits.
-    pub async fn installed(name: &str) -> Self {
+    pub async fn without_operator(name: &str) -> Self {
         let cluster = Cluster::connect();
         let webhook_port = free_port();
         let namespace = format!("{name}-{}-{webhook_port}", std::process::id());
@@ -192,7 +192,7 @@ impl TestEnv {
     }
 
     /// Starts an operator that reaches the API server through a proxy, on a port that the API server does not call.
-    pub fn second_behind(&self, options: &Options, proxy: &Proxy) -> Operator {
+    pub fn standby_behind(&self, options: &Options, proxy: &Proxy) -> Operator {
         self.replica_at(options, free_port(), Some(proxy.url()))
     }
 
@@ -210,8 +210,9 @@ impl TestEnv {
     }
 
     /// Creates a ServiceAccount and returns its kubeconfig.
-    pub fn account(&self, name: &str) -> PathBuf {
-        self.kubectl(&["create", "serviceaccount", name]).ok("the account");
+    pub fn create_service_account(&self, name: &str) -> PathBuf {
+        self.kubectl(&["create", "serviceaccount", name])
+            .expect_success("the account");
         let file = self.directory.join(format!("kubeconfig-of-{name}"));
         let identity = identity_of(name, &self.cluster, &self.client, &self.namespace);
         std::fs::write(&file, identity.to_string()).expect("a kubeconfig");
@@ -234,7 +235,7 @@ impl TestEnv {
     }
 
     /// The name of the webhook configurations of this install.
-    pub fn configuration(&self) -> String {
+    pub fn webhook_configuration_name(&self) -> String {
         install::cluster_scoped_name(&self.namespace)
     }
 
@@ -269,7 +270,8 @@ impl TestEnv {
 
     /// `kubectl apply -f -`, which must succeed.
     pub fn apply(&self, manifests: &str) {
-        self.kubectl_with(&["apply", "-f", "-"], manifests).ok("apply");
+        self.kubectl_with(&["apply", "-f", "-"], manifests)
+            .expect_success("apply");
     }
 
     /// Reads an object, or all of a kind; `None` if it does not exist.
@@ -280,7 +282,7 @@ impl TestEnv {
     /// Reads an object of another namespace.
     pub fn get_in(&self, namespace: &str, object: &str) -> Option<Value> {
         // Tests poll: a kubectl process for each read would cost more than the rest of a test.
-        let look = Cluster::look(&self.client, namespace, object);
+        let look = Cluster::get_object(&self.client, namespace, object);
         if let Ok(found) = at_once(look) {
             return found;
         }
@@ -293,20 +295,28 @@ impl TestEnv {
             "json",
             "--ignore-not-found",
         ];
-        let text = self.cluster.kubectl(&get, "").ok(object);
+        let text = self.cluster.kubectl(&get, "").expect_success(object);
         (!text.is_empty()).then(|| serde_json::from_str(&text).expect("JSON"))
     }
 
     /// Deletes the validating registration, as an administrator would in an emergency.
     pub fn delete_validating_webhook(&self) {
-        self.kubectl(&["delete", "validatingwebhookconfiguration", &self.configuration()])
-            .ok("delete");
+        self.kubectl(&[
+            "delete",
+            "validatingwebhookconfiguration",
+            &self.webhook_configuration_name(),
+        ])
+        .expect_success("delete");
     }
 
     /// Deletes the mutating registration, which adds defaults.
     pub fn delete_mutating_webhook(&self) {
-        self.kubectl(&["delete", "mutatingwebhookconfiguration", &self.configuration()])
-            .ok("delete");
+        self.kubectl(&[
+            "delete",
+            "mutatingwebhookconfiguration",
+            &self.webhook_configuration_name(),
+        ])
+        .expect_success("delete");
     }
 }
 

@@ -31,7 +31,7 @@ impl TestEnv {
     }
 
     /// Pairs of validators of which neither loaded the other's current address, so that they cannot connect.
-    pub fn not_connected(&self, validators: &[&str]) -> Vec<(String, String)> {
+    pub fn disconnected_pairs(&self, validators: &[&str]) -> Vec<(String, String)> {
         let knows = |one: &str, other: &str| {
             let address = self.pod_ip(other).map(|ip| format!("{ip}:11625"));
             let loaded = self.rendered_peers(one).unwrap_or_default();
@@ -49,7 +49,7 @@ impl TestEnv {
     }
 
     /// When the operator last restarted each of these validators for its peers.
-    pub fn restarts(&self, validators: &[&str]) -> BTreeMap<String, Option<Value>> {
+    pub fn last_restarts(&self, validators: &[&str]) -> BTreeMap<String, Option<Value>> {
         let last = |name: &&str| {
             let stateful_set = self.get(&format!("statefulset/{name}"))?;
             let annotation = stateful_set["metadata"]["annotations"][labels::LAST_RESTART].clone();

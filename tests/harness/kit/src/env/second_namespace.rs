@@ -35,7 +35,9 @@ impl SecondNamespace {
             .into_iter()
             .chain(arguments.iter().copied())
             .collect();
-        self.cluster.kubectl(&arguments, stdin).ok("in the second namespace")
+        self.cluster
+            .kubectl(&arguments, stdin)
+            .expect_success("in the second namespace")
     }
 }
 

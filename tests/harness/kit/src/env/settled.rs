@@ -19,7 +19,7 @@ const REPAIR: Duration = Duration::from_secs(60);
 impl TestEnv {
     /// Creates the first `count` validators and waits until they have settled. Their first pods load the complete list,
     /// which saves a rollout.
-    pub async fn create_settled(&self, validators: &Validators, count: usize) {
+    pub async fn create_converged(&self, validators: &Validators, count: usize) {
         if self.is_live {
             return self.cold_start(validators, count).await;
         }
@@ -37,7 +37,7 @@ impl TestEnv {
             let secret = serde_json::from_value(validators.secret(number)).expect("a Secret");
             secrets.create(&PostParams::default(), &secret).await.expect("a seed");
         }
-        self.settled(names).await;
+        self.wait_until_converged(names).await;
         // The operator treats a member that has never voted differently.
         for name in names {
             wait_for(
@@ -78,24 +78,24 @@ impl TestEnv {
             })
             .await;
         } else {
-            self.settled(names).await;
+            self.wait_until_converged(names).await;
         }
     }
 
     /// Creates the first `count` validators and waits until they have settled and no slot is in use.
-    pub async fn create_at_rest(&self, validators: &Validators, count: usize) {
-        self.create_settled(validators, count).await;
-        self.all_slots_free().await;
+    pub async fn create_stable_network(&self, validators: &Validators, count: usize) {
+        self.create_converged(validators, count).await;
+        self.wait_for_free_slots().await;
     }
 
     /// Waits until these validators vote, the list has exactly their current addresses, and each has loaded all
     /// others.
-    pub async fn settled(&self, validators: &[&str]) {
-        self.settled_within(validators, SETTLE).await;
+    pub async fn wait_until_converged(&self, validators: &[&str]) {
+        self.wait_until_converged_within(validators, SETTLE).await;
     }
 
     /// Does the same as [`Self::settled`] with another time limit.
-    pub async fn settled_within(&self, validators: &[&str], patience: Duration) {
+    pub async fn wait_until_converged_within(&self, validators: &[&str], patience: Duration) {
         let what = format!("{validators:?} to be connected");
         wait_for(&what, patience, async || self.is_settled(validators).then_some(())).await;
     }
@@ -131,11 +131,11 @@ impl TestEnv {
 
     /// Waits for a time in which nothing may happen, so there is no condition to wait for. Afterwards the operator must
     /// still repair a changed list, which proves that it could have acted.
-    pub async fn stays_quiet(&self, span: Duration) {
+    pub async fn observe_idle_operator(&self, span: Duration) {
         tokio::time::sleep(span).await;
         let wrong = r#"{"data":{"KNOWN_PEERS":"wrong"}}"#;
         self.kubectl(&["patch", "configmap/stellar-peers", "--type=merge", "-p", wrong])
-            .ok("a wrong list");
+            .expect_success("a wrong list");
         wait_for("the list to be repaired", REPAIR, async || {
             let list = self.get("configmap/stellar-peers")?;
             (list["data"]["KNOWN_PEERS"] != "wrong").then_some(())
@@ -144,12 +144,12 @@ impl TestEnv {
     }
 
     /// Waits until no validator of this namespace holds a slot.
-    pub async fn all_slots_free(&self) {
-        self.all_slots_free_within(SETTLE).await;
+    pub async fn wait_for_free_slots(&self) {
+        self.wait_for_free_slots_within(SETTLE).await;
     }
 
     /// Does the same as [`Self::all_slots_free`] with another time limit.
-    pub async fn all_slots_free_within(&self, patience: Duration) {
+    pub async fn wait_for_free_slots_within(&self, patience: Duration) {
         wait_for("all slots to be over", patience, async || {
             let leases = self.get("leases")?;
             let is_of_a_network = |lease: &&Value| lease["metadata"]["labels"][labels::NETWORK].is_string();

@@ -6,7 +6,7 @@ mod proxy;
 
 pub use balancer::Balancer;
 pub use pair::Pair;
-pub use proxy::{Call, Fate, Proxy};
+pub use proxy::{Call, Proxy, RequestAction};
 
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};
@@ -157,7 +157,7 @@ impl Operator {
     }
 
     /// Whether its metrics say that it leads.
-    pub async fn leads(&self) -> bool {
+    pub async fn is_leader(&self) -> bool {
         let metrics = self.metrics().await;
         metrics.lines().any(|line| line == "stellar_operator_leader 1")
     }
@@ -244,7 +244,8 @@ pub(crate) fn identity_of(account: &str, cluster: &Cluster, client: &Client, nam
     static CLUSTER: OnceLock<Value> = OnceLock::new();
     let address = CLUSTER.get_or_init(|| {
         let view = ["config", "view", "--minify", "--flatten", "--raw", "-o", "json"];
-        let admin: Value = serde_json::from_str(&cluster.kubectl(&view, "").ok("the kubeconfig")).expect("JSON");
+        let admin: Value =
+            serde_json::from_str(&cluster.kubectl(&view, "").expect_success("the kubeconfig")).expect("JSON");
         admin["clusters"][0]["cluster"].clone()
     });
     let accounts = Api::<ServiceAccount>::namespaced(client.clone(), namespace);

@@ -86,7 +86,7 @@ async fn kill_leaders(
     loop {
         tokio::time::sleep(LIFE.0 + LIFE.1.mul_f64(random())).await;
         for replica in &mut replicas {
-            if replica.leads().await {
+            if replica.is_leader().await {
                 balancer.remove(replica);
                 replica.kill_now();
                 killed.fetch_add(1, Ordering::Relaxed);

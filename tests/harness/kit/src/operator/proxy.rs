@@ -26,7 +26,7 @@ use crate::Cluster;
 
 /// The handling of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum RequestAction {
     /// Forward it.
     Pass,
     /// Neither forward nor answer it.
@@ -65,7 +65,7 @@ impl fmt::Display for Call {
     }
 }
 
-type Judge = Arc<dyn Fn(&Call) -> Fate + Send + Sync>;
+type Judge = Arc<dyn Fn(&Call) -> RequestAction + Send + Sync>;
 
 /// Forwards requests until it is dropped.
 pub struct Proxy {
@@ -105,7 +105,7 @@ impl Proxy {
         let port = listener.local_addr().expect("its number").port();
         let forwarder = Arc::new(Forwarder {
             client: cluster.anonymous_client().await,
-            judge: Mutex::new(Arc::new(|_: &Call| Fate::Pass)),
+            judge: Mutex::new(Arc::new(|_: &Call| RequestAction::Pass)),
             leader_lease: name.to_owned(),
             lost: Notify::new(),
             cut: watch::Sender::default(),
@@ -123,22 +123,22 @@ impl Proxy {
     }
 
     /// From now on `judge` decides about every request.
-    pub fn judge(&self, judge: impl Fn(&Call) -> Fate + Send + Sync + 'static) {
+    pub fn set_handler(&self, judge: impl Fn(&Call) -> RequestAction + Send + Sync + 'static) {
         *self.forwarder.judge.lock().unwrap() = Arc::new(judge);
     }
 
     /// Ends every watch.
-    pub fn cut(&self) {
+    pub fn close_watches(&self) {
         self.forwarder.cut.send_replace(false);
     }
 
     /// Forwards nothing more of the watches in progress, and keeps their connections open.
-    pub fn silence(&self) {
+    pub fn stall_watches(&self) {
         self.forwarder.cut.send_replace(true);
     }
 
     /// Waits until a request or its answer was lost.
-    pub async fn lost(&self) {
+    pub async fn wait_for_lost_request(&self) {
         self.forwarder.lost.notified().await;
     }
 }
@@ -161,18 +161,18 @@ async fn forward(State(forwarder): State<Arc<Forwarder>>, request: Request) -> R
     let judge = Arc::clone(&forwarder.judge.lock().unwrap());
     match judge(&call) {
         // A write that is let through happens, even if the operator dies before its answer.
-        Fate::Pass if call.is_write() => {
+        RequestAction::Pass if call.is_write() => {
             let write = tokio::spawn(async move { forwarder.pass(parts, &call).await });
             write.await.expect("the write does not panic")
         }
-        Fate::Pass => forwarder.pass(parts, &call).await,
-        Fate::Lost => forwarder.lose().await,
-        Fate::AnswerLost => {
+        RequestAction::Pass => forwarder.pass(parts, &call).await,
+        RequestAction::Lost => forwarder.lose().await,
+        RequestAction::AnswerLost => {
             forwarder.pass(parts, &call).await;
             forwarder.lose().await
         }
-        Fate::Refused(status) => refusal(status),
-        Fate::Late(how_long) => {
+        RequestAction::Refused(status) => refusal(status),
+        RequestAction::Late(how_long) => {
             tokio::time::sleep(how_long).await;
             forwarder.pass(parts, &call).await
         }

@@ -6,24 +6,24 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::{Cluster, Output, SOON, Validators, operator_binary, wait_for};
+use crate::{Cluster, DEFAULT_TIMEOUT, Output, Validators, operator_binary, wait_for};
 
 const OF_THE_CHARTS_SHAPE: &str = include_str!("../../../data/own-statefulset.yaml");
 
 /// The StatefulSets `core-1`, `core-2`, … of one namespace.
 #[derive(Debug)]
-pub struct Guests {
+pub struct UserManagedNodes {
     cluster: Cluster,
     pub(crate) namespace: String,
     /// Their network and seeds. The first four are the quorum set.
     pub keys: Validators,
 }
 
-impl Guests {
+impl UserManagedNodes {
     /// Lets the namespace take pods like those of SDF's chart, which run as root.
     pub fn new(cluster: &Cluster, namespace: &str, count: usize) -> Self {
         let unlabel = ["label", "namespace", namespace, "pod-security.kubernetes.io/enforce-"];
-        cluster.kubectl(&unlabel, "").ok("the namespace");
+        cluster.kubectl(&unlabel, "").expect_success("the namespace");
         Self {
             cluster: cluster.clone(),
             namespace: namespace.to_owned(),
@@ -42,7 +42,7 @@ impl Guests {
 
     /// What a command of the program prints.
     pub fn run(&self, command: &str) -> String {
-        self.call(operator_binary(), command).ok(command)
+        self.call(operator_binary(), command).expect_success(command)
     }
 
     /// Runs a program in their namespace.
@@ -88,7 +88,7 @@ impl Guests {
             "data": { "stellar-core.cfg": self.config(number, changes) },
         });
         self.kubectl("apply -f -", &format!("{config}\n{}", Self::stateful_set(number)))
-            .ok("a StatefulSet");
+            .expect_success("a StatefulSet");
     }
 
     /// The rows of `peers`, by name.
@@ -100,9 +100,9 @@ impl Guests {
     }
 
     /// Waits until `peers` shows this status for each of these, and no longer expects it to pass.
-    pub async fn wait_until(&self, status: &str, numbers: &[usize]) {
+    pub async fn wait_for_status(&self, status: &str, numbers: &[usize]) {
         let mut shown = BTreeMap::new();
-        wait_for(&format!("{numbers:?} to be {status}"), SOON, async || {
+        wait_for(&format!("{numbers:?} to be {status}"), DEFAULT_TIMEOUT, async || {
             let rows = self.rows();
             for (name, row) in rows.iter().filter(|(name, row)| shown.get(*name) != Some(*row)) {
                 println!("{name}: {} {}", row["status"], row["why"]);
@@ -122,9 +122,9 @@ impl Guests {
     }
 
     /// Waits until `peers` says this of a validator, and returns the arguments of the `kubectl` command that it names.
-    pub async fn way_out(&self, name: &str, words: &str) -> String {
+    pub async fn wait_for_suggested_command(&self, name: &str, words: &str) -> String {
         let mut shown = Value::Null;
-        wait_for(&format!("{name} to say {words}"), SOON * 2, async || {
+        wait_for(&format!("{name} to say {words}"), DEFAULT_TIMEOUT * 2, async || {
             tokio::time::sleep(std::time::Duration::from_millis(500)).await;
             let why = self.rows().get_mut(name)?["why"].take();
             if why != shown {
@@ -138,25 +138,25 @@ impl Guests {
     }
 
     /// One field of each of these pods; empty for a pod that is missing.
-    pub fn of_pods(&self, field: &str, numbers: &[usize]) -> Vec<String> {
+    pub fn pod_fields(&self, field: &str, numbers: &[usize]) -> Vec<String> {
         let get = |number| format!("get pod core-{number}-0 --ignore-not-found -o jsonpath={{{field}}}");
         numbers
             .iter()
-            .map(|number| self.kubectl(&get(number), "").ok("a pod"))
+            .map(|number| self.kubectl(&get(number), "").expect_success("a pod"))
             .collect()
     }
 
     /// Waits until the list has the present addresses of exactly these.
     pub async fn wait_for_list(&self, numbers: &[usize]) {
-        wait_for(&format!("the list to have {numbers:?}"), SOON, async || {
+        wait_for(&format!("the list to have {numbers:?}"), DEFAULT_TIMEOUT, async || {
             let list = self
                 .kubectl(
                     "get configmap stellar-peers --ignore-not-found -o jsonpath={.data.KNOWN_PEERS}",
                     "",
                 )
-                .ok("the list");
+                .expect_success("the list");
             let wanted: BTreeSet<String> = self
-                .of_pods(".status.podIP", numbers)
+                .pod_fields(".status.podIP", numbers)
                 .iter()
                 .map(|ip| format!("{ip}:11625"))
                 .collect();
@@ -167,11 +167,11 @@ impl Guests {
 
     /// Asks for a restart of all, and waits until each of these votes in a new pod. Fails if two were down at once.
     pub async fn restart_all(&self, numbers: &[usize]) {
-        let before = self.of_pods(".metadata.uid", numbers);
+        let before = self.pod_fields(".metadata.uid", numbers);
         self.run("restart --all");
-        wait_for("each to vote in a new pod", SOON * 2, async || {
+        wait_for("each to vote in a new pod", DEFAULT_TIMEOUT * 2, async || {
             let is_done = self
-                .of_pods(".metadata.uid", numbers)
+                .pod_fields(".metadata.uid", numbers)
                 .iter()
                 .all(|uid| !before.contains(uid));
             let rows = self.rows();
