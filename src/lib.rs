@@ -38,7 +38,7 @@
 //! | [`overlay`] | stellar-core's peer handshake, which identifies the node at an address |
 //! | [`core_config`] | validating and rendering `stellar-core.cfg` |
 //! | [`metrics`] | Prometheus metrics, `/healthz` and `/readyz` |
-//! | `ledger` | the messages that pods and the operator exchange about a ledger |
+//! | `pod_messages` | the messages that pods and the operator exchange |
 //! | [`peers`] | the peer list, its views, and a pod's report of what it loaded |
 //! | [`crd`] | the StellarNode API types and schema |
 //! | [`kubernetes`] | API requests, names, quantities, and accessors for stored objects |
@@ -67,7 +67,6 @@ pub mod crd;
 pub mod kubernetes;
 #[doc(hidden)]
 pub mod labels;
-mod ledger;
 #[doc(hidden)]
 pub mod metrics;
 #[doc(hidden)]
@@ -75,6 +74,7 @@ pub mod overlay;
 #[doc(hidden)]
 pub mod peers;
 mod pod;
+mod pod_messages;
 #[doc(hidden)]
 pub mod run;
 #[doc(hidden)]

@@ -299,8 +299,8 @@ fn show_next_steps(extract: &Extract, to: &BackupUrl, out: &mut dyn Write) -> io
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::Ledger;
     use crate::pod::backup::verify::Restorable;
+    use crate::pod_messages::Ledger;
 
     #[test]
     fn an_env_file_counts_once_it_is_filled_in() {

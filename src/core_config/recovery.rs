@@ -14,9 +14,9 @@ use toml::{Table, Value};
 use super::render::peers_key;
 use super::{ConfigError, Seed, address, archives, document, remembered_ledgers};
 use crate::crd::{HistoryCommands, PeersAs};
-use crate::ledger::Ledger;
-use crate::ledger::start::{Role, Source, StartPermit};
 use crate::peers::{NodeId, PeerList};
+use crate::pod_messages::Ledger;
+use crate::pod_messages::start::{Role, Source, StartPermit};
 
 const LEDGERS_PER_CHECKPOINT: u32 = 64;
 /// The length of a checkpoint with `ARTIFICIALLY_ACCELERATE_TIME_FOR_TESTING`. A ledger that ends a normal checkpoint

@@ -35,11 +35,11 @@ use super::start::handover::Handover;
 use crate::core_config::recovery::RenderedConfig;
 use crate::core_config::{ConfigError, pod_paths, remembered_ledgers};
 use crate::crd::{BackupUrl, PeersAs};
-use crate::ledger::backup::{LISTEN_ENV, URL_ENV};
-use crate::ledger::marker::Marker;
-use crate::ledger::start::{REPORTED_EXIT_CODE, StartPermit, Started, VolumeReport};
-use crate::ledger::{Ledger, from_text, to_text};
 use crate::peers::NodeId;
+use crate::pod_messages::backup::{LISTEN_ENV, URL_ENV};
+use crate::pod_messages::marker::Marker;
+use crate::pod_messages::start::{REPORTED_EXIT_CODE, StartPermit, Started, VolumeReport};
+use crate::pod_messages::{Ledger, from_text, to_text};
 use crate::util::error_chain::on_one_line;
 
 const PERMIT_POLL_INTERVAL: Duration = Duration::from_millis(100);

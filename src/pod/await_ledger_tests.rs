@@ -7,9 +7,9 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::core_config::Seed;
-use crate::ledger::start::{Role, Source, VolumeReport};
 use crate::pod::backup::tests::main_backup;
 use crate::pod::start::handover::Task;
+use crate::pod_messages::start::{Role, Source, VolumeReport};
 
 struct Pod {
     dir: TempDir,

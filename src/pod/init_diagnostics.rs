@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use axum::Router;
 use axum::routing::get;
 
-use crate::ledger::diagnostics::{self, Diagnostics};
-use crate::ledger::to_text;
+use crate::pod_messages::diagnostics::{self, Diagnostics};
+use crate::pod_messages::to_text;
 use crate::util::http::{self, PlainLimits};
 
 /// Responds to every request with the result of `current`. An error is only logged, so that it cannot block the start.

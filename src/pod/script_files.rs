@@ -19,7 +19,7 @@ use super::render_config::write_private;
 use super::start::handover::{Handover, LongestArchive, Task};
 use super::start::stellar_core::parse_ledger;
 use crate::core_config::pod_paths::FORGET_VOTE_CONFIG;
-use crate::ledger::Ledger;
+use crate::pod_messages::Ledger;
 use crate::util::clock;
 
 // Files that the `new-db` script writes next to the output of `stellar-core offline-info`.

@@ -24,7 +24,7 @@ use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::join::{AdmissionRecord, HoldRecord, RELEASED, partition};
 use crate::kubernetes::names::is_dns_label;
 use crate::labels;
-use crate::ledger::to_text;
+use crate::pod_messages::to_text;
 use crate::util::json::Json;
 
 const ON_DELETE: &str = "OnDelete";

@@ -10,7 +10,7 @@ use crate::admission::additions::{known_peers_env, peer_container_port};
 use crate::core_config::pod_paths::{PEERS_DIR, PEERS_FILE};
 use crate::kubernetes::join::AdmissionRecord;
 use crate::labels;
-use crate::ledger::to_text;
+use crate::pod_messages::to_text;
 
 /// The non-root user of the operator's image. The sidecar sets it explicitly, because the pod's default may be root.
 const SIDECAR_UID: u32 = 65532;

@@ -13,7 +13,7 @@ use crate::core_config::supported_protocol;
 use crate::core_config::upgrades::simulation_warning;
 use crate::crd::upgrades::{Protocol, Upgrades};
 use crate::kubernetes::field_error::FieldError;
-use crate::ledger::upgrade::EXPIRED_MESSAGE;
+use crate::pod_messages::upgrade::EXPIRED_MESSAGE;
 use crate::util::json::Json;
 
 const FIELD: &str = "spec.validatorConfig.upgrades";

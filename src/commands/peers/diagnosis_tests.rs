@@ -17,10 +17,10 @@ use crate::controller::model::snapshot::Blocked;
 use crate::controller::observe::observed::Observed;
 use crate::controller::samples::{at, list_id, member, pod_mut, published_list, snapshot, workload_mut};
 use crate::crd::Network;
-use crate::ledger::Ledger;
-use crate::ledger::diagnostics::{Diagnostics, StartupProgress, Step};
-use crate::ledger::live;
 use crate::peers::{NodeId, Report};
+use crate::pod_messages::Ledger;
+use crate::pod_messages::diagnostics::{Diagnostics, StartupProgress, Step};
+use crate::pod_messages::live;
 
 const PASSPHRASE: &str = "Private ; 2026";
 const CORRUPT: &str = "Got an exception: sqlite3_statement_backend::prepare: file is not a database";

@@ -9,8 +9,8 @@ use crate::controller::observe::observed::Observed;
 use crate::core_config::pod_paths::{BUCKET_DIR, HISTORY_DIR};
 use crate::crd::{BackupStatus, RestoreStatus};
 use crate::labels;
-use crate::ledger::backup::{Progress, STALE_AFTER, UploadError};
 use crate::peers::NodeId;
+use crate::pod_messages::backup::{Progress, STALE_AFTER, UploadError};
 
 const NEW_PATH_HINT: &str = "set a new path in validatorConfig.history.backup.url on all validators";
 
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
     use crate::controller::model::roster::Roster;
     use crate::controller::samples::{member, snapshot};
-    use crate::ledger::from_text;
+    use crate::pod_messages::from_text;
 
     /// Uses the longest possible names, to check that messages are not truncated.
     fn problem(progress: Progress) -> Option<Problem> {

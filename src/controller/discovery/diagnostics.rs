@@ -12,9 +12,9 @@ use super::sidecars::{self, MAX_RESPONSE_BYTES, Poller, SidecarAddress};
 use crate::controller::model::hang::HangStage;
 use crate::controller::model::problems::{DiagnosticsByPod, DiagnosticsTarget};
 use crate::controller::observe::observed::Observed;
-use crate::ledger::diagnostics::{Capacity, Diagnostics, PATH};
-use crate::ledger::from_text;
 use crate::peers::NodeId;
+use crate::pod_messages::diagnostics::{Capacity, Diagnostics, PATH};
+use crate::pod_messages::from_text;
 use crate::util::http::client::{RequestError, request};
 use crate::util::shared::Shared;
 

@@ -34,7 +34,7 @@ use crate::controller::peering::budgets::BudgetStep;
 use crate::controller::rollout::plan::{PlannedSlots, Step, VetoWrite};
 use crate::controller::status::events::{EventReason, Events, Reporting};
 use crate::labels;
-use crate::ledger::to_text;
+use crate::pod_messages::to_text;
 use crate::util::retry::Failures;
 
 /// How long the other writes wait for the membership records (annotations on the StatefulSets) to be written.

@@ -7,7 +7,7 @@ use super::sidecars::{self, Poller};
 use crate::controller::model::holder_ledger::{HolderLedger, HolderLedgers};
 use crate::controller::rollout::observers::PollTarget;
 use crate::labels;
-use crate::ledger::live::{PATH, Report};
+use crate::pod_messages::live::{PATH, Report};
 use crate::util::clock;
 
 /// The next restart is waiting for the result, and a network rarely has more than one pod to poll.

@@ -11,7 +11,7 @@ use crate::controller::model::snapshot::{Slot, Validator};
 use crate::controller::model::user_managed::UserManagedNode;
 use crate::controller::observe::observed::Observed;
 use crate::labels;
-use crate::ledger::identity_report::{IdentityReport, PATH};
+use crate::pod_messages::identity_report::{IdentityReport, PATH};
 
 /// The delay between polls. It is short because polling takes the place of a readiness probe.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use super::ledger_reports::Target;
 use crate::controller::model::starts::{LedgerProgress, LiveLedgers};
-use crate::ledger::Ledger;
-use crate::ledger::live::{Report, STALL_TIMEOUT};
+use crate::pod_messages::Ledger;
+use crate::pod_messages::live::{Report, STALL_TIMEOUT};
 
 /// How long a node's last ledger is kept after its last report. The ledger is saved to the validator's status well
 /// before then.

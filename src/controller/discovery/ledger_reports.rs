@@ -23,7 +23,7 @@ use super::sidecars::{self, Poller, SidecarAddress};
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::starts::LiveLedgers;
 use crate::labels;
-use crate::ledger::live::{MAX_REQUESTED_LEDGERS, PATH, Report, find_forks};
+use crate::pod_messages::live::{MAX_REQUESTED_LEDGERS, PATH, Report, find_forks};
 pub(super) use selection::targets;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -250,9 +250,9 @@ mod tests {
     use crate::controller::model::starts::StartState;
     use crate::controller::observe::observed::Observed;
     use crate::controller::samples::{member, snapshot};
-    use crate::ledger::live::SeenLedgers;
-    use crate::ledger::{Ledger, to_text};
     use crate::peers::NodeId;
+    use crate::pod_messages::live::SeenLedgers;
+    use crate::pod_messages::{Ledger, to_text};
 
     /// Starts a fake sidecar that has closed the ledgers up to `last`, all with `hash`, and pads its response.
     async fn pod(name: &str, last: u32, hash: u64, padding: usize) -> Target {

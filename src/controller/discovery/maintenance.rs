@@ -27,7 +27,7 @@ use crate::controller::model::snapshot::Validator;
 use crate::controller::observe::observed::Observed;
 use crate::controller::organisation::window;
 use crate::labels;
-use crate::ledger::maintenance::{MaintenanceReport, PATH};
+use crate::pod_messages::maintenance::{MaintenanceReport, PATH};
 
 /// Delay between polling rounds. Urgent targets are polled in every round.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -18,8 +18,8 @@ use crate::controller::model::snapshot::{ListId, Slot};
 use crate::controller::observe::observed::Observed;
 use crate::controller::rollout::observers::PollTarget;
 use crate::labels;
-use crate::ledger::from_text;
-use crate::ledger::quorum_report::{MAX_BYTES, PATH};
+use crate::pod_messages::from_text;
+use crate::pod_messages::quorum_report::{MAX_BYTES, PATH};
 use crate::util::clock;
 use crate::util::http::client::request;
 

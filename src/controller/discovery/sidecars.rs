@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::ledger::from_text;
+use crate::pod_messages::from_text;
 use crate::util::http::client::request;
 use crate::util::shared::Shared;
 

@@ -4,8 +4,8 @@
 //! which consumers to stop, and which of them need their data reset before they start again.
 
 use crate::crd::{RecoveryStatus, ServerHold};
-use crate::ledger::Ledger;
 use crate::peers::NodeId;
+use crate::pod_messages::Ledger;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Consumer {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::core_config::quorum::organisation::Members;
 use crate::crd::OrganisationStatus;
-use crate::ledger::maintenance::MaintenanceReport;
+use crate::pod_messages::maintenance::MaintenanceReport;
 
 /// The latest result for each polled pod, keyed by pod UID. `None` means that the pod did not respond.
 pub(crate) type MaintenanceReports = BTreeMap<String, Option<MaintenanceReport>>;

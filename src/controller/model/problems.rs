@@ -12,8 +12,8 @@ use strum::{IntoStaticStr, VariantArray};
 
 use crate::crd::{Condition, Network, StellarNode};
 use crate::kubernetes::quantity::Quantity;
-use crate::ledger::diagnostics::Diagnostics;
 use crate::peers::NodeId;
+use crate::pod_messages::diagnostics::Diagnostics;
 use crate::util::text::{plain, truncate};
 
 pub(crate) const MACHINE: &str = "MachineReachable";

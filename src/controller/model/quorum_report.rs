@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use stellar_strkey::ed25519::PublicKey;
 
 use crate::core_config::QuorumSet;
-use crate::ledger::quorum_report::{Entry, QuorumReport, Set};
+use crate::pod_messages::quorum_report::{Entry, QuorumReport, Set};
 
 /// The state of each polled pod, keyed by pod UID. `None` means that the pod gave no report.
 pub(crate) type QuorumReports = BTreeMap<String, Option<TrackedQuorumReport>>;

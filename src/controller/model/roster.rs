@@ -20,10 +20,10 @@ use super::starts::{ComparisonRequest, LedgerProgress, StartState};
 use super::upgrade_votes::UpgradeInputs;
 use super::user_managed::UserManagedNode;
 use crate::crd::{BackupStatus, RecoveryStatus};
-use crate::ledger::Ledger;
-use crate::ledger::identity_report::IdentityReport;
-use crate::ledger::live::Report;
 use crate::peers::NodeId;
+use crate::pod_messages::Ledger;
+use crate::pod_messages::identity_report::IdentityReport;
+use crate::pod_messages::live::Report;
 use crate::util::shared::Shared;
 
 #[derive(Clone, Debug)]

@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use crate::ledger::Ledger;
-use crate::ledger::live::Report;
-use crate::ledger::start::{StartPermit, Started, VolumeReport};
+use crate::pod_messages::Ledger;
+use crate::pod_messages::live::Report;
+use crate::pod_messages::start::{StartPermit, Started, VolumeReport};
 use crate::util::digest;
 
 /// The number of hex digits in the digest of a volume name or a request.

@@ -19,7 +19,7 @@ use serde_json::Value;
 use super::snapshot::{Pod, Slot, Validator};
 use crate::crd::Network;
 use crate::kubernetes::join::AdmissionRecord;
-use crate::ledger::identity_report::{Identity, IdentityReport, State};
+use crate::pod_messages::identity_report::{Identity, IdentityReport, State};
 
 /// The placeholder in [`Slot::spec_hash`] for a restart that deletes the pod instead of writing a template.
 pub(crate) const DELETE_POD_SPEC_HASH: &str = "pod";

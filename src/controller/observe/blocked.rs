@@ -20,7 +20,7 @@ use crate::controller::model::snapshot::Blocked;
 use crate::core_config::pod_paths::{BLOCKED_EXIT_CODE, KEY_REPORTED};
 use crate::kubernetes::watched::{ContainerStatus, Pod, PodStatus};
 use crate::labels;
-use crate::ledger::start::find_fatal_error;
+use crate::pod_messages::start::find_fatal_error;
 use crate::util::text::{truncate, without_seeds};
 pub(crate) use events::{LastEvents, last_events, mount_failure};
 

@@ -31,10 +31,10 @@ use crate::controller::model::user_managed::UserManagedNode;
 use crate::controller::model::volumes::Volumes;
 use crate::crd::RecoveryStatus;
 use crate::labels;
-use crate::ledger::Ledger;
-use crate::ledger::identity_report::IdentityReport;
-use crate::ledger::start::Started;
 use crate::peers::NodeId;
+use crate::pod_messages::Ledger;
+use crate::pod_messages::identity_report::IdentityReport;
+use crate::pod_messages::start::Started;
 use crate::util::shared::Shared;
 
 /// Everything that the operator knows about the cluster when it makes a decision.

@@ -14,7 +14,7 @@ use crate::controller::model::organisation::OrgMembership;
 use crate::controller::model::snapshot::{ListId, Snapshot};
 use crate::kubernetes::watched::Pod;
 use crate::labels;
-use crate::ledger::maintenance::parse_members;
+use crate::pod_messages::maintenance::parse_members;
 
 /// Returns the organisation members that the validator's spec lists, and those that its running pod monitors.
 ///

@@ -17,9 +17,9 @@ use serde::de::DeserializeOwned;
 use crate::controller::model::starts::StartState;
 use crate::kubernetes::watched::{ContainerStatus, Pod};
 use crate::labels;
-use crate::ledger::from_text;
-use crate::ledger::start::{REPORTED_EXIT_CODE, StartPermit, Started, VolumeReport};
 use crate::peers::REPORT_LIMIT;
+use crate::pod_messages::from_text;
+use crate::pod_messages::start::{REPORTED_EXIT_CODE, StartPermit, Started, VolumeReport};
 
 pub(super) fn init_container_statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     pod.status

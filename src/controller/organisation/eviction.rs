@@ -6,7 +6,7 @@
 use super::Organisation;
 use super::members::OrgMember;
 use crate::controller::model::budget;
-use crate::ledger::maintenance::MAX_MEMBERS;
+use crate::pod_messages::maintenance::MAX_MEMBERS;
 
 impl Organisation<'_> {
     /// Returns the names of the missing members that the validator's PodDisruptionBudget cannot count by itself.

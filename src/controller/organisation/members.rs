@@ -10,7 +10,7 @@ use crate::controller::model::organisation::{MaintenancePoll, OrgMembership};
 use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::crd::Network;
-use crate::ledger::maintenance::Presence;
+use crate::pod_messages::maintenance::Presence;
 use crate::util::text::{plain, truncate};
 
 /// The maximum length of a member's name in a message.

@@ -43,8 +43,8 @@ use super::model::roster::Roster;
 use super::model::severity::Severity;
 use super::model::snapshot::{Cause, ListId, Slot, Snapshot, Validator};
 use crate::crd::OrganisationStatus;
-use crate::ledger::maintenance::Presence;
 use crate::peers::NodeId;
+use crate::pod_messages::maintenance::Presence;
 use members::{Directory, Location, OrgMember};
 
 /// The statuses, polling and budgets that organisations require in one planning cycle.

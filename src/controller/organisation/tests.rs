@@ -12,7 +12,7 @@ use crate::controller::rollout::plan::Step;
 use crate::controller::samples::{at, list_id, member, pod_mut, slot, snapshot, workload_mut};
 use crate::crd::Network;
 use crate::labels;
-use crate::ledger::maintenance::MaintenanceReport;
+use crate::pod_messages::maintenance::MaintenanceReport;
 
 const PRIVATE: &str = "Ours ; 2026";
 

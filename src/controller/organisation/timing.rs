@@ -13,7 +13,7 @@ use super::window;
 use crate::controller::model::options::Spacing;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::times::{is_credible, later};
-use crate::ledger::maintenance::MaintenanceReport;
+use crate::pod_messages::maintenance::MaintenanceReport;
 
 /// The time between ledgers that stellar-core aims for.
 const SECONDS_PER_LEDGER: u64 = 5;

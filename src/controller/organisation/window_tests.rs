@@ -8,7 +8,7 @@ use proptest::test_runner::RngSeed;
 use super::tests::Cluster;
 use super::window::{LENGTH, MAX_REPORT_AGE, OPEN_LEDGERS};
 use crate::controller::model::options::Spacing;
-use crate::ledger::maintenance::Presence;
+use crate::pod_messages::maintenance::Presence;
 use crate::util::exhaustive::case_count;
 
 const LEDGER: u32 = 5;

@@ -22,7 +22,7 @@ use super::start_gate::Clause;
 use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::controller::model::starts::LedgerProgress;
 use crate::labels;
-use crate::ledger::start::Archives;
+use crate::pod_messages::start::Archives;
 
 const NEW_PATH_HINT: &str = "a new path in validatorConfig.history.commands or coreConfig";
 

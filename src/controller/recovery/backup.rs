@@ -28,9 +28,9 @@ use super::start_gate::Clause;
 use super::{Recovery, archives};
 use crate::controller::model::ledger_condition::LedgerReason;
 use crate::labels;
-use crate::ledger::Ledger;
-use crate::ledger::backup::{BackupContents, MAX_CHECKPOINT_INTERVAL};
-use crate::ledger::start::VolumeReport;
+use crate::pod_messages::Ledger;
+use crate::pod_messages::backup::{BackupContents, MAX_CHECKPOINT_INTERVAL};
+use crate::pod_messages::start::VolumeReport;
 
 /// How long to wait before checking whether a missing or damaged backup file has been repaired.
 const DAMAGED_FILE_RETRY_DELAY: Duration = Duration::from_secs(120);

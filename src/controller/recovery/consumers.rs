@@ -17,7 +17,7 @@ use super::{Input, Recovery};
 use crate::controller::model::consumer::{Consumer, PersistentData};
 use crate::controller::model::ledger_condition::{LedgerCondition, LedgerReason};
 use crate::crd::{RecoveryStatus, ServerHold};
-use crate::ledger::Ledger;
+use crate::pod_messages::Ledger;
 
 /// Ledgers per checkpoint on a network with accelerated time. The usual 64 is a multiple of this.
 const MIN_CHECKPOINT_LENGTH: u32 = 8;

@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::group::RecoveryGroup;
 use super::participant::Participant;
-use crate::ledger::Ledger;
-use crate::ledger::live::{Report, find_forks};
 use crate::peers::NodeId;
+use crate::pod_messages::Ledger;
+use crate::pod_messages::live::{Report, find_forks};
 
 /// A fork, as seen from one validator.
 pub(super) struct Fork<'a> {

@@ -8,7 +8,7 @@ use super::participant::Participant;
 use super::start_gate::Clause;
 use super::{archives, backup, user_managed};
 use crate::controller::model::volumes::Volume;
-use crate::ledger::Ledger;
+use crate::pod_messages::Ledger;
 
 /// Returns `true` if no volume, archive, backup, PVC, StatefulSet or status shows that the network has closed a ledger.
 ///

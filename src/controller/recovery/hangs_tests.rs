@@ -10,8 +10,8 @@ use crate::controller::model::starts::StartState;
 use crate::controller::peering::groups;
 use crate::controller::samples::{at, list_id, member, pod_mut, slot, snapshot, workload_mut};
 use crate::crd::Network;
-use crate::ledger::diagnostics::Diagnostics;
-use crate::ledger::start::Started;
+use crate::pod_messages::diagnostics::Diagnostics;
+use crate::pod_messages::start::Started;
 
 /// A group in which no validator votes. The validator `hung` has not responded for five minutes.
 struct Cluster {

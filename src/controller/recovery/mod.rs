@@ -62,8 +62,8 @@ use super::model::snapshot::{ListId, Snapshot, Validator};
 use super::model::volumes::Volumes;
 use super::peering::groups::Group;
 use crate::crd::{Network, RecoveryStatus};
-use crate::ledger::start::StartPermit;
 use crate::peers::{NodeId, PeerList};
+use crate::pod_messages::start::StartPermit;
 use group::RecoveryGroup;
 use participant::Participant;
 

@@ -27,11 +27,11 @@ use crate::controller::model::starts::{LedgerProgress, StartState};
 use crate::controller::model::volumes::{Volume, quorum_set_digest};
 use crate::core_config::QuorumSet;
 use crate::crd::RecoveryStatus;
-use crate::ledger::Ledger;
-use crate::ledger::backup::BackupContents;
-use crate::ledger::live::Report;
-use crate::ledger::start::{Archives, Role, Started, VolumeReport};
 use crate::peers::NodeId;
+use crate::pod_messages::Ledger;
+use crate::pod_messages::backup::BackupContents;
+use crate::pod_messages::live::Report;
+use crate::pod_messages::start::{Archives, Role, Started, VolumeReport};
 
 /// A validator, as recovery sees it.
 #[derive(Clone, Copy, Debug)]

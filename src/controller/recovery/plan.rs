@@ -30,7 +30,7 @@ use crate::controller::peering::{approval, tally};
 use crate::core_config::QuorumSet;
 use crate::core_config::quorum::generated::MAX_GENERATED_VALIDATORS;
 use crate::crd::{RecoveryPlan, RecoveryRole};
-use crate::ledger::Ledger;
+use crate::pod_messages::Ledger;
 use loss::{LossAssessment, assess_loss};
 
 /// Maximum length of each list of names in the status.

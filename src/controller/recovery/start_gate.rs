@@ -32,9 +32,9 @@ use super::voters::Voters;
 use super::{IssuedPermit, Recovery, archives, split};
 use crate::core_config::QuorumSet;
 use crate::crd::RecoveryRole;
-use crate::ledger::Ledger;
-use crate::ledger::backup::BackupContents;
-use crate::ledger::start::{Role, Source, StartPermit};
+use crate::pod_messages::Ledger;
+use crate::pod_messages::backup::BackupContents;
+use crate::pod_messages::start::{Role, Source, StartPermit};
 pub(super) use clause::Clause;
 #[cfg(test)]
 pub(super) use clause::REMOVED;

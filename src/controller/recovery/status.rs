@@ -9,8 +9,8 @@ use super::group::RecoveryGroup;
 use super::participant::Participant;
 use crate::controller::model::ledger_condition::LedgerReason;
 use crate::crd::{RecoveryPhase, RecoveryRequest, RecoveryStatus};
-use crate::ledger::Ledger;
-use crate::ledger::backup::BackupContents;
+use crate::pod_messages::Ledger;
+use crate::pod_messages::backup::BackupContents;
 
 /// Completes the status of each local validator, keeping the plan and the fork that earlier steps have recorded.
 pub(super) fn report(group: &RecoveryGroup<'_>, recovery: &mut Recovery) {

@@ -22,8 +22,8 @@ use crate::crd::{BackupConfig, KeySource, PeersAs, Publish};
 use crate::labels::{
     self, BASE_VOLUME, CONFIG_VOLUME, DATA_VOLUME, PEERS_VOLUME, SEED_VOLUME, START_VOLUME, TMP_VOLUME,
 };
-use crate::ledger::backup::{LISTEN_ENV, REGION_ENV, URL_ENV};
-use crate::ledger::maintenance;
+use crate::pod_messages::backup::{LISTEN_ENV, REGION_ENV, URL_ENV};
+use crate::pod_messages::maintenance;
 
 /// stellar-core's official image, without a tag.
 pub(super) const CORE_IMAGE: &str = "stellar/stellar-core";

@@ -14,7 +14,7 @@ use crate::controller::model::holder_ledger::HolderLedger;
 use crate::controller::model::snapshot::{Pod, Validator};
 use crate::controller::model::times::{is_credible, later};
 
-/// How long a pod can stay Ready after its last ledger. See [`STALL_TIMEOUT`](crate::ledger::live::STALL_TIMEOUT).
+/// How long a pod can stay Ready after its last ledger. See [`STALL_TIMEOUT`](crate::pod_messages::live::STALL_TIMEOUT).
 const MAX_READINESS_LAG: Duration = Duration::from_secs(45);
 
 /// Returns how long a pod must stay Ready if its ledger is not seen to advance.

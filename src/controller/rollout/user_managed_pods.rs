@@ -18,7 +18,7 @@ use crate::controller::model::snapshot::{ListId, Slot, Validator};
 use crate::controller::model::user_managed::{Availability, UserManagedNode};
 use crate::controller::observe::observed::Observed;
 use crate::controller::peering::groups::Group;
-use crate::ledger::identity_report::State;
+use crate::pod_messages::identity_report::State;
 use crate::util::digest;
 
 /// A user-managed node, and whether its current pod is up.

@@ -4,7 +4,7 @@ use super::kubelet::Process;
 use super::world::{Millis, World};
 use crate::controller::model::hang::HangStage;
 use crate::controller::model::problems::DiagnosticsByPod;
-use crate::ledger::diagnostics::Diagnostics;
+use crate::pod_messages::diagnostics::Diagnostics;
 
 /// How long the kernel keeps accepting connections to the peer port of a hung process, until its backlog is full.
 const BACKLOG_FILLS_AFTER: Millis = 120_000;

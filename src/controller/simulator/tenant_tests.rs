@@ -11,8 +11,8 @@ use super::world::{Millis, World, histories, time};
 use crate::controller::model::options::RestartMode;
 use crate::controller::model::snapshot::LastRestart;
 use crate::labels;
-use crate::ledger::to_text;
 use crate::peers::{NodeId, PeerRecord, Report, View};
+use crate::pod_messages::to_text;
 
 const TENANT: &str = "tenant";
 const HONEST: usize = 4;

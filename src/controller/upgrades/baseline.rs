@@ -8,9 +8,9 @@ use jiff::Timestamp;
 
 use crate::controller::model::roster::{Details, Roster};
 use crate::controller::model::snapshot::Validator;
-use crate::ledger::start::Role;
-use crate::ledger::upgrade::Parameters;
-use crate::ledger::{Ledger, from_text};
+use crate::pod_messages::start::Role;
+use crate::pod_messages::upgrade::Parameters;
+use crate::pod_messages::{Ledger, from_text};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Baseline {

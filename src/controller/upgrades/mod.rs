@@ -20,8 +20,8 @@ use std::collections::BTreeMap;
 use super::model::roster::Roster;
 use super::model::snapshot::Snapshot;
 use super::model::upgrade_votes::{NodeVersion, UpgradeStatus};
-use crate::ledger::to_text;
 use crate::peers::NodeId;
+use crate::pod_messages::to_text;
 use support::ProtocolSupport;
 use voter::Voter;
 

@@ -10,10 +10,10 @@ use crate::controller::model::upgrade_votes::UpgradedReason;
 use crate::controller::samples::{at, member, snapshot};
 use crate::crd::Network;
 use crate::crd::upgrades::LedgerStatus;
-use crate::ledger::live::{Report, UpgradeReport};
-use crate::ledger::start::{Role, StartPermit};
-use crate::ledger::upgrade::Parameters;
-use crate::ledger::{Ledger, from_text};
+use crate::pod_messages::live::{Report, UpgradeReport};
+use crate::pod_messages::start::{Role, StartPermit};
+use crate::pod_messages::upgrade::Parameters;
+use crate::pod_messages::{Ledger, from_text};
 
 const RPC: usize = 2;
 

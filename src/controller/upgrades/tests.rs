@@ -6,9 +6,9 @@ use crate::controller::model::roster::Details;
 use crate::controller::model::upgrade_votes::UpgradedReason;
 use crate::controller::samples::{member, snapshot};
 use crate::crd::Network;
-use crate::ledger::from_text;
-use crate::ledger::live::{Report, UpgradeReport};
-use crate::ledger::upgrade::{EXPIRED_MESSAGE, Parameters, Progress, Vote};
+use crate::pod_messages::from_text;
+use crate::pod_messages::live::{Report, UpgradeReport};
+use crate::pod_messages::upgrade::{EXPIRED_MESSAGE, Parameters, Progress, Vote};
 
 /// One validator of release 27, whose pod can vote.
 struct World {

@@ -13,8 +13,8 @@ use super::support::ProtocolSupport;
 use crate::controller::model::snapshot::Validator;
 use crate::controller::model::upgrade_votes::{UpgradeInputs, UpgradeStatus, UpgradedCondition, UpgradedReason};
 use crate::crd::upgrades::{LedgerStatus, Protocol, Upgrades};
-use crate::ledger::live::Report;
-use crate::ledger::upgrade::{EXPIRED_MESSAGE, Parameters, Progress};
+use crate::pod_messages::live::Report;
+use crate::pod_messages::upgrade::{EXPIRED_MESSAGE, Parameters, Progress};
 use crate::util::text::{plain, truncate};
 
 /// The maximum number of characters that a status quotes from a pod's report.

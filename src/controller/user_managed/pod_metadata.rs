@@ -21,8 +21,8 @@ use crate::controller::model::times::{is_credible, is_past};
 use crate::controller::model::user_managed::UserManagedNode;
 use crate::controller::recovery::REMINDER_INTERVAL;
 use crate::labels;
-use crate::ledger::identity_report::IdentityReport;
 use crate::peers::PeerList;
+use crate::pod_messages::identity_report::IdentityReport;
 
 /// The longest that a kubelet takes to mount a changed ConfigMap unprompted: its sync period, plus jitter.
 const KUBELET_SYNC: Duration = Duration::from_secs(90);

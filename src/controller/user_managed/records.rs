@@ -19,9 +19,9 @@ use crate::controller::observe::trim::MAX_ANNOTATION_LEN;
 use crate::controller::rollout::wait::pending_hash;
 use crate::kubernetes::join::record_name;
 use crate::labels;
-use crate::ledger::identity_report::{Identity, IdentityReport, State};
-use crate::ledger::to_text;
 use crate::peers::PeerList;
+use crate::pod_messages::identity_report::{Identity, IdentityReport, State};
+use crate::pod_messages::to_text;
 
 /// Adds the node's changed records to `edits`. `report` is the sidecar's latest response to this leader.
 pub(super) fn update(

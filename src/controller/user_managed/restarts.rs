@@ -27,8 +27,8 @@ use crate::controller::rollout::wait::{
     Need, Wait, link_hash, pending_hash, restartable, wait_for_annotation, wait_if_manual_strategy, wait_if_paused,
 };
 use crate::labels;
-use crate::ledger::identity_report::State;
 use crate::peers::NodeId;
+use crate::pod_messages::identity_report::State;
 
 /// Adds to `needs` the group's pending restarts that the operator carries out by annotating the pod template.
 ///

@@ -19,8 +19,8 @@ use crate::controller::samples::{self, at, list_id};
 use crate::core_config::QuorumSet;
 use crate::crd::Network;
 use crate::labels;
-use crate::ledger::identity_report::{Identity, IdentityReport, State};
-use crate::ledger::{from_text, to_text};
+use crate::pod_messages::identity_report::{Identity, IdentityReport, State};
+use crate::pod_messages::{from_text, to_text};
 
 const PRIVATE: &str = "Ours ; 2026";
 

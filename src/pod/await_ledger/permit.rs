@@ -9,10 +9,10 @@ use std::fs;
 use super::{AwaitError, AwaitLedger, PodState, write};
 use crate::core_config::recovery::RenderedConfig;
 use crate::core_config::{Seed, pod_paths};
-use crate::ledger::marker::Marker;
-use crate::ledger::start::{Role, StartPermit, Started};
 use crate::peers::{NodeId, PeerList, REPORT_LIMIT, Report};
 use crate::pod::start::handover::Task;
+use crate::pod_messages::marker::Marker;
+use crate::pod_messages::start::{Role, StartPermit, Started};
 
 impl AwaitLedger {
     /// Prepares the configs and tasks that the permit requires, and records the permit in the marker.

@@ -11,11 +11,11 @@ use tokio::sync::watch;
 use super::{AwaitError, AwaitLedger, PodState, read, write};
 use crate::core_config::pod_paths;
 use crate::crd::BackupUrl;
-use crate::ledger::Ledger;
-use crate::ledger::diagnostics::Diagnostics;
 use crate::pod::backup::Backup;
 use crate::pod::init_diagnostics;
 use crate::pod::start::handover::Task;
+use crate::pod_messages::Ledger;
+use crate::pod_messages::diagnostics::Diagnostics;
 
 /// A file that records which pod has begun to restore which ledger. It is on the volume, so that it survives a reboot.
 const RESTORE_BEGUN: &str = ".restore-begun";

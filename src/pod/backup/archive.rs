@@ -25,10 +25,10 @@ use super::content::{Content, ContentCheck, GzipFile};
 use super::headers::{self, CHECKPOINT_LENGTHS, Headers, checkpoint_containing};
 use super::settings::Settings;
 use crate::crd::BackupUrl;
-use crate::ledger::Ledger;
 use crate::pod::history::layout::{
     Hash, MAX_STATE_BYTES, ROOT_STATE, State, bucket_path, checkpoint_path, parse_bucket_path, state_path,
 };
+use crate::pod_messages::Ledger;
 
 pub(super) const MAX_CONCURRENT_REQUESTS: usize = 8;
 /// How many checked bucket files are remembered. A checkpoint lists up to 66, and shares most with its neighbours.

@@ -24,9 +24,9 @@ use super::archive::{Archive, headers_path};
 use super::extent::{STATES_DIR, block_containing};
 use super::headers::Headers;
 use super::{Backup, BackupError};
-use crate::ledger::Ledger;
-use crate::ledger::backup::Progress;
-use crate::ledger::diagnostics::Capacity;
+use crate::pod_messages::Ledger;
+use crate::pod_messages::backup::Progress;
+use crate::pod_messages::diagnostics::Capacity;
 
 /// A restore creates this file on the volume to request a refill.
 pub(super) const REFILL_MARKER: &str = ".well-known/refill";

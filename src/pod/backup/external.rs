@@ -7,8 +7,8 @@ use std::time::SystemTime;
 
 use super::headers::{CHECKPOINT_LENGTHS, Headers, checkpoint_containing};
 use super::restore::describe_newest_checkpoint;
-use crate::ledger::Ledger;
-use crate::ledger::backup::BackupContents;
+use crate::pod_messages::Ledger;
+use crate::pod_messages::backup::BackupContents;
 
 /// Checks whether the archive continues the history on the volume, and returns the result to report to the operator.
 ///

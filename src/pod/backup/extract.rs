@@ -11,8 +11,8 @@ use object_store::PutMode;
 
 use super::archive::{Archive, Checkpoint, FileStatus, headers_path, scp_file};
 use super::{BackupError, none_if_damaged};
-use crate::ledger::Ledger;
 use crate::pod::history::layout::state_path;
+use crate::pod_messages::Ledger;
 
 /// The result of a finished copy.
 #[derive(Debug)]

@@ -14,9 +14,9 @@ use flate2::read::GzDecoder;
 
 use super::content::GzipFile;
 use super::sets::{ExpectedSet, SetCheck, SetKind, record_length};
-use crate::ledger::Ledger;
-use crate::ledger::backup::{MAX_CHECKPOINT_INTERVAL, STALE_AFTER};
 use crate::pod::history::layout::{Hash, State, checkpoint_path};
+use crate::pod_messages::Ledger;
+use crate::pod_messages::backup::{MAX_CHECKPOINT_INTERVAL, STALE_AFTER};
 use crate::util::digest::sha256;
 
 /// The possible numbers of ledgers in a checkpoint: 8 if stellar-core runs with accelerated time, otherwise 64.

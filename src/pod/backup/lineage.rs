@@ -20,8 +20,8 @@ use super::archive::{Archive, Checkpoint, FileStatus, Parsed, headers_path};
 use super::headers::Headers;
 use super::transfer::HeadersWrite;
 use super::{Backup, BackupError};
-use crate::ledger::{Ledger, to_text};
 use crate::pod::history::layout::MAX_STATE_BYTES;
+use crate::pod_messages::{Ledger, to_text};
 use crate::util::clock;
 
 /// The file that names the first checkpoint written to a backup. Backups started by older releases lack it.

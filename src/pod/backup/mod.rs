@@ -42,7 +42,7 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 
 use crate::crd::BackupUrl;
-use crate::ledger::backup::{Name, Progress, UploadError};
+use crate::pod_messages::backup::{Name, Progress, UploadError};
 pub(crate) use archive::Archive;
 use settings::{SettingError, Settings};
 

@@ -23,8 +23,8 @@ use super::backfill::REFILL_MARKER;
 use super::headers::Headers;
 use super::{Backup, BackupError, clear_error, retry_delay};
 use crate::crd::BackupUrl;
-use crate::ledger::Ledger;
-use crate::ledger::backup::{BackupContents, Name, Progress};
+use crate::pod_messages::Ledger;
+use crate::pod_messages::backup::{BackupContents, Name, Progress};
 use crate::util::clock;
 
 /// How often a download reports its progress.

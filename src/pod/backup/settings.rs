@@ -11,7 +11,7 @@ use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::{Certificate, ClientOptions, RetryConfig};
 
 use super::listing::CheckingConnector;
-use crate::ledger::backup::REGION_ENV;
+use crate::pod_messages::backup::REGION_ENV;
 
 /// The variable with additional certificate authorities, in PEM format.
 const CERTIFICATES_ENV: &str = "CA_CERTIFICATES";

@@ -25,7 +25,7 @@ use tracing::{info, warn};
 use super::backfill::Backfill;
 use super::headers::Headers;
 use super::{Backup, BackupError, LazyBackup, retry_delay};
-use crate::ledger::backup::Progress;
+use crate::pod_messages::backup::Progress;
 use tip::TipUploader;
 
 /// How often the volume is checked for a new checkpoint.

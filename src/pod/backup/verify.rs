@@ -17,8 +17,8 @@ use super::archive::{Archive, FileStatus, headers_path, scp_file};
 use super::content::GzipFile;
 use super::headers::Headers;
 use super::{BackupError, none_if_damaged};
-use crate::ledger::Ledger;
 use crate::pod::history::layout::{ROOT_STATE, state_path};
+use crate::pod_messages::Ledger;
 
 /// A checkpoint from which a network can be restored.
 #[derive(Debug)]

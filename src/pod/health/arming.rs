@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::stellar_core::as_u32;
 use crate::crd::Network;
 use crate::crd::upgrades::expiry;
-use crate::ledger::upgrade::{Parameters, Progress};
+use crate::pod_messages::upgrade::{Parameters, Progress};
 use crate::util::http::client::encode_query_value;
 
 pub(super) use soroban_settings::SorobanSettings;

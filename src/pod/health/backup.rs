@@ -13,9 +13,9 @@ use tokio::time::Instant;
 use super::LatestPoll;
 use super::voting::Verdict;
 use crate::labels;
-use crate::ledger::backup::{PATH, Progress, STALE_AFTER};
-use crate::ledger::diagnostics::Diagnostics;
-use crate::ledger::{Ledger, from_text};
+use crate::pod_messages::backup::{PATH, Progress, STALE_AFTER};
+use crate::pod_messages::diagnostics::Diagnostics;
+use crate::pod_messages::{Ledger, from_text};
 use crate::util::http::client::request;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

@@ -23,11 +23,11 @@ use super::peer_port::PeerPort;
 use super::poll::LatestPoll;
 use super::quorum_report::QuorumReporter;
 use crate::core_config::pod_paths::{ALIVE_PATH, LISTENING_PATH, VOTING_PATH};
-use crate::ledger::backup::Progress;
-use crate::ledger::diagnostics::{self, Diagnostics};
-use crate::ledger::upgrade::Vote;
-use crate::ledger::{live, maintenance, to_text};
 use crate::metrics::Format;
+use crate::pod_messages::backup::Progress;
+use crate::pod_messages::diagnostics::{self, Diagnostics};
+use crate::pod_messages::upgrade::Vote;
+use crate::pod_messages::{live, maintenance, to_text};
 
 /// The state that the HTTP handlers share.
 pub(super) struct Sidecar {
@@ -59,8 +59,8 @@ pub(super) fn router(sidecar: Arc<Sidecar>) -> Router {
         .route(VOTING_PATH, get(get_voting))
         .route(live::PATH, get(get_ledger_report))
         .route(maintenance::PATH, get(get_maintenance_report))
-        .route(crate::ledger::identity_report::PATH, get(get_identity_report))
-        .route(crate::ledger::quorum_report::PATH, get(get_quorum_report))
+        .route(crate::pod_messages::identity_report::PATH, get(get_identity_report))
+        .route(crate::pod_messages::quorum_report::PATH, get(get_quorum_report))
         .route(diagnostics::PATH, get(get_diagnostics))
         .route("/metrics", get(get_metrics))
         .with_state(sidecar)

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{LatestPoll, Verdict};
-use crate::ledger::diagnostics::Diagnostics;
+use crate::pod_messages::diagnostics::Diagnostics;
 
 /// How long stellar-core may say `Synced!` at one ledger during a halt, with a margin.
 const MAX_SYNCED_IN_HALT: Duration = Duration::from_secs(50);

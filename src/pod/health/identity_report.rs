@@ -12,8 +12,8 @@ use super::connect::Connections;
 use super::stellar_core::{StellarCore, as_u32};
 use super::voting::trusts_one_key;
 use super::{LatestPoll, POLL_INTERVAL, PeerPort};
-use crate::ledger::diagnostics::Diagnostics;
-use crate::ledger::identity_report::{Identity, IdentityReport, State};
+use crate::pod_messages::diagnostics::Diagnostics;
+use crate::pod_messages::identity_report::{Identity, IdentityReport, State};
 
 pub(super) struct IdentityReporter {
     pub(super) core: StellarCore,

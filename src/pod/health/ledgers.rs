@@ -14,9 +14,9 @@ use tokio::sync::watch;
 use super::stellar_core::{StellarCore, as_u32, status_messages};
 use super::upgrades::MAX_QUOTE_LENGTH;
 use super::{LatestPoll, json_response};
-use crate::ledger::live::{Report, SeenLedgers, UpgradeReport};
-use crate::ledger::upgrade::Vote;
-use crate::ledger::{Ledger, to_text};
+use crate::pod_messages::live::{Report, SeenLedgers, UpgradeReport};
+use crate::pod_messages::upgrade::Vote;
+use crate::pod_messages::{Ledger, to_text};
 use crate::util::text::truncate;
 
 #[derive(Debug, Default)]

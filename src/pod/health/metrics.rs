@@ -14,8 +14,8 @@ use serde_json::Value;
 
 use super::connect::Connections;
 use super::stellar_core::status_messages;
-use crate::ledger::backup::Name;
 use crate::metrics::Format;
+use crate::pod_messages::backup::Name;
 
 /// The gauges that are copied from the `info` object: metric name, help text and JSON pointer.
 const INFO_GAUGES: [(&str, &str, &str); 20] = [

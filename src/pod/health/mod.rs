@@ -53,8 +53,8 @@ use tokio::time::Instant;
 use super::group_args::GroupArgs;
 use crate::core_config::pod_paths::DATA_DIR;
 use crate::crd::default_peer_port;
-use crate::ledger::diagnostics::Diagnostics;
-use crate::ledger::maintenance;
+use crate::pod_messages::diagnostics::Diagnostics;
+use crate::pod_messages::maintenance;
 use crate::util::http::{PlainLimits, limit_socket_buffers, listen, serve_within};
 use crate::util::telemetry::LogFormat;
 use connect::{Connections, Connector};
@@ -100,7 +100,7 @@ pub struct Health {
     #[arg(long, env = "HEALTH_DATA_DIR", default_value = DATA_DIR)]
     data_dir: PathBuf,
     /// The URL of the backup that the history container writes. If set, the backup's progress is reported.
-    #[arg(long, env = crate::ledger::backup::URL_ENV)]
+    #[arg(long, env = crate::pod_messages::backup::URL_ENV)]
     backup: Option<String>,
     #[command(flatten)]
     group: GroupArgs,
@@ -230,8 +230,8 @@ mod tests {
     use super::voting::tests::info;
     use super::*;
     use crate::core_config::pod_paths::VOTING_PATH;
-    use crate::ledger::diagnostics;
     use crate::metrics::Format;
+    use crate::pod_messages::diagnostics;
 
     #[tokio::test]
     async fn the_peer_port_is_open_while_stellar_core_listens() {
@@ -298,7 +298,7 @@ mod tests {
         assert!(ask("/metrics").await.unwrap().contains("stellar_health_voting 1"));
         *answer.lock().unwrap() = ok("garbage");
         tokio::time::timeout(wait, until("503")).await.unwrap();
-        let checkup: Diagnostics = crate::ledger::from_text(&ask(diagnostics::PATH).await.unwrap()).unwrap();
+        let checkup: Diagnostics = crate::pod_messages::from_text(&ask(diagnostics::PATH).await.unwrap()).unwrap();
         assert!(
             checkup.bytes.is_some() && checkup.protocols.is_some(),
             "it outlasts stellar-core: {checkup:?}"

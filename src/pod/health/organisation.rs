@@ -22,8 +22,8 @@ use tokio::time::Instant;
 
 use super::json_response;
 use super::stellar_core::{StellarCore, as_u32};
-use crate::ledger::maintenance::{MaintenanceReport, Presence};
-use crate::ledger::to_text;
+use crate::pod_messages::maintenance::{MaintenanceReport, Presence};
+use crate::pod_messages::to_text;
 
 const CACHE_TTL: Duration = Duration::from_millis(500);
 

@@ -15,8 +15,8 @@ use super::connect::Connections;
 use super::stellar_core::StellarCore;
 use super::voting::{Silence, Verdict, VotingJudge};
 use super::{POLL_INTERVAL, metrics};
-use crate::ledger::backup::Name;
 use crate::metrics::Format;
+use crate::pod_messages::backup::Name;
 
 /// How often stellar-core's archive metrics are polled. They change slowly, because a checkpoint takes minutes.
 const HISTORY_POLL_INTERVAL: Duration = Duration::from_secs(15);

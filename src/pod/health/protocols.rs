@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::LatestPoll;
 use super::stellar_core::{StellarCore, as_u32, inbound_and_outbound, status_messages};
 use crate::core_config::supported_protocol;
-use crate::ledger::diagnostics::{Diagnostics, Protocols};
+use crate::pod_messages::diagnostics::{Diagnostics, Protocols};
 
 /// How long an idle `Catching up` must last to count as a stall. The peers are then polled at the same interval.
 const CATCH_UP_STALL_TIMEOUT: Duration = Duration::from_secs(15);

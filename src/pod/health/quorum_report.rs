@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 use super::json_response;
 use super::stellar_core::StellarCore;
-use crate::ledger::quorum_report::{QuorumReport, Set};
-use crate::ledger::{from_text, to_text};
+use crate::pod_messages::quorum_report::{QuorumReport, Set};
+use crate::pod_messages::{from_text, to_text};
 
 const CACHE_TTL: Duration = Duration::from_millis(500);
 

@@ -15,8 +15,8 @@ use tokio::time::Instant;
 
 use super::LatestPoll;
 use super::connect::resolve;
-use crate::ledger::diagnostics::Diagnostics;
 use crate::peers::PeerRecord;
+use crate::pod_messages::diagnostics::Diagnostics;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -10,9 +10,9 @@ use tokio::sync::watch;
 use super::LatestPoll;
 use super::stellar_core::status_messages;
 use crate::core_config::pod_paths::HANDOVER;
-use crate::ledger::diagnostics::{Diagnostics, StartupProgress, Step};
-use crate::ledger::from_text;
 use crate::pod::start::handover::Handover;
+use crate::pod_messages::diagnostics::{Diagnostics, StartupProgress, Step};
+use crate::pod_messages::from_text;
 use crate::util::text::truncate;
 
 /// Updates `diagnostics.starting` after each poll of `/info`.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::ledger::diagnostics::{Capacity, Diagnostics};
+use crate::pod_messages::diagnostics::{Capacity, Diagnostics};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::scp_queue::ScpQueue;
-use crate::ledger::live::STALL_TIMEOUT;
+use crate::pod_messages::live::STALL_TIMEOUT;
 
 /// The tolerance for comparing close times with local time. They are in whole seconds, and polling adds another second.
 const REAL_TIME_TOLERANCE: Duration = Duration::from_secs(2);

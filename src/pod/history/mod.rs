@@ -32,7 +32,7 @@ use super::backup::{LazyBackup, upload};
 use super::group_args::GroupArgs;
 use crate::core_config::pod_paths::ALIVE_PATH;
 use crate::crd::{BackupUrl, MIN_KEPT_LEDGERS};
-use crate::ledger::{backup, to_text};
+use crate::pod_messages::{backup, to_text};
 use crate::util::http::{self, PlainLimits, serve_within};
 use crate::util::telemetry::LogFormat;
 use confined_dir::ConfinedDir;

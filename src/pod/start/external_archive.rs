@@ -22,9 +22,9 @@ use super::host::Host;
 use super::observation::Observation;
 use super::stellar_core;
 use crate::crd::Network;
-use crate::ledger::Ledger;
 use crate::pod::backup::external;
 use crate::pod::history::layout::{ROOT_STATE, State, checkpoint_path};
+use crate::pod_messages::Ledger;
 use crate::util::clock;
 
 /// How many more times the root state must fail to download before the archive counts as empty.

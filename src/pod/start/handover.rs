@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use super::error::StartError;
 use super::host::Host;
 use crate::core_config::pod_paths::HANDOVER;
-use crate::ledger::backup::BackupContents;
-use crate::ledger::diagnostics::Step;
-use crate::ledger::start::Archives;
-use crate::ledger::{Ledger, from_text, to_text};
+use crate::pod_messages::backup::BackupContents;
+use crate::pod_messages::diagnostics::Step;
+use crate::pod_messages::start::Archives;
+use crate::pod_messages::{Ledger, from_text, to_text};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

@@ -18,8 +18,8 @@ use walkdir::{DirEntry, WalkDir};
 use super::error::StartError;
 use super::observation::Observation;
 use crate::core_config::pod_paths::{CHILD_ENV_PREFIX, DATA_DIR, LOADER_ENV, START_DIR};
-use crate::ledger::diagnostics::Step;
 use crate::pod::render_config::write_atomically;
+use crate::pod_messages::diagnostics::Step;
 
 /// The size limit for reading a file into memory. It equals the capacity of the config directory.
 const MAX_FILE_BYTES: u64 = 16 << 20;

@@ -26,9 +26,9 @@ use crate::core_config::pod_paths::{
     BUCKET_DIR, CATCHUP_CONFIG, CONFIG_DIR, FORGET_VOTE_CONFIG, HANDOVER, LEDGER_MARKER,
 };
 use crate::core_config::recovery::RenderedConfig;
-use crate::ledger::diagnostics::Step;
-use crate::ledger::{Ledger, to_text};
 use crate::pod::history::layout::ROOT_STATE;
+use crate::pod_messages::diagnostics::Step;
+use crate::pod_messages::{Ledger, to_text};
 use crate::util::http::client::request;
 
 /// The time limit for discarding the saved vote, which normally takes two or three seconds.

@@ -58,10 +58,10 @@ use crate::core_config::pod_paths::{BLOCKED_EXIT_CODE, CONFIG_FILE, LEDGER_MARKE
 use crate::core_config::recovery::RenderedConfig;
 use crate::crd::Network;
 use crate::labels;
-use crate::ledger::diagnostics::{Diagnostics, StartupProgress, Step};
-use crate::ledger::from_text;
-use crate::ledger::marker::Marker;
 use crate::peers::NodeId;
+use crate::pod_messages::diagnostics::{Diagnostics, StartupProgress, Step};
+use crate::pod_messages::from_text;
+use crate::pod_messages::marker::Marker;
 use crate::util::error_chain::on_one_line;
 use crate::util::text::{plain, without_seeds};
 use error::StartError;

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group};
 
 use super::host::{Host, Operation};
-use crate::ledger::start::find_fatal_error;
+use crate::pod_messages::start::find_fatal_error;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Standard output beyond this size is discarded.

@@ -12,7 +12,7 @@ use super::host::{Host, Operation};
 use super::observation::Observation;
 use super::process::{self, Output, Until};
 use crate::core_config::pod_paths::CONFIG_FILE;
-use crate::ledger::Ledger;
+use crate::pod_messages::Ledger;
 
 pub(super) const PROGRAM: &str = "stellar-core";
 

@@ -10,7 +10,7 @@ use crate::controller::model::problems::{DiagnosticsTarget, Problem, ProblemReas
 use crate::controller::observe::observed::Observed;
 use crate::controller::status::peers::PeersReport;
 use crate::crd::PeersStatus;
-use crate::ledger::diagnostics::Step;
+use crate::pod_messages::diagnostics::Step;
 
 const AWAITS_CHECKPOINT: &str = "waiting to reach a validator that has published a history checkpoint; the first is \
                                  published after 64 ledgers (about five minutes), or after 8 with accelerated time";

@@ -11,8 +11,8 @@ use crate::controller::discovery::backup;
 use crate::controller::model::problems::{
     DiagnosticsByPod, DiagnosticsTarget, PROTOCOL, Problem, ProblemReason, STORAGE,
 };
-use crate::ledger::diagnostics::{Capacity, Diagnostics, Protocols};
 use crate::peers::NodeId;
+use crate::pod_messages::diagnostics::{Capacity, Diagnostics, Protocols};
 
 /// A warning is raised when the free space falls below this percentage.
 const LOW_PERCENT: u128 = 20;

@@ -11,7 +11,7 @@ use crate::controller::samples::{member, pod_mut, snapshot};
 use crate::crd::Network;
 use crate::kubernetes::quantity::Quantity;
 use crate::kubernetes::watched::Pod;
-use crate::ledger::diagnostics::{StartupProgress, Step};
+use crate::pod_messages::diagnostics::{StartupProgress, Step};
 use crate::util::recorded::recorded;
 
 fn target(name: &str, is_ready: bool) -> DiagnosticsTarget {

@@ -9,8 +9,8 @@ use crate::controller::model::conditions::Joined;
 use crate::controller::model::problems::{DiagnosticsByPod, DiagnosticsTarget};
 use crate::controller::status::peers::PeersReport;
 use crate::labels;
-use crate::ledger::diagnostics::{Diagnostics, StartupProgress, Step};
 use crate::peers::NodeId;
+use crate::pod_messages::diagnostics::{Diagnostics, StartupProgress, Step};
 use crate::util::text::{plain, truncate, without_seeds};
 
 /// A progress message for each node whose pod is not Ready and reports a startup step.

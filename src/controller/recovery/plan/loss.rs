@@ -21,7 +21,7 @@ use crate::controller::recovery::group::{RecoveryGroup, matching_keys};
 use crate::controller::recovery::participant::Participant;
 use crate::controller::recovery::start_gate::Clause;
 use crate::labels;
-use crate::ledger::Ledger;
+use crate::pod_messages::Ledger;
 
 /// What a plan may lose.
 pub(super) struct LossAssessment {

@@ -7,7 +7,7 @@
 
 use super::oracle::{Fork, GENESIS, LedgerId};
 use super::world::{TICK, World};
-use crate::ledger::backup::BackupContents;
+use crate::pod_messages::backup::BackupContents;
 
 /// Seconds without an upload after which the backup counts as idle.
 const IDLE_TIMEOUT: i64 = 3 * TICK;

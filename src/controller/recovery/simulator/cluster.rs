@@ -15,8 +15,8 @@ use crate::controller::model::starts::{StartState, volume_name};
 use crate::controller::model::volumes::{LedgerRecord, quorum_set_digest};
 use crate::controller::samples::at;
 use crate::labels;
-use crate::ledger::marker::Marker;
-use crate::ledger::start::{Archives, Role, Started};
+use crate::pod_messages::marker::Marker;
+use crate::pod_messages::start::{Archives, Role, Started};
 
 /// Seconds for which a pod stays Ready after its last ledger.
 const READINESS_TIMEOUT: i64 = 45;

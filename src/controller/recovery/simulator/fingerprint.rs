@@ -14,10 +14,10 @@ use crate::controller::model::starts::ComparisonRequest;
 use crate::controller::model::volumes::quorum_set_digest;
 use crate::controller::samples::at;
 use crate::crd::{QuorumStatus, RecoveryStatus};
-use crate::ledger::Ledger;
-use crate::ledger::backup::BackupContents;
-use crate::ledger::marker::Marker;
-use crate::ledger::start::Role;
+use crate::pod_messages::Ledger;
+use crate::pod_messages::backup::BackupContents;
+use crate::pod_messages::marker::Marker;
+use crate::pod_messages::start::Role;
 
 /// Recovery's `PEER_TIMEOUT` in seconds: how long the operator waits for other pods to report or vote.
 const LONG_WAIT: i64 = 60;

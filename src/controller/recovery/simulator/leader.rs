@@ -9,10 +9,10 @@
 
 use super::world::{Instance, Operator, Pod, World};
 use crate::controller::model::starts::{LedgerProgress, LiveLedgers};
-use crate::ledger::live::Report;
+use crate::pod_messages::live::Report;
 
 /// Seconds without a new ledger after which a pod counts as stalled.
-const STALL_TIMEOUT: i64 = crate::ledger::live::STALL_TIMEOUT.as_secs().cast_signed();
+const STALL_TIMEOUT: i64 = crate::pod_messages::live::STALL_TIMEOUT.as_secs().cast_signed();
 
 /// Seconds for which the leader remembers the last ledger of a node that no longer responds.
 const LEDGER_RETENTION: i64 = 600;

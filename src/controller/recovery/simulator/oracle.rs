@@ -5,7 +5,7 @@
 
 use strum::VariantArray;
 
-use crate::ledger::Ledger;
+use crate::pod_messages::Ledger;
 
 /// The index of a ledger in the [`Oracle`], which also serves as its hash.
 pub(super) type LedgerId = usize;

@@ -19,7 +19,7 @@ use crate::controller::model::snapshot::{LastRestart, ListId, MemberRecord, Shar
 use crate::controller::model::starts::StartState;
 use crate::controller::model::volumes::LedgerRecord;
 use crate::crd::{QuorumStatus, RecoveryStatus};
-use crate::ledger::marker::Marker;
+use crate::pod_messages::marker::Marker;
 
 /// The length of a tick in seconds. A quorum closes one ledger per tick.
 pub(super) const TICK: i64 = 5;

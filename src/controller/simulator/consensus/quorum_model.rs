@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::keys::{Key, KeySet, public_key};
 use crate::controller::simulator::user::HOME_DOMAIN;
 use crate::core_config::parse_untrusted;
-use crate::ledger::quorum_report::{Entry, Set};
+use crate::pod_messages::quorum_report::{Entry, Set};
 
 /// A quorum set: `threshold` of its entries must agree, each by a majority of its keys.
 #[derive(Clone, Debug, PartialEq)]

@@ -8,9 +8,9 @@ use super::keys::{KeySet, public_key};
 use crate::controller::simulator::kubelet::Process;
 use crate::controller::simulator::world::{Version, World};
 use crate::crd::Network;
-use crate::ledger::identity_report::{Identity, IdentityReport, State};
-use crate::ledger::maintenance::{MaintenanceReport, Presence};
-use crate::ledger::quorum_report::QuorumReport;
+use crate::pod_messages::identity_report::{Identity, IdentityReport, State};
+use crate::pod_messages::maintenance::{MaintenanceReport, Presence};
+use crate::pod_messages::quorum_report::QuorumReport;
 
 impl World {
     pub(crate) fn sidecar_responds(&self, process: &Process) -> bool {

@@ -22,8 +22,8 @@ use crate::controller::simulator::kubelet::Program;
 use crate::controller::simulator::world::{World, whole_second};
 use crate::controller::user_managed::{Change, UserManagedWrite};
 use crate::labels;
-use crate::ledger::to_text;
 use crate::peers::{NodeId, PeerList};
+use crate::pod_messages::to_text;
 
 impl World {
     /// Applies one planned write. A write whose precondition fails is dropped.

@@ -12,7 +12,7 @@ use crate::controller::model::snapshot::{Snapshot, Validator};
 use crate::controller::model::times::later;
 use crate::controller::model::user_managed::UserManagedNode;
 use crate::labels;
-use crate::ledger::identity_report::State;
+use crate::pod_messages::identity_report::State;
 
 /// Describes the state of stellar-core that the sidecar last reported, with the time at which that state will escalate.
 ///

@@ -9,11 +9,11 @@ use std::time::{Duration, SystemTime};
 use tokio::time::timeout;
 
 use super::describe_newest_checkpoint;
-use crate::ledger::Ledger;
-use crate::ledger::backup::BackupContents;
 use crate::pod::backup::archive::Checkpoint;
 use crate::pod::backup::headers::Headers;
 use crate::pod::backup::{Backup, BackupError};
+use crate::pod_messages::Ledger;
+use crate::pod_messages::backup::BackupContents;
 
 /// The time limit for finding the newest checkpoint. A hanging store delays a joining validator by this long.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);

@@ -13,13 +13,13 @@ use std::ops::Range;
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
-use crate::ledger::Ledger;
 use crate::pod::backup::BackupError;
 use crate::pod::backup::archive::{Archive, MAX_CONCURRENT_REQUESTS, headers_path};
 use crate::pod::backup::extent::{HEADERS_DIR, block_containing};
 use crate::pod::backup::headers::{Headers, checkpoint_containing};
 use crate::pod::backup::sets::SetKind;
 use crate::pod::history::layout::checkpoint_path;
+use crate::pod_messages::Ledger;
 
 /// Returns the checkpoints before `target` that stellar-core replays. `volume_ledger` is `None` for an empty volume.
 fn checkpoints_to_replay(target: &Headers, volume_ledger: Option<Ledger>) -> StepBy<Range<u32>> {

@@ -25,9 +25,9 @@ use tokio::time::timeout;
 use super::archive::headers_path;
 use super::upload::Uploader;
 use super::*;
-use crate::ledger::Ledger;
-use crate::ledger::backup::BackupContents;
 use crate::pod::history::layout::{checkpoint_path, state_path};
+use crate::pod_messages::Ledger;
+use crate::pod_messages::backup::BackupContents;
 use synthetic::{NETWORK, ROOT, Synthetic, pack};
 
 type Files = BTreeMap<String, Vec<u8>>;

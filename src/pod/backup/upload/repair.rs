@@ -6,10 +6,10 @@
 //! A restore normally needs only `tip`, the newest checkpoint. Below ledger 64, it replays from genesis. With
 //! accelerated time, checkpoints have only 8 ledgers, so restoring checkpoint 23 needs 7 and 15 too.
 
-use crate::ledger::Ledger;
 use crate::pod::backup::archive::{Checkpoint, headers_path};
 use crate::pod::backup::headers::Headers;
 use crate::pod::backup::{Backup, BackupError, none_if_damaged};
+use crate::pod_messages::Ledger;
 
 impl Backup {
     /// Repairs all checkpoints that a validator needs to restore `tip`. Returns the ledger before the oldest of them.

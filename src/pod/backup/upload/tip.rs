@@ -19,9 +19,9 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use super::READ_BACK_INTERVAL;
-use crate::ledger::backup::Progress;
 use crate::pod::backup::headers::Headers;
 use crate::pod::backup::{Backup, BackupError, clear_error, none_if_damaged};
+use crate::pod_messages::backup::Progress;
 
 /// How long other validators get to upload a checkpoint that is damaged on this volume, before it becomes a hole.
 const HOLE_DELAY: Duration = Duration::from_secs(20);

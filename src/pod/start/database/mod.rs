@@ -18,7 +18,7 @@ use super::observation::Observation;
 use super::{Prepare, postgres, stellar_core};
 use crate::core_config::pod_paths::{NEW_DB_BEGUN, NEW_DB_MARKER};
 use crate::core_config::recovery::RenderedConfig;
-use crate::ledger::diagnostics::Step;
+use crate::pod_messages::diagnostics::Step;
 use decide::Action;
 use files::{Database, Sqlite};
 

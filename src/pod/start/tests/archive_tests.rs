@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 
 use super::fixtures::Pod;
 use crate::core_config::Database;
-use crate::ledger::Ledger;
-use crate::ledger::backup::BackupContents;
 use crate::pod::backup::tests::main_headers;
 use crate::pod::history::layout::{ROOT_STATE, checkpoint_path};
 use crate::pod::start::archive::INITIAL_STATE;
 use crate::pod::start::handover::Task;
+use crate::pod_messages::Ledger;
+use crate::pod_messages::backup::BackupContents;
 
 /// The number of its ledger is the file `ledger` beside the volume. With `$EXIT` 0 it initialises the archive in
 /// `history`. Its catch-up does not end beside queued checkpoints.

@@ -11,11 +11,11 @@ use tempfile::TempDir;
 use crate::core_config::pod_paths::{HANDOVER, HISTORY_DIR};
 use crate::core_config::{self, Database, GroupArchives, Keys, Seed, Sources};
 use crate::crd::{Network, PeersAs, Publish, StellarNodeSpec};
-use crate::ledger::{from_text, to_text};
 use crate::peers::NodeId;
 use crate::pod::start::handover::Handover;
 use crate::pod::start::host::{Host, Operation};
 use crate::pod::start::{Container, Prepare, report_error};
+use crate::pod_messages::{from_text, to_text};
 
 const KEY: &str = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
 pub(super) const POSTGRES: Database<'_> = Database::Given("postgresql://host=db");

@@ -3,7 +3,7 @@
 use super::archive_tests::{OURS, elsewhere, pod};
 use super::database_tests::{postgres, sqlite};
 use super::fixtures::Pod;
-use crate::ledger::backup::BackupContents;
+use crate::pod_messages::backup::BackupContents;
 
 const BUCKET: &str = "buckets/bucket-1.xdr";
 

@@ -64,7 +64,7 @@ pub(crate) fn parse_members(text: &str) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::from_text;
+    use crate::pod_messages::from_text;
 
     const KEY: &str = "GBI2KINHSPOFB5ALF2YS62TGG4QFTOSODEPR5YOEJ5MN7DK3W4A2BA2I";
 

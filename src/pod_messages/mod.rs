@@ -1,4 +1,4 @@
-//! The messages that the operator and a validator's pod exchange about the ledger.
+//! The messages that the operator and a validator's pod exchange.
 //!
 //! stellar-core proposes the next ledger from whatever its volume contains. On a private network, a pod with an
 //! unverified volume therefore sends a [`start::VolumeReport`] and waits for a [`start::StartPermit`]. A [`marker`] file

@@ -70,7 +70,7 @@ pub(crate) enum Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::from_text;
+    use crate::pod_messages::from_text;
 
     #[test]
     fn a_vote_keeps_the_form_of_earlier_releases() {

@@ -137,9 +137,9 @@ impl Marker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::start::Source;
-    use crate::ledger::to_text;
     use crate::peers::NodeId;
+    use crate::pod_messages::start::Source;
+    use crate::pod_messages::to_text;
 
     fn ordered(role: Role) -> Marker {
         let order = StartPermit {
