@@ -3,23 +3,54 @@
 //! stellar-core matches `^(?:(\d{1,3}\.\d{1,3}\.\d{1,3}\.\d{1,3})|([[:alnum:].-]+))(?:\:(\d{1,5}))?$`: a host name
 //! or an IPv4 address, and an optional port. It does not accept IPv6 literals.
 
+use std::net::{Ipv4Addr, Ipv6Addr};
+
 use crate::crd::default_peer_port;
 
 /// Returns an error message if stellar-core cannot dial the address.
 pub(super) fn problem(address: &str) -> Option<String> {
-    let (host, port) = split_host_port(address);
-    if port.is_some_and(|port| port.contains(':')) {
-        return Some(format!(
+    let problem = syntax_problem(address)?;
+
+    // Two common mistakes deserve better advice than the syntax of one address.
+    Some(if is_list(address) {
+        format!("{address:?} contains several addresses: list each peer separately, with one address per entry")
+    } else if is_ipv6(address) {
+        format!(
             "{address:?} is an IPv6 address, which stellar-core cannot read: use host:port with a host name or an IPv4 \
              address"
-        ));
-    }
+        )
+    } else {
+        problem
+    })
+}
+
+/// Returns `true` for several addresses in one string. `host 11625` is not a list, because a number is no address.
+fn is_list(text: &str) -> bool {
+    let parts = text.split(|character: char| character.is_whitespace() || matches!(character, ',' | ';' | '|'));
+    let mut addresses =
+        parts.filter(|part| part.contains(|character: char| character.is_alphabetic() || character == '.'));
+    addresses.nth(1).is_some()
+}
+
+/// Returns `true` for an IPv6 address, with or without brackets, a zone and a port.
+fn is_ipv6(address: &str) -> bool {
+    let host = address
+        .trim_start_matches('[')
+        .split([']', '%'])
+        .next()
+        .unwrap_or_default();
+    let without_port = host.rsplit_once(':').map_or(host, |(host, _)| host);
+    [host, without_port].iter().any(|host| host.parse::<Ipv6Addr>().is_ok())
+}
+
+fn syntax_problem(address: &str) -> Option<String> {
+    let (host, port) = split_host_port(address);
 
     let is_valid_host = !host.is_empty()
         && host
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-'));
-    if !is_valid_host {
+    if !is_valid_host || port.is_some_and(|port| port.contains([':', '/'])) {
         return Some(format!(
             "{address:?} is not an address: use host or host:port, where the host consists of letters, digits, '.' and \
              '-'"
@@ -27,7 +58,7 @@ pub(super) fn problem(address: &str) -> Option<String> {
     }
 
     let looks_like_ipv4 = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-    if looks_like_ipv4 && host.parse::<std::net::Ipv4Addr>().is_err() {
+    if looks_like_ipv4 && host.parse::<Ipv4Addr>().is_err() {
         return Some(format!(
             "{address:?} is not an IPv4 address: use four numbers from 0 to 255, such as 10.0.0.7"
         ));
@@ -69,7 +100,7 @@ pub(super) fn normal_form(address: &str) -> (String, u16) {
 /// domain, and stellar-core waits for that.
 pub(super) fn to_absolute(address: &str) -> String {
     let (host, port) = split_host_port(address);
-    let is_relative_name = host.parse::<std::net::Ipv4Addr>().is_err() && !host.ends_with('.');
+    let is_relative_name = host.parse::<Ipv4Addr>().is_err() && !host.ends_with('.');
     let dot = if is_relative_name { "." } else { "" };
     match port {
         Some(port) => format!("{host}{dot}:{port}"),
@@ -117,6 +148,38 @@ mod tests {
             "h:1:2",
         ] {
             assert!(problem(bad).is_some(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn problem_names_the_mistake_in_an_invalid_address() {
+        let list = "list each peer separately";
+        let ipv6 = "IPv6";
+        let syntax = "use host or host:port";
+
+        for (case, address, expected) in [
+            ("comma", "a.example:11625,b.example:11625", list),
+            ("comma and space", "a.example:11625, b.example:11625", list),
+            ("comma without ports", "a,b", list),
+            ("one port", "a:11625,b", list),
+            ("space", "10.0.0.1:11625 10.0.0.2:11625", list),
+            ("semicolon", "a:1;b:2", list),
+            ("line break", "a:1\nb:2\n", list),
+            ("bar", "a:1|b:2", list),
+            ("array in a string", r#"["a:1", "b:2"]"#, list),
+            ("bare IPv6", "fd00::1", ipv6),
+            ("IPv6 in brackets", "[fd00::1]:11625", ipv6),
+            ("IPv6 with a port", "fd00::1:11625", ipv6),
+            ("IPv6 with a zone", "[fe80::1%eth0]:11625", ipv6),
+            ("URL with a port", "tcp://a.example:11625", syntax),
+            ("URL", "https://a.example", syntax),
+            ("two ports", "a.example:11625:11626", syntax),
+            ("space before the port", "a.example 11625", syntax),
+            ("trailing comma", "a.example:11625,", "not a port number"),
+        ] {
+            let message = problem(address).unwrap_or_default();
+
+            assert!(message.contains(expected), "{case}: {message}");
         }
     }
 
