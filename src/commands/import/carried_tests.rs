@@ -82,6 +82,53 @@ fn what_only_the_old_machine_has_is_named() {
 }
 
 #[test]
+fn import_notes_local_host_in_archive_command_however_it_is_written() {
+    for (command, host) in [
+        ("curl -T {0} 127.0.0.1:8090/{1}", "127.0.0.1"),
+        ("curl -T {0} localhost/archive/{1}", "localhost"),
+        ("curl -T {0} me:hunter2@LOCALHOST:8090/{1}", "LOCALHOST"),
+        ("curl -T {0} \"HTTP://0.0.0.0:8090/{1}\"", "0.0.0.0"),
+        ("curl -T {0} --url=[::1]:8090/{1}", "[::1]"),
+        ("curl -T {0} ftp://127.1/{1}", "127.1"),
+        ("curl -x localhost:3128 -T {0} https://a.example/{1}", "localhost"),
+        (
+            "curl --resolve a.example:80:127.0.0.1 -T {0} a.example/{1}",
+            "127.0.0.1",
+        ),
+        ("aws --endpoint-url 127.0.0.2:9000 s3 cp {0} s3://b/{1}", "127.0.0.2"),
+        ("scp {0} me@localhost:/srv/{1}", "localhost"),
+        ("rsync {0} rsync://localhost/archive/{1}", "localhost"),
+    ] {
+        let written = import(&config(0, &put(command)));
+
+        let note = format!("HISTORY.a names {host}, which will point to the new pod");
+        assert!(written.said.contains(&note), "{command}: {}", written.said);
+        written.omits("hunter2");
+    }
+}
+
+#[test]
+fn import_notes_short_host_name_when_url_has_no_scheme() {
+    let written = import(&config(0, &put("curl -T {0} archive:8090/{1}")));
+
+    written.says("HISTORY.a names the host archive:");
+}
+
+#[test]
+fn import_notes_no_host_when_command_uses_only_remote_addresses() {
+    for command in [
+        "curl --retry 0 --max-time 127.5 -T {0} a.example/localhost/{1}",
+        "curl -u me:1234 -T staging/{0} https://127.example/{1}",
+        "aws s3 cp {0} s3://bucket/{1}",
+        "rclone copyto {0} remote:bucket/{1}",
+    ] {
+        let written = import(&config(0, &put(command)));
+
+        assert!(!written.said.contains("HISTORY.a names"), "{command}: {}", written.said);
+    }
+}
+
+#[test]
 fn a_file_of_the_old_pod_is_mounted_again_or_named() {
     for (path, is_kept) in [
         ("/config/up.sh", false),

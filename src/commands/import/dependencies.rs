@@ -3,11 +3,9 @@
 //! The checks are heuristics, and only add notes to the node. Each note names the `location` of the setting in the
 //! config. No note quotes a whole command or connection string, because either may contain a password.
 
-use std::net::IpAddr;
-
-use axum::http::Uri;
 use toml::{Table, Value};
 
+use super::hosts::{host_of, is_local};
 use super::node::ImportedNode;
 use super::passwords::has_password;
 use super::reader::{entries, string_field};
@@ -28,6 +26,12 @@ const HOME_FILE_OPTIONS: [(&str, &str); 3] = [
 ];
 /// Options whose value is a file, even without a directory.
 const FILE_OPTIONS: [&str; 4] = ["--ca-bundle", "--cacert", "--config", "--netrc-file"];
+/// Programs that take an argument without a scheme for an HTTP URL.
+const HTTP_CLIENTS: [&str; 2] = ["curl", "wget"];
+/// The options of those programs whose value is a local file with a placeholder.
+const TRANSFER_OPTIONS: [&str; 6] = ["-o", "-O", "-T", "--output", "--output-document", "--upload-file"];
+/// Options of curl whose value is `HOST:PORT:` followed by the address to connect to instead.
+const REDIRECT_OPTIONS: [&str; 2] = ["--connect-to", "--resolve"];
 /// The keywords of libpq that name a file.
 const LIBPQ_FILE_KEYWORDS: [&str; 6] = ["passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert"];
 
@@ -76,23 +80,26 @@ pub(super) fn check_command(location: &str, command: &str, node: &mut ImportedNo
         }
     }
 
+    let program = programs.last().and_then(|program| program.rsplit('/').next());
+    let is_http_client = program.is_some_and(|program| HTTP_CLIENTS.contains(&program));
     let words: Vec<&str> = command.split_ascii_whitespace().collect();
     for pair in words.windows(2) {
         let (previous, word) = (pair[0], pair[1]);
         if !programs.contains(&word) {
-            check_argument(location, previous, word, node);
+            check_argument(location, previous, word, is_http_client, node);
         }
     }
 }
 
 /// Checks whether an argument names a host or a file. The `previous` word may be the option that it belongs to.
-fn check_argument(location: &str, previous: &str, argument: &str, node: &mut ImportedNode) {
+fn check_argument(location: &str, previous: &str, argument: &str, is_http_client: bool, node: &mut ImportedNode) {
     let (option, value) = match argument.split_once('=') {
-        Some((option, value)) if !option.contains('/') => (option, value),
+        Some((option, value)) if !option.contains(['/', ':']) => (option, value),
         _ => (previous, argument),
     };
     // Reduce a value such as `file:///archive/{0}`, or curl's `@/etc/headers`, to its path.
-    let before_placeholder = value.split('{').next().unwrap_or_default();
+    let before_placeholder = value.split('{').next().unwrap_or_default().trim_matches(['"', '\'']);
+    let has_placeholder = value.contains('{');
     let value = before_placeholder.trim_start_matches('@').trim_start_matches("file://");
 
     if let Some((_, path)) = HOME_FILE_OPTIONS
@@ -102,17 +109,25 @@ fn check_argument(location: &str, previous: &str, argument: &str, node: &mut Imp
         check_file(location, path, node);
     }
 
-    let is_address = value.contains("http://")
-        || value.contains("https://")
-        || value.starts_with("localhost")
-        || value.starts_with("127.");
-    if is_address {
-        check_address(location, value.split('?').next().unwrap_or_default(), node);
+    if names_file(option, value) {
+        if !may_be_secret(previous, argument, value) && !is_provided_by_new_pod(value) {
+            check_file(location, value, node);
+        }
         return;
     }
 
-    if names_file(option, value) && !may_be_secret(previous, argument, value) && !is_provided_by_new_pod(value) {
-        check_file(location, value, node);
+    let address = match value.splitn(3, ':').nth(2) {
+        Some(target) if REDIRECT_OPTIONS.contains(&option) => target,
+        _ => value,
+    };
+    let is_url = match address.split_once("://") {
+        Some((scheme, _)) => scheme.to_ascii_lowercase().contains("http"),
+        None => is_http_client && has_placeholder && !TRANSFER_OPTIONS.contains(&option),
+    };
+    // Any other argument may be a bucket or a password, so only a local host is reported. A number such as the `0` in
+    // `--retry 0` is no host.
+    if is_url || (host_of(address).is_some_and(is_local) && address.parse::<f64>().is_err()) {
+        check_address(location, address, node);
     }
 }
 
@@ -211,7 +226,7 @@ fn check_file(location: &str, path: &str, node: &mut ImportedNode) {
 
 /// Checks the host of an address, which is `HOST`, `HOST:PORT` or a URL.
 fn check_address(location: &str, address: &str, node: &mut ImportedNode) {
-    if let Some(name) = address.parse::<Uri>().ok().as_ref().and_then(Uri::host) {
+    if let Some(name) = host_of(address) {
         check_host(location, name, node);
     }
 }
@@ -228,13 +243,4 @@ pub(super) fn check_host(location: &str, name: &str, node: &mut ImportedNode) {
             "{location} names the host {name}: check that the cluster resolves it, or use its fully qualified name"
         ));
     }
-}
-
-/// Returns `true` if `host` refers to the local machine. For libpq, a leading `/` or `@` means a Unix socket.
-pub(super) fn is_local(host: &str) -> bool {
-    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    address.is_ok_and(|address| address.is_loopback() || address.is_unspecified())
-        || host.is_empty()
-        || host.starts_with(['/', '@'])
-        || host.split('.').any(|label| label.eq_ignore_ascii_case("localhost"))
 }

@@ -12,7 +12,7 @@
 //! | `node` | collects the result for one node |
 //! | `config`, `archives`, `passwords` | convert config keys into spec fields and Secrets |
 //! | `workload`, `chart`, `stellar_k8s`, `pod` | convert a StatefulSet, Deployment or Stellar-K8s node |
-//! | `dependencies`, `addresses` | report what the old node depends on, and how clients reach it |
+//! | `dependencies`, `hosts`, `addresses` | report what the old node depends on, and how clients reach it |
 //! | `volumes`, `helm` | plan the transfer of the ledger, and detect the Helm release |
 //! | `organisation` | finds the settings that the validators of one home domain share |
 //! | `layout`, `steps` | produce the files and the printed instructions |
@@ -25,6 +25,7 @@ mod chart;
 mod config;
 mod dependencies;
 mod helm;
+mod hosts;
 #[cfg(test)]
 mod import_tests;
 pub(super) mod input;

@@ -9,11 +9,11 @@ use serde_json::json;
 
 use super::{FILE_PREFIX, reuse_or_add_secret};
 use crate::commands::check::placeholders::FILL_IN;
-use crate::commands::import::dependencies;
 use crate::commands::import::input::InputError;
 use crate::commands::import::node::{ImportedNode, SecretKind};
 use crate::commands::import::reader::ConfigFile;
 use crate::commands::import::volumes::DATABASE;
+use crate::commands::import::{dependencies, hosts};
 use crate::util::postgres;
 
 pub(super) fn convert_database(file: &ConfigFile, node: &mut ImportedNode) -> Result<(), InputError> {
@@ -78,7 +78,7 @@ fn replace_local_host(keywords: &str, node: &mut ImportedNode) -> String {
     let host = connection_value(&settings, host_key).unwrap_or_default();
     dependencies::check_connection(|key| connection_value(&settings, key), node);
 
-    if !host.split(',').all(dependencies::is_local) {
+    if !host.split(',').all(hosts::is_local) {
         for name in host.split(',') {
             dependencies::check_host("DATABASE", name, node);
         }
