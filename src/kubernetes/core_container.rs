@@ -160,7 +160,7 @@ pub(crate) fn find_in_stateful_set<'a>(set: &'a Json<'a>) -> Result<Container<'a
 pub(crate) struct CorePort {
     pub(crate) field: String,
     pub(crate) number: u16,
-    /// A warning for the user, if the declared ports are ambiguous.
+    /// A warning for the user, if the declared ports are ambiguous or contradict the annotation.
     pub(crate) warning: Option<String>,
 }
 
@@ -201,15 +201,16 @@ impl PortHints {
     ///
     /// `taken` is a port number to ignore, so that the peer port is not also picked as the command port.
     fn find(&self, set: &Json<'_>, core: Container<'_>, taken: Option<u16>) -> Result<CorePort, FieldError> {
-        if let Some((field, text)) = find_metadata_value(set, "annotations", self.annotation) {
-            let warning = None;
-            return self.parse(field, text, warning);
-        }
-
         let by_name = self
             .names
             .into_iter()
             .find_map(|name| ports_except(core, taken).find(|port| port.name == name));
+
+        if let Some((field, text)) = find_metadata_value(set, "annotations", self.annotation) {
+            let warning = by_name.and_then(|declared| self.mismatch_warning(core, declared, text));
+            return self.parse(field, text, warning);
+        }
+
         let by_number = ports_except(core, taken).find(|port| port.number == i64::from(self.default));
         let best_match = by_name.or(by_number).or_else(|| {
             let name = self.generic_name?;
@@ -242,6 +243,16 @@ impl PortHints {
         }
 
         self.parse(field, &number.to_string(), warning)
+    }
+
+    /// Returns a warning if the annotation's value `text` overrides a different port with a conventional name.
+    fn mismatch_warning(&self, core: Container<'_>, declared: Port<'_>, text: &str) -> Option<String> {
+        let annotated = parse_port(text).filter(|port| i64::from(*port) != declared.number)?;
+        Some(format!(
+            "spec.template.spec.containers[{}].ports[{}].containerPort: port {} differs from port {annotated} in the \
+             annotation {}, which the operator uses: use the same port in both, or rename the port {:?}",
+            core.index, declared.index, declared.number, self.annotation, declared.name
+        ))
     }
 
     fn parse(&self, field: String, text: &str, warning: Option<String>) -> Result<CorePort, FieldError> {

@@ -42,6 +42,48 @@ fn stellar_core_and_its_ports_are_found_unless_annotations_name_them() {
 }
 
 #[test]
+fn validation_warns_when_annotation_contradicts_named_port() {
+    let ports = json!([{ "name": "peer", "containerPort": 31625 }, { "name": "command", "containerPort": 31626 }]);
+    let set = with(chart("a"), &format!("{POD}/containers/0/ports"), &ports);
+
+    for (case, place, annotation, value, expected) in [
+        (
+            "peer port",
+            OWN,
+            labels::PEER_PORT,
+            "11625",
+            Some("port 31625 differs from port 11625"),
+        ),
+        (
+            "on the template",
+            OF_PODS,
+            labels::PEER_PORT,
+            "11625",
+            Some("port 31625 differs from port 11625"),
+        ),
+        (
+            "command port",
+            OWN,
+            labels::COMMAND_PORT,
+            "11626",
+            Some("port 31626 differs from port 11626"),
+        ),
+        ("same port", OWN, labels::PEER_PORT, "31625", None),
+    ] {
+        let stored = created(&with(set.clone(), place, &json!({ annotation: value })));
+
+        let verdict = check(&(&stored).into());
+
+        assert!(verdict.passes(), "{case}: {verdict:?}");
+        let warning = verdict.warnings.iter().find(|warning| warning.contains(annotation));
+        assert_eq!(warning.is_some(), expected.is_some(), "{case}: {verdict:?}");
+        if let (Some(warning), Some(expected)) = (warning, expected) {
+            assert!(warning.contains(expected), "{case}: {warning}");
+        }
+    }
+}
+
+#[test]
 fn what_cannot_work_is_refused_at_its_field() {
     let exporter = format!("{POD}/containers/1");
     for (path, value, expected) in [
