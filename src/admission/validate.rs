@@ -8,7 +8,7 @@ use super::annotations::ignored_setting_warnings;
 use super::context::{Context, NoContext};
 use super::join;
 use super::rules::quorum::suspension;
-use super::rules::{pasted_seeds, stellar_node, storage, testing_keys, workload};
+use super::rules::{pasted_seeds, pod, stellar_node, storage, testing_keys, workload};
 use super::stateful_set::ValidatorSet;
 pub use super::verdict::Verdict;
 use super::verdict::without_indices;
@@ -32,20 +32,26 @@ pub fn validate(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context
 
 /// Validates a stored object before the controller runs it.
 ///
-/// Unlike [`validate`], this ignores a seed pasted into the spec and an invalid StorageClass name, because an existing
-/// node may be running despite them.
+/// Unlike [`validate`], this ignores a seed pasted into the spec, an invalid StorageClass name and the `check_written`
+/// rules, because an existing node may be running despite them.
 pub(crate) fn validate_stored(object: &Json<'_>) -> Verdict {
-    let old = None;
-    with_omitted_count(check_can_run(object, old, &NoContext))
+    with_omitted_count(check_object(object, &NoContext))
+}
+
+/// Returns the first setting in a stored StellarNode that [`validate_stored`] ignores, but Kubernetes would refuse.
+pub(crate) fn first_invalid_pod_setting(node: &Json<'_>) -> Option<FieldError> {
+    let mut verdict = Verdict::default();
+    pod::check_written(&node["spec"], &mut verdict);
+    verdict.errors.into_iter().next()
 }
 
 /// Applies the rules that decide whether an object, or a change to it, can work.
 fn check_can_run(object: &Json<'_>, old: Option<&Json<'_>>, context: &dyn Context) -> Verdict {
     let is_stellar_node = object["kind"] == labels::KIND;
-    let mut verdict = check_object(object, context);
+    let mut verdict = check_written_object(object, context);
 
     if let Some(old) = old {
-        demote_existing_errors(&mut verdict, check_object(old, context));
+        demote_existing_errors(&mut verdict, check_written_object(old, context));
         if is_stellar_node {
             stellar_node::check_change(object, old, context, &mut verdict);
             suspension::check(object, old, context, &mut verdict);
@@ -116,6 +122,15 @@ fn error_without_indices(error: &FieldError) -> FieldError {
         message: without_indices(&error.message),
         field: without_indices(&error.field),
     }
+}
+
+/// Applies [`check_object`], and the rules that the controller does not apply to a stored StellarNode.
+fn check_written_object(object: &Json<'_>, context: &dyn Context) -> Verdict {
+    let mut verdict = check_object(object, context);
+    if object["kind"] == labels::KIND {
+        stellar_node::check_written(&object["spec"], &mut verdict);
+    }
+    verdict
 }
 
 /// Applies the rules that do not compare the object with its stored version.

@@ -5,14 +5,13 @@
 //! passphrase and the archive URLs separately. On a private network, the operator fills in missing settings from the
 //! validators in the namespace. The result is stored in a ConfigMap, so it must not contain a secret.
 
-use std::path::Path;
-
 use toml::{Table, Value};
 
+use super::captive_files::{CAPTIVE_CORE_DIR, file_warning};
 use super::document::get_non_empty_str;
 use super::problems::Problems;
 use super::quorum::{generated, tables, watcher_problems};
-use super::{ConfigError, Keys, TestingKeys, archives, base, document, keys, pod_paths};
+use super::{ConfigError, Keys, TestingKeys, archives, base, document, keys};
 use crate::crd::Network;
 use crate::labels;
 
@@ -210,7 +209,9 @@ fn explicit_set_problems(config: &Table) -> Vec<String> {
 }
 
 /// Returns warnings about a config with which the captive core may never get in sync.
-pub(crate) fn captive_warnings(text: &str, operator_adds_peers: bool) -> Vec<String> {
+///
+/// `mounts` are the paths of the user's writable volume mounts.
+pub(crate) fn captive_warnings(text: &str, operator_adds_peers: bool, mounts: &[&str]) -> Vec<String> {
     let config = document::parse_untrusted("captiveCoreConfig", text).unwrap_or_default();
     let mut warnings = Vec::new();
 
@@ -230,22 +231,13 @@ pub(crate) fn captive_warnings(text: &str, operator_adds_peers: bool) -> Vec<Str
         );
     }
 
-    if let Some(url) = get_non_empty_str(&config, "DATABASE")
-        && let Some(file) = url.strip_prefix(SQLITE_SCHEME)
-        && !is_writable_in_pod(Path::new(file))
-    {
-        warnings.push(format!(
-            "DATABASE must be SQLite in a writable place, and only {} and /tmp are writable in the pod: remove \
-             DATABASE to use the default",
-            pod_paths::DATA_DIR
-        ));
+    let database = get_non_empty_str(&config, "DATABASE").and_then(|url| url.strip_prefix(SQLITE_SCHEME));
+    let log = get_non_empty_str(&config, "LOG_FILE_PATH");
+    for (key, file) in [("DATABASE", database), ("LOG_FILE_PATH", log)] {
+        warnings.extend(file.and_then(|file| file_warning(key, file, CAPTIVE_CORE_DIR, mounts)));
     }
 
     warnings
-}
-
-fn is_writable_in_pod(file: &Path) -> bool {
-    file.is_relative() || file.starts_with(pod_paths::DATA_DIR) || file.starts_with("/tmp")
 }
 
 /// The settings that a captive core takes from the validators that it follows.
@@ -424,7 +416,9 @@ mod tests {
             (format!("DATABASE='sqlite3:///data/core.db'\n{sound}"), "", ""),
         ] {
             let problems = check_captive_core(&text, &Network::parse("testnet")).concat();
-            let warnings = [captive_warnings(&text, false), unlisted_keys(&text)].concat().concat();
+            let warnings = [captive_warnings(&text, false, &[]), unlisted_keys(&text)]
+                .concat()
+                .concat();
             for (said, words) in [(problems, problem), (warnings, warning)] {
                 assert!(
                     said.contains(words) && said.is_empty() == words.is_empty(),

@@ -27,6 +27,7 @@
 //! | `upgrades` | which releases can follow each other in a rolling upgrade |
 //! | `base` | StellarNode → base config: everything except seed and peers |
 //! | `captive` | the config of the captive core of Horizon and Stellar RPC |
+//! | `captive_files` | where a captive core can create a file |
 //! | `testing` | the keys that all nodes of a throwaway network must share |
 //! | `render` | base config, seed and peers → `stellar-core.cfg` |
 //! | `recovery` | temporary variants of that file, for recovering a halted network |
@@ -38,6 +39,7 @@ mod address;
 mod archives;
 mod base;
 mod captive;
+pub(crate) mod captive_files;
 mod check;
 mod document;
 pub(crate) mod imported;

@@ -6,12 +6,18 @@
 
 mod captive_core;
 mod core_url;
+mod query_server;
+#[cfg(test)]
+mod settings_tests;
 
+use super::pod::volumes::writable_mounts;
 use super::stellar_node::parse_quantity;
 use super::{disruption, storage, url};
 use crate::admission::context::Context;
 use crate::admission::raw;
 use crate::admission::verdict::Verdict;
+use crate::core_config::captive_files::{CAPTIVE_CORE_DIR, file_warning};
+use crate::core_config::pod_paths::DATA_DIR;
 use crate::crd::StorageConfig;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_key, is_subdomain, not_a_key, not_a_name};
@@ -26,10 +32,8 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
     let spec = &node["spec"];
     disruption::check(spec, verdict);
 
-    let block = match spec["nodeType"].as_str() {
-        Some("Horizon") => "horizonConfig",
-        Some("SorobanRpc") => "sorobanConfig",
-        _ => return,
+    let Some(block) = config_block(spec) else {
+        return;
     };
     // `stellar_node::check` reports a missing or malformed block.
     if !spec[block].is_object() {
@@ -46,8 +50,26 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
 
     if block == "horizonConfig" {
         check_horizon(spec, verdict);
+        check_horizon_logs(spec, verdict);
     } else {
         check_rpc(spec, verdict);
+    }
+}
+
+pub(crate) fn check_written(spec: &Json<'_>, verdict: &mut Verdict) {
+    if let Some(block) = config_block(spec)
+        && runs_captive_core(spec)
+    {
+        query_server::check_written(spec, block, verdict);
+    }
+}
+
+/// Returns the name of the spec field with a consumer's settings, or `None` for any other node.
+fn config_block(spec: &Json<'_>) -> Option<&'static str> {
+    match spec["nodeType"].as_str()? {
+        "Horizon" => Some("horizonConfig"),
+        "SorobanRpc" => Some("sorobanConfig"),
+        _ => None,
     }
 }
 
@@ -94,6 +116,25 @@ fn check_mainnet_resources(spec: &Json<'_>, verdict: &mut Verdict) {
 fn requests_resource(spec: &Json<'_>, name: &str) -> bool {
     let resources = &spec["resources"];
     !resources["requests"][name].is_null() || !resources["limits"][name].is_null()
+}
+
+/// Warns about a variable that sends the log of Horizon or its captive core to a file that cannot be created.
+fn check_horizon_logs(spec: &Json<'_>, verdict: &mut Verdict) {
+    for (name, working_dir) in [("LOG_FILE", DATA_DIR), ("CAPTIVE_CORE_LOG_PATH", CAPTIVE_CORE_DIR)] {
+        let mut variables = raw::items(&spec["env"]).enumerate();
+        let Some((index, variable)) = variables.find(|(_, variable)| variable["name"] == name) else {
+            continue;
+        };
+
+        // Kubernetes expands `$(NAME)`, so the path of such a value is unknown.
+        let file = raw::text(&variable["value"]);
+        if !file.is_empty()
+            && !file.contains("$(")
+            && let Some(warning) = file_warning(name, file, working_dir, &writable_mounts(spec))
+        {
+            verdict.warn(format!("spec.env[{index}].value: {warning}"));
+        }
+    }
 }
 
 fn check_horizon(spec: &Json<'_>, verdict: &mut Verdict) {

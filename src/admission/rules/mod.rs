@@ -2,6 +2,9 @@
 //!
 //! The entry points are `stellar_node` for a StellarNode and `workload` for a validator's StatefulSet. By convention, a
 //! module's `check` runs for every object, `check_new` only for a create, and `check_change` only for an update.
+//!
+//! The controller runs `check` on stored StellarNodes too, and stops updating a node that fails it. A rule that a running
+//! node might break therefore belongs in `check_written`, which runs only for a create or an update.
 
 pub(crate) mod disruption;
 pub(crate) mod exclusivity;

@@ -19,9 +19,8 @@ use crate::kubernetes::names::{is_dns_label, is_key, is_subdomain, not_a_key, no
 use crate::labels;
 use crate::util::json::Json;
 use core_settings::check_core_settings;
-use resources::check_resources;
-pub(super) use resources::check_unit;
 pub(crate) use resources::parse_quantity;
+pub(super) use resources::{check_quantity, check_resources, check_unit};
 
 /// The longest name with which a StatefulSet can create pods. Their revision label adds up to 11 characters to the
 /// name, and is limited to 63.
@@ -86,6 +85,12 @@ pub(crate) fn check(node: &Json<'_>, context: &dyn Context, verdict: &mut Verdic
 
     // Finally, make sure that the controller can deserialise the spec.
     readable::check(spec, verdict);
+}
+
+/// Applies the rules for a create or an update, which the controller does not apply to a stored StellarNode.
+pub(crate) fn check_written(spec: &Json<'_>, verdict: &mut Verdict) {
+    pod::check_written(spec, verdict);
+    horizon_rpc::check_written(spec, verdict);
 }
 
 /// Applies the rules for a create only. They require a validator to match its group. If they applied to updates,

@@ -8,6 +8,7 @@
 use super::runs_captive_core;
 use crate::admission::context::Context;
 use crate::admission::raw;
+use crate::admission::rules::pod::volumes::writable_mounts;
 use crate::admission::verdict::Verdict;
 use crate::core_config::{self, Keys};
 use crate::kubernetes::field_error::FieldError;
@@ -50,6 +51,7 @@ pub(super) fn check_captive_core(spec: &Json<'_>, block: &str, verdict: &mut Ver
     warnings.extend(core_config::captive_warnings(
         text,
         depends_on_local_validators(spec, block),
+        &writable_mounts(spec),
     ));
     for warning in warnings {
         verdict.warn(format!("spec.{block}.captiveCoreConfig: {warning}"));

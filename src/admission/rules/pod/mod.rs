@@ -3,6 +3,8 @@
 //! Users may not override the settings that the operator relies on. Settings that the API server would refuse in a pod
 //! are refused here as well, so that the author sees the error when applying the StellarNode.
 
+mod affinity;
+mod container;
 #[cfg(test)]
 mod refused_settings_tests;
 pub(crate) mod scheduling;
@@ -10,6 +12,8 @@ pub(crate) mod scheduling;
 mod settings_tests;
 pub(crate) mod sidecars;
 pub(crate) mod volumes;
+#[cfg(test)]
+mod written_settings_tests;
 
 use std::collections::HashSet;
 use std::hash::Hash;
@@ -27,6 +31,10 @@ use crate::util::json::Json;
 
 /// Labels by which the operator selects its pods.
 const SELECTOR_LABELS: [&str; 4] = [labels::NAME, labels::INSTANCE, labels::COMPONENT, labels::MANAGED_BY];
+
+/// The fields of `spec.probes`.
+const PROBE_NAMES: [&str; 3] = ["liveness", "readiness", "startup"];
+const PROBE_HANDLERS: [&str; 4] = ["exec", "httpGet", "tcpSocket", "grpc"];
 
 /// Variables that the operator sets for both Horizon and RPC, each with advice for a user who tries to set it.
 ///
@@ -67,8 +75,35 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     scheduling::check(spec, verdict);
     check_environment(spec, verdict);
     volumes::check(spec, verdict);
-    for name in ["liveness", "readiness", "startup"] {
+    for name in PROBE_NAMES {
         check_probe(spec, name, verdict);
+    }
+}
+
+/// Refuses the usual mistakes inside the Kubernetes objects that the spec embeds, such as its affinity and sidecars.
+///
+/// A stored node may be running despite such a mistake, for example if another webhook corrects its pods.
+pub(crate) fn check_written(spec: &Json<'_>, verdict: &mut Verdict) {
+    affinity::check_written(&spec["affinity"], verdict);
+    scheduling::check_written(spec, verdict);
+    volumes::check_written(spec, verdict);
+
+    for (index, sidecar) in raw::items(&spec["sidecars"]).enumerate() {
+        container::check_sidecar(sidecar, &format!("spec.sidecars[{index}]"), verdict);
+    }
+
+    // `check_environment` refuses a variable with both a value and a source.
+    for (index, variable) in raw::items(&spec["env"]).enumerate() {
+        if variable["value"].is_null() {
+            container::check_value_source(variable, &format!("spec.env[{index}]"), verdict);
+        }
+    }
+
+    for name in PROBE_NAMES {
+        let probe = &spec["probes"][name];
+        if probe.is_object() {
+            container::check_probe_handler(probe, &format!("spec.probes.{name}"), verdict);
+        }
     }
 }
 
@@ -109,14 +144,30 @@ pub(crate) fn check_labels(object: &Json<'_>, field: &str, verdict: &mut Verdict
                 not_qualified(name, "a label"),
             ));
         } else if let Some(value) = value.as_str().filter(|value| !is_label_value(value)) {
-            verdict.error(FieldError::invalid(
-                format!("{field}[{name}]"),
-                format!(
-                    "{value:?} is not a valid label value: use at most {LABEL_LIMIT} letters, digits, hyphens, \
-                     underscores or dots; start and end with a letter or digit"
-                ),
-            ));
+            let message = not_a_label_value(value);
+            verdict.error(FieldError::invalid(format!("{field}[{name}]"), message));
         }
+    }
+}
+
+fn not_a_label_value(value: &str) -> String {
+    format!(
+        "{value:?} is not a valid label value: use at most {LABEL_LIMIT} letters, digits, hyphens, underscores or \
+         dots; start and end with a letter or digit"
+    )
+}
+
+/// Returns `true` for a value that Kubernetes treats as absent: null, an empty string or an empty list.
+fn is_unset(value: &Json<'_>) -> bool {
+    value.is_null() || *value == "" || value.as_array().is_some_and(Vec::is_empty)
+}
+
+/// Checks that the string `parent[key]`, if it is set, is one of `choices`. `field` is the path of `parent`.
+fn check_choice(parent: &Json<'_>, key: &str, choices: &[&str], field: &str, verdict: &mut Verdict) {
+    let value = raw::text(&parent[key]);
+    if !value.is_empty() && !choices.contains(&value) {
+        let message = format!("unsupported value {value:?}: use {}", choices.join(" or "));
+        verdict.error(FieldError::invalid(format!("{field}.{key}"), message));
     }
 }
 
@@ -168,12 +219,8 @@ fn check_environment(spec: &Json<'_>, verdict: &mut Verdict) {
     for (index, variable) in raw::items(env).enumerate() {
         let field = format!("spec.env[{index}].name");
         let name = variable["name"].as_str().unwrap_or_default();
-        if name.is_empty() || name.contains('=') {
-            verdict.error(FieldError::invalid(
-                field,
-                format!("{name:?} is not a valid variable name: use a name such as LOG_LEVEL"),
-            ));
-        } else if let Some((_, advice)) = reserved.iter().find(|(reserved_name, _)| *reserved_name == name) {
+        check_variable_name(name, &field, verdict);
+        if let Some((_, advice)) = reserved.iter().find(|(reserved_name, _)| *reserved_name == name) {
             let advice = advice.replace("{block}", config_field);
             verdict.error(FieldError::forbidden(
                 field,
@@ -208,15 +255,23 @@ fn check_environment(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
+fn check_variable_name(name: &str, field: &str, verdict: &mut Verdict) {
+    if name.is_empty() || name.contains('=') {
+        verdict.error(FieldError::invalid(
+            field,
+            format!("{name:?} is not a valid variable name: use a name such as LOG_LEVEL"),
+        ));
+    }
+}
+
 fn check_probe(spec: &Json<'_>, name: &str, verdict: &mut Verdict) {
     let probe = &spec["probes"][name];
-    let Some(object) = probe.as_object() else {
+    if !probe.is_object() {
         return;
-    };
+    }
 
     let field = format!("spec.probes.{name}");
-    let handler_kinds = ["exec", "httpGet", "tcpSocket", "grpc"];
-    let handlers: Vec<&str> = handler_kinds
+    let handlers: Vec<&str> = PROBE_HANDLERS
         .into_iter()
         .filter(|handler| !probe[*handler].is_null())
         .collect();
@@ -236,15 +291,22 @@ fn check_probe(spec: &Json<'_>, name: &str, verdict: &mut Verdict) {
         return;
     };
 
-    if name != "readiness" && object.get("successThreshold").is_some_and(|threshold| *threshold != 1) {
-        verdict.error(FieldError::invalid(
-            format!("{field}.successThreshold"),
-            "must be 1 for a liveness or startup probe: leave it out",
-        ));
+    if name != "readiness" {
+        check_success_threshold(probe, &field, verdict);
     }
 
     if spec["nodeType"] == "Validator" {
         warn_of_validator_probe(probe, name, handler, &field, verdict);
+    }
+}
+
+/// Checks the `successThreshold` of a liveness or startup probe.
+fn check_success_threshold(probe: &Json<'_>, field: &str, verdict: &mut Verdict) {
+    if probe.get("successThreshold").is_some_and(|threshold| *threshold != 1) {
+        verdict.error(FieldError::invalid(
+            format!("{field}.successThreshold"),
+            "must be 1 for a liveness or startup probe: leave it out",
+        ));
     }
 }
 

@@ -5,7 +5,7 @@
 
 use k8s_openapi::api::core::v1::Affinity;
 
-use super::{check_labels, check_shape, first_duplicate};
+use super::{affinity, check_labels, check_shape, first_duplicate, is_unset};
 use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
@@ -25,6 +25,31 @@ pub(crate) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     }
     for (index, toleration) in raw::items(&spec["tolerations"]).enumerate() {
         check_toleration(toleration, &format!("spec.tolerations[{index}]"), verdict);
+    }
+}
+
+pub(super) fn check_written(spec: &Json<'_>, verdict: &mut Verdict) {
+    for (index, constraint) in raw::items(&spec["topologySpreadConstraints"]).enumerate() {
+        let field = format!("spec.topologySpreadConstraints[{index}]");
+        affinity::check_selector(constraint, "labelSelector", &field, verdict);
+
+        if is_unset(&constraint["topologyKey"]) {
+            let message = "absent: set the name of a label, such as topology.kubernetes.io/zone";
+            verdict.error(FieldError::required(format!("{field}.topologyKey"), message));
+        }
+        if !constraint["minDomains"].is_null() && constraint["whenUnsatisfiable"] == "ScheduleAnyway" {
+            let message = "minDomains needs whenUnsatisfiable: DoNotSchedule: set that, or omit minDomains";
+            verdict.error(FieldError::invalid(format!("{field}.minDomains"), message));
+        }
+    }
+
+    for (index, toleration) in raw::items(&spec["tolerations"]).enumerate() {
+        let operator = raw::text(&toleration["operator"]);
+        let value = raw::text(&toleration["value"]);
+        if ["Lt", "Gt"].contains(&operator) && value.parse::<i64>().is_err() {
+            let message = format!("operator {operator} cannot compare {value:?}: use a whole number, in quotes");
+            verdict.error(FieldError::invalid(format!("spec.tolerations[{index}].value"), message));
+        }
     }
 }
 

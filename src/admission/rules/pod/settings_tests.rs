@@ -222,7 +222,7 @@ fn what_is_unwise_is_told() {
         (
             &v,
             "sidecars",
-            sidecar(&json!({ "readinessProbe": {} })),
+            sidecar(&json!({ "readinessProbe": { "tcpSocket": { "port": 1 } } })),
             "does not vote",
         ),
         (

@@ -80,7 +80,7 @@ fn reserved_names(spec: &Json<'_>) -> HashMap<String, String> {
 }
 
 /// Maps the ports of the operator's containers to a description of their purpose, for use in error messages.
-fn reserved_ports(spec: &Json<'_>) -> HashMap<i64, String> {
+pub(crate) fn reserved_ports(spec: &Json<'_>) -> HashMap<i64, String> {
     let core = (i64::from(labels::HTTP_PORT), "stellar-core's HTTP port".to_owned());
     if spec["nodeType"] == "Validator" {
         let peer = spec["validatorConfig"]["peerPort"].as_i64();

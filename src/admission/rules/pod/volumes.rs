@@ -10,9 +10,10 @@ use std::path::Path;
 
 use k8s_openapi::api::core::v1::Volume;
 
-use super::{check_shape, first_duplicate};
+use super::{check_shape, container, first_duplicate};
 use crate::admission::raw;
 use crate::admission::rules::readable;
+use crate::admission::rules::stellar_node::{check_quantity, check_unit};
 use crate::admission::verdict::Verdict;
 use crate::core_config::pod_paths;
 use crate::crd::{MAX_VOLUMES, Mount};
@@ -71,6 +72,31 @@ pub(super) fn check(spec: &Json<'_>, verdict: &mut Verdict) {
     }
 }
 
+/// Checks the quantities in `spec.volumes`.
+pub(super) fn check_written(spec: &Json<'_>, verdict: &mut Verdict) {
+    for (index, volume) in raw::items(&spec["volumes"]).take(MAX_VOLUMES).enumerate() {
+        let field = format!("spec.volumes[{index}]");
+
+        let size = &volume["emptyDir"]["sizeLimit"];
+        if !size.is_null() {
+            let size_field = || format!("{field}.emptyDir.sizeLimit");
+            check_quantity(size, size_field, verdict);
+            check_unit(size, size_field, verdict);
+        }
+
+        check_divisors(volume, &field, verdict);
+        for (index, projection) in raw::items(&volume["projected"]["sources"]).enumerate() {
+            check_divisors(projection, &format!("{field}.projected.sources[{index}]"), verdict);
+        }
+    }
+}
+
+fn check_divisors(parent: &Json<'_>, field: &str, verdict: &mut Verdict) {
+    for (index, item) in raw::items(&parent["downwardAPI"]["items"]).enumerate() {
+        container::check_divisor(item, &format!("{field}.downwardAPI.items[{index}]"), verdict);
+    }
+}
+
 /// Returns the valid names in `spec.volumes`.
 pub(super) fn names<'a>(spec: &'a Json<'a>) -> impl Iterator<Item = &'a str> {
     let volumes = raw::items(&spec["volumes"]).take(MAX_VOLUMES);
@@ -79,17 +105,29 @@ pub(super) fn names<'a>(spec: &'a Json<'a>) -> impl Iterator<Item = &'a str> {
 
 /// Returns the user's mount paths where written files can outlive the pod: the writable mounts of CSI volumes.
 pub(crate) fn persistent_mounts<'a>(spec: &'a Json<'a>) -> Vec<&'a str> {
+    writable_mounts_of(spec, &["csi"])
+}
+
+/// Returns the user's mount paths where the main container can write.
+pub(crate) fn writable_mounts<'a>(spec: &'a Json<'a>) -> Vec<&'a str> {
+    writable_mounts_of(spec, &["csi", "emptyDir"])
+}
+
+/// Returns the paths of the writable mounts whose volume has one of these sources.
+fn writable_mounts_of<'a>(spec: &'a Json<'a>, sources: &[&str]) -> Vec<&'a str> {
     raw::items(&spec["volumeMounts"])
         .take(MAX_VOLUMES)
-        .filter(|mount| mount["readOnly"] != true && is_writable_csi_volume(spec, mount["name"].as_str()))
+        .filter(|mount| mount["readOnly"] != true && is_writable_volume(spec, mount["name"].as_str(), sources))
         .filter_map(|mount| mount["mountPath"].as_str())
         .collect()
 }
 
-fn is_writable_csi_volume(spec: &Json<'_>, name: Option<&str>) -> bool {
+fn is_writable_volume(spec: &Json<'_>, name: Option<&str>, sources: &[&str]) -> bool {
     raw::items(&spec["volumes"])
         .take(MAX_VOLUMES)
-        .any(|volume| volume["name"].as_str() == name && volume["csi"].is_object() && volume["csi"]["readOnly"] != true)
+        .filter(|volume| volume["name"].as_str() == name)
+        .flat_map(|volume| sources.iter().map(move |source| &volume[*source]))
+        .any(|source| source.is_object() && source["readOnly"] != true)
 }
 
 /// Checks the length of `spec.{list}`, and that its items differ in the field `key`. Returns each item with its path.

@@ -9,7 +9,7 @@ use crate::kubernetes::names::is_qualified;
 use crate::kubernetes::quantity::Quantity;
 use crate::util::json::{Fields, Json};
 
-pub(super) fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
+pub(crate) fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
     let empty = Fields::default();
     let requests = resources["requests"].as_object().unwrap_or(&empty);
     let limits = resources["limits"].as_object().unwrap_or(&empty);
@@ -23,12 +23,8 @@ pub(super) fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut V
                      device",
                 ));
             }
-            if parse_quantity(amount).is_none() {
-                verdict.error(FieldError::invalid(
-                    format!("{field}.{part}.{name}"),
-                    format!("{amount} is not a quantity: use a value such as 500m or 2 (cpu), 4Gi (memory)"),
-                ));
-            } else if ["memory", "ephemeral-storage"].contains(&&**name) {
+            check_quantity(amount, || format!("{field}.{part}.{name}"), verdict);
+            if ["memory", "ephemeral-storage"].contains(&&**name) {
                 check_unit(amount, || format!("{field}.{part}.{name}"), verdict);
             }
         }
@@ -44,6 +40,15 @@ pub(super) fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut V
                 format!("{request} is more than the limit {limit}: request no more than the limit"),
             ));
         }
+    }
+}
+
+pub(crate) fn check_quantity(amount: &Json<'_>, field: impl Fn() -> String, verdict: &mut Verdict) {
+    if parse_quantity(amount).is_none() {
+        verdict.error(FieldError::invalid(
+            field(),
+            format!("{amount} is not a quantity: use a value such as 500m or 2 (cpu), 4Gi (memory)"),
+        ));
     }
 }
 

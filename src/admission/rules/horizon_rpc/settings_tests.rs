@@ -1,0 +1,117 @@
+//! Tests the settings with which Horizon, RPC or their captive core would exit at startup.
+
+use serde_json::{Value, json};
+
+use crate::admission::context::NoContext;
+use crate::admission::fixtures::{horizon, validate, with};
+use crate::admission::validate::validate_stored;
+use crate::admission::verdict::Verdict;
+
+const PORT_VARIABLE: &str = "STELLAR_CAPTIVE_CORE_HTTP_QUERY_PORT";
+const THREADS_VARIABLE: &str = "STELLAR_CAPTIVE_CORE_HTTP_QUERY_THREAD_POOL_SIZE";
+
+#[derive(Debug, PartialEq)]
+enum Outcome {
+    Accepted,
+    Warned,
+    Refused,
+}
+use Outcome::{Accepted, Refused, Warned};
+
+fn rpc_with(config: &str) -> Value {
+    let settings = json!({ "captiveCoreConfig": config });
+    let spec =
+        json!({ "nodeType": "SorobanRpc", "network": "testnet", "version": "27.0.0", "sorobanConfig": settings });
+    with(horizon(), "/spec", &spec)
+}
+
+fn horizon_with(config: &str) -> Value {
+    with(horizon(), "/spec/horizonConfig/captiveCoreConfig", &json!(config))
+}
+
+fn with_variable(node: Value, name: &str, value: &str) -> Value {
+    with(node, "/spec/env", &json!([{ "name": name, "value": value }]))
+}
+
+/// Returns how the creation of `node` ends, and asserts that any error or warning names `setting`.
+#[track_caller]
+fn outcome(case: &str, node: &Value, setting: &str) -> Outcome {
+    let Verdict { errors, warnings, .. } = validate(node, None, &NoContext);
+
+    let (outcome, message) = match (&errors[..], &warnings[..]) {
+        ([], []) => return Accepted,
+        ([], [warning]) => (Warned, warning),
+        ([error], []) => (Refused, &error.message),
+        _ => panic!("{case}: expected one message in {errors:?} and {warnings:?}"),
+    };
+    assert!(message.contains(setting), "{case}: {message}");
+    outcome
+}
+
+#[test]
+fn query_server_setting_is_refused_when_it_differs_from_rpc() {
+    let other_port = rpc_with("HTTP_QUERY_PORT=11630");
+    let two_threads = rpc_with("QUERY_THREAD_POOL_SIZE=2");
+    let from_secret = json!([{ "name": PORT_VARIABLE, "valueFrom": { "secretKeyRef": { "name": "a", "key": "b" } } }]);
+
+    #[rustfmt::skip]
+    let cases = [
+        ("other port", other_port.clone(), Refused),
+        ("port 0", rpc_with("HTTP_QUERY_PORT=0"), Refused),
+        ("other number of ledgers", rpc_with("QUERY_SNAPSHOT_LEDGERS=5"), Refused),
+        ("RPC's defaults", rpc_with("HTTP_QUERY_PORT=11628\nQUERY_SNAPSHOT_LEDGERS=4"), Accepted),
+        ("variable agrees", with_variable(other_port.clone(), PORT_VARIABLE, "11630"), Accepted),
+        ("variable differs", with_variable(two_threads.clone(), THREADS_VARIABLE, "4"), Refused),
+        ("default depends on the machine", two_threads, Warned),
+        ("variable from a Secret", with(other_port.clone(), "/spec/env", &from_secret), Warned),
+        ("RPC has a config file", with_variable(other_port.clone(), "SOROBAN_RPC_CONFIG_PATH", "/a"), Warned),
+        ("RPC without a query server", with(other_port, "/spec/version", &json!("22.1.5")), Accepted),
+        ("Horizon", horizon_with("HTTP_QUERY_PORT=11630\nQUERY_THREAD_POOL_SIZE=2"), Accepted),
+        ("stellar-core's HTTP port", horizon_with("HTTP_QUERY_PORT=11626"), Refused),
+        ("Horizon's API port", horizon_with("HTTP_QUERY_PORT=8000"), Refused),
+    ];
+    for (case, node, expected) in cases {
+        assert_eq!(outcome(case, &node, "QUERY"), expected, "{case}");
+    }
+}
+
+#[test]
+fn stored_query_server_setting_only_gets_warning() {
+    let stored = rpc_with("HTTP_QUERY_PORT=11630");
+    let suspended = with(stored.clone(), "/spec/suspended", &json!(true));
+
+    let verdict = validate(&suspended, Some(&stored), &NoContext);
+
+    assert!(verdict.passes(), "{verdict:?}");
+    assert!(verdict.warnings.concat().contains("HTTP_QUERY_PORT"), "{verdict:?}");
+    assert!(validate_stored(&(&stored).into()).passes());
+}
+
+#[test]
+fn log_file_gets_warning_when_it_cannot_be_created() {
+    let in_var_log = rpc_with("LOG_FILE_PATH='/var/log/captive/core.log'");
+    let with_mount = |source: Value, is_read_only: bool| {
+        let mut volume = json!({ "name": "logs" });
+        json_patch::merge(&mut volume, &source);
+        let mount = json!({ "name": "logs", "mountPath": "/var/log/captive", "readOnly": is_read_only });
+        let node = with(in_var_log.clone(), "/spec/volumes", &json!([volume]));
+        with(node, "/spec/volumeMounts", &json!([mount]))
+    };
+
+    #[rustfmt::skip]
+    let cases = [
+        ("RPC", in_var_log.clone(), Warned),
+        ("Horizon", horizon_with("LOG_FILE_PATH='/core.log'"), Warned),
+        ("no file", rpc_with("LOG_FILE_PATH=''"), Accepted),
+        ("on the volume", rpc_with("LOG_FILE_PATH='/data/core.log'"), Accepted),
+        ("writable mount", with_mount(json!({ "emptyDir": {} }), false), Accepted),
+        ("read-only mount", with_mount(json!({ "emptyDir": {} }), true), Warned),
+        ("ConfigMap", with_mount(json!({ "configMap": { "name": "a" } }), false), Warned),
+        ("variable for the captive core", with_variable(horizon(), "CAPTIVE_CORE_LOG_PATH", "/core.log"), Warned),
+        ("variable for Horizon", with_variable(horizon(), "LOG_FILE", "/var/log/horizon.log"), Warned),
+        ("relative variable", with_variable(horizon(), "LOG_FILE", "horizon.log"), Accepted),
+    ];
+    for (case, node, expected) in cases {
+        assert_eq!(outcome(case, &node, "LOG_"), expected, "{case}");
+    }
+}
