@@ -17,10 +17,12 @@ use super::apply::{ApplyError, StatusPatcher};
 use super::exclusivity::Claims;
 use super::model::node::Node;
 use super::node::apply::Writer;
-use super::node::decide::{Built, RETRY, Settings, conclude, decide};
+use super::node::decide::{Answer, Built, Decision, RETRY, Settings, conclude, decide};
 use super::node::horizon_rpc::{report_missing_upstream, report_recovery_hold};
 use super::node::memos::Memos;
 use super::node::read::Reader;
+use super::node::refusals;
+use super::node::stored::Stored;
 use super::node::volume::Retention;
 use super::observe::cached_node::CachedNode;
 use super::resources::BuildSettings;
@@ -103,7 +105,8 @@ async fn reconcile_cached(cached: &CachedNode, context: &Context) -> Result<Acti
         base: &base,
         added: node.added,
     };
-    Box::pin(reconcile_node(node, is_stopped_by_recovery, context)).await
+    let earlier_failures = context.memos.failures(cached);
+    Box::pin(reconcile_node(node, is_stopped_by_recovery, earlier_failures, context)).await
 }
 
 /// Reads, decides and writes for up to [`MAX_PASSES`] passes, and then reports the status.
@@ -113,6 +116,7 @@ async fn reconcile_cached(cached: &CachedNode, context: &Context) -> Result<Acti
 async fn reconcile_node(
     complete_node: Node<'_>,
     is_stopped_by_recovery: bool,
+    earlier_failures: u32,
     context: &Context,
 ) -> Result<Action, ApplyError> {
     let node = complete_node.base;
@@ -150,26 +154,59 @@ async fn reconcile_node(
         if acquires_seed_or_database && let Some(guard) = &start_guard {
             guard.claim(node);
         }
-        let outcome = context.writer.apply(&id, &decision.writes).await?;
+        let mut result = context.writer.apply(&id, &decision.writes).await;
         drop(start_guard);
 
-        let needs_another_pass = decision.again && outcome.refused.is_none();
-        if needs_another_pass && pass < MAX_PASSES {
-            pass += 1;
-            continue;
+        if let Ok(outcome) = &result
+            && outcome.refused.is_none()
+        {
+            if decision.again && pass < MAX_PASSES {
+                pass += 1;
+                continue;
+            }
+            if let Some(stateful_set) = refusals::pending_stateful_set(node, &desired, &stored) {
+                let dry_run = context.writer.dry_run(&id, &stateful_set).await;
+                result = dry_run.map(|refused| Answer {
+                    refused,
+                    ..outcome.clone()
+                });
+            }
         }
 
-        let (report, mut action) = conclude(node, decision, &outcome, &stored, &context.settings);
-        if let Some(delay) = time_until_stalled(node)
-            && action == Action::await_change()
-        {
-            action = Action::requeue(delay);
-        }
-        if let Some(report) = report {
-            write_status(node, &report, context).await?;
-        }
-        return Ok(action);
+        return match result {
+            Ok(outcome) => finish(complete_node, decision, outcome, &stored, context).await,
+            Err(error) => {
+                // The reconcile fails even if the error is reported, so that it is retried with the usual backoff.
+                if let Some(outcome) = refusals::lasting_refusal(&error, earlier_failures) {
+                    finish(complete_node, decision, outcome, &stored, context).await?;
+                }
+                Err(error)
+            }
+        };
     }
+}
+
+/// Reports the status after the last pass, and returns when to reconcile the node again.
+async fn finish(
+    complete_node: Node<'_>,
+    decision: Decision,
+    mut outcome: Answer,
+    stored: &Stored,
+    context: &Context,
+) -> Result<Action, ApplyError> {
+    let node = complete_node.base;
+    outcome.refused = outcome.refused.map(|message| refusals::explain(message, complete_node));
+
+    let (report, mut action) = conclude(node, decision, &outcome, stored, &context.settings);
+    if let Some(delay) = time_until_stalled(node)
+        && action == Action::await_change()
+    {
+        action = Action::requeue(delay);
+    }
+    if let Some(report) = report {
+        write_status(node, &report, context).await?;
+    }
+    Ok(action)
 }
 
 /// Warns if a secret seed was pasted into the node.

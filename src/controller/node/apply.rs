@@ -3,15 +3,18 @@
 //! Each write has a deadline, and a precondition that ties it to the object as it was read. A permanent rejection, such
 //! as an exceeded quota, is returned as data instead of an error, so that it can be shown in the node's status.
 
+use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::api::{DynamicObject, Patch, Preconditions};
 use kube::runtime::events::EventType;
 use kube::{Api, Client};
+use serde_json::Value;
 
 use super::decide::Answer;
 use super::write::{Change, Write};
 use crate::controller::apply::{ApplyError, annotate_stateful_set, apply_object};
 use crate::controller::status::events::{EventReason, Events};
-use crate::kubernetes::api::{ApiError, deadline, delete_params_for_uid, patch_params};
+use crate::kubernetes::api::{ApiError, apply_params, deadline, delete_params_for_uid, patch_params};
+use crate::labels;
 use crate::peers::NodeId;
 
 pub(crate) struct Writer {
@@ -58,6 +61,18 @@ impl Writer {
         }
 
         Ok(rejections)
+    }
+
+    /// Applies a validator's StatefulSet as a dry run. Returns the message of a permanent rejection, if there is one.
+    pub(crate) async fn dry_run(&self, node: &NodeId, stateful_set: &Value) -> Result<Option<String>, ApplyError> {
+        let api: Api<StatefulSet> = Api::namespaced(self.client.clone(), &node.namespace);
+        let params = apply_params(labels::MANAGER).dry_run();
+
+        match deadline(api.patch(&node.name, &params, &Patch::Apply(stateful_set))).await {
+            Ok(_) => Ok(None),
+            Err(ApiError::Refused(status)) if ApiError::is_final(status.code) => Ok(Some(status.message)),
+            Err(error) => Err(error.into()),
+        }
     }
 
     async fn write(&self, namespace: &str, write: &Write) -> Result<(), ApplyError> {

@@ -42,6 +42,11 @@ impl Memos {
         })
     }
 
+    /// Returns the number of consecutive reconciles that have failed.
+    pub(crate) fn failures(&self, node: &CachedNode) -> u32 {
+        self.update(node, |memo| memo.failures)
+    }
+
     pub(crate) fn record_success(&self, node: &CachedNode) {
         self.update(node, |memo| memo.failures = 0);
     }

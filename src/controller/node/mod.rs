@@ -12,7 +12,8 @@
 //! - [`volume`] manages the PVC's owner and size, and `ledger` records which ledger is on it.
 //! - `horizon_rpc` handles Horizon and RPC nodes.
 //!
-//! `memos` holds the retry state between reconciles.
+//! `refusals` makes sure that the status shows what the API server refuses, and `memos` holds the retry state between
+//! reconciles.
 
 pub(crate) mod apply;
 pub mod decide;
@@ -28,6 +29,7 @@ mod ledger;
 pub(crate) mod memos;
 mod orphan;
 pub(crate) mod read;
+pub(crate) mod refusals;
 pub mod stored;
 pub mod volume;
 mod workload;

@@ -10,6 +10,7 @@ mod one_pod;
 mod pod_blocked;
 mod pod_settings;
 mod policies_of_a_namespace;
+mod refusals;
 mod scale;
 mod upgrades;
 mod volumes;
