@@ -36,7 +36,8 @@ fn run(command: &mut Command, builders: &Path) -> Output {
 fn programs(builders: &Path) -> std::path::PathBuf {
     let directory = builders.join("others");
     std::fs::create_dir_all(&directory).expect("a directory");
-    for name in ["bash", "env", "dirname", "timeout", "sh", "git", "sed", "make", "grep"] {
+    // As on macOS, there is no `timeout`.
+    for name in ["bash", "env", "dirname", "sh", "git", "sed", "make", "grep"] {
         let found = std::env::var("PATH").expect("a path");
         let mut found = found.split(':').map(|place| Path::new(place).join(name));
         let found = found
@@ -101,6 +102,30 @@ fn an_unreachable_base_image_counts_as_skipped() {
     let output = build(directory.path());
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success() && said.contains("building"), "{said}");
+}
+
+#[test]
+fn builder_gets_the_platform_and_a_time_limit_when_both_are_available() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let log = directory.path().join("calls");
+    let record = format!("echo \"${{0##*/}} $*\" >>'{}'", log.display());
+    program(directory.path(), "timeout", &record);
+    program(directory.path(), "docker", &format!("{record}\necho '(abc)'"));
+
+    let mut make = Command::new("make");
+    make.args(["-C", ROOT, "image", "PLATFORM=linux/amd64"]);
+    let output = run(&mut make, directory.path());
+
+    assert!(output.status.success(), "{output:?}");
+    let calls = std::fs::read_to_string(&log).expect("the calls");
+    for expected in [
+        "timeout 20 docker info",
+        "timeout 900 docker pull --platform linux/amd64 ",
+        "docker build --platform linux/amd64 ",
+        "docker run --platform linux/amd64 ",
+    ] {
+        assert!(calls.contains(expected), "expected {expected:?} in:\n{calls}");
+    }
 }
 
 #[test]
