@@ -244,7 +244,7 @@ pub enum KeySource {
 pub struct KmsConfig {
     /// Path of the file that holds the seed, inside the pod.
     pub seed_path: String,
-    /// The inline CSI volume that provides the seed file. It is mounted read-only at the directory of seedPath, and only for the program that writes stellar-core's config. If unset, an agent must inject the file.
+    /// The inline CSI volume that provides the seed file. It is mounted read-only at the directory of seedPath, and only for the program that writes stellar-core's config. If unset, another webhook must add the file; Vault's Agent Injector cannot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub csi: Option<CSIVolumeSource>,
 }
