@@ -1611,7 +1611,7 @@ spec:
                         description: >-
                           The inline CSI volume that provides the seed file. It is mounted read-only at
                           the directory of seedPath, and only for the program that writes stellar-core's
-                          config. If unset, an agent must inject the file.
+                          config. If unset, another webhook must add the file; Vault's Agent Injector cannot.
                         nullable: true
                         properties:
                           driver:
@@ -2715,8 +2715,12 @@ spec:
       maxUnavailable: 0
   template:
     metadata:
+      annotations:
+        linkerd.io/inject: disabled
       labels:
         app.kubernetes.io/name: stellar-operator
+        istio.io/dataplane-mode: none
+        sidecar.istio.io/inject: "false"
     spec:
       affinity:
         podAntiAffinity:

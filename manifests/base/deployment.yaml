@@ -16,6 +16,11 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: stellar-operator
+        # Outside any service mesh: the API server cannot call a webhook that requires the mesh's mTLS.
+        sidecar.istio.io/inject: "false"
+        istio.io/dataplane-mode: none
+      annotations:
+        linkerd.io/inject: disabled
     spec:
       serviceAccountName: stellar-operator
       affinity:

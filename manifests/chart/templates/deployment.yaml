@@ -25,13 +25,12 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: stellar-operator
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      {{- with .Values.podAnnotations }}
+        # Outside any service mesh: the API server cannot call a webhook that requires the mesh's mTLS.
+        {{- $meshLabels := dict "sidecar.istio.io/inject" "false" "istio.io/dataplane-mode" "none" }}
+        {{- mergeOverwrite $meshLabels (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- $meshAnnotations := dict "linkerd.io/inject" "disabled" }}
+        {{- mergeOverwrite $meshAnnotations (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       serviceAccountName: stellar-operator
       {{- if .Values.hostNetwork }}

@@ -248,6 +248,7 @@ fn every_pod_opts_out_of_service_meshes() {
         };
 
         assert_eq!(labels["sidecar.istio.io/inject"], "false", "{name}");
+        assert_eq!(labels["istio.io/dataplane-mode"], "none", "{name}");
         assert_eq!(annotations["linkerd.io/inject"], "disabled", "{name}");
 
         let blocks_autoscaler = annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] == "false";

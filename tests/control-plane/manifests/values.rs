@@ -97,7 +97,7 @@ fn pod_settings_reach_the_deployment() {
         "logLevel": "debug",
         "logFormat": "json",
         "resources": { "requests": null, "limits": { "memory": "1Gi" } },
-        "podLabels": { "team": "a" },
+        "podLabels": { "team": "a", "sidecar.istio.io/inject": "true" },
         "podAnnotations": { "note": "b" },
         "priorityClassName": "high",
         "nodeSelector": { "disk": "fast" },
@@ -115,10 +115,16 @@ fn pod_settings_reach_the_deployment() {
         pod["tolerations"],
         pod["affinity"],
     ]);
-    let labels = json!({ "app.kubernetes.io/name": "stellar-operator", "team": "a" });
+    // The user's values are added to the opt-outs from service meshes, and can override them.
+    let labels = json!({
+        "app.kubernetes.io/name": "stellar-operator",
+        "istio.io/dataplane-mode": "none",
+        "sidecar.istio.io/inject": "true",
+        "team": "a",
+    });
     let expected = json!([
         3,
-        { "labels": labels, "annotations": { "note": "b" } },
+        { "labels": labels, "annotations": { "linkerd.io/inject": "disabled", "note": "b" } },
         "pull",
         "high",
         { "disk": "fast" },

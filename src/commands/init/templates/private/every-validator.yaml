@@ -4,7 +4,7 @@ metadata:
   name: every-validator
 spec:
   # Behind a service mesh's proxy, stellar-core cannot tell its peers apart.
-  podLabels: { sidecar.istio.io/inject: "false" }
+  podLabels: { sidecar.istio.io/inject: "false", istio.io/dataplane-mode: none }
   podAnnotations: { stellar.org/network-id: "{id}", linkerd.io/inject: disabled }
   # Small requests, so that the network fits a cluster with two CPUs. Raise them for a load.
   resources:

@@ -10,7 +10,7 @@ spec:
   template:
     metadata:
       # Like the Stellar nodes, this pod stays outside any service mesh.
-      labels: { app.kubernetes.io/name: {prefix}friendbot, stellar.org/network-id: "{id}", sidecar.istio.io/inject: "false" }
+      labels: { app.kubernetes.io/name: {prefix}friendbot, stellar.org/network-id: "{id}", sidecar.istio.io/inject: "false", istio.io/dataplane-mode: none }
       annotations: { linkerd.io/inject: disabled }
     spec:
       automountServiceAccountToken: false

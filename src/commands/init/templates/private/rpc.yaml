@@ -7,7 +7,7 @@ spec:
   nodeType: SorobanRpc
   network: {passphrase_yaml}
   # Behind a service mesh's proxy, stellar-core cannot tell its peers apart.
-  podLabels: { sidecar.istio.io/inject: "false" }
+  podLabels: { sidecar.istio.io/inject: "false", istio.io/dataplane-mode: none }
   podAnnotations: { stellar.org/network-id: "{id}", linkerd.io/inject: disabled }
   resources:
     requests: { cpu: 10m, memory: 256Mi }
