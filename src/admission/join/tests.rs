@@ -44,7 +44,7 @@ fn stellar_core_and_its_ports_are_found_unless_annotations_name_them() {
 #[test]
 fn validation_warns_when_annotation_contradicts_named_port() {
     let ports = json!([{ "name": "peer", "containerPort": 31625 }, { "name": "command", "containerPort": 31626 }]);
-    let set = with(chart("a"), &format!("{POD}/containers/0/ports"), &ports);
+    let set = merge_at(chart_stateful_set("a"), &format!("{POD}/containers/0/ports"), &ports);
 
     for (case, place, annotation, value, expected) in [
         (
@@ -70,7 +70,7 @@ fn validation_warns_when_annotation_contradicts_named_port() {
         ),
         ("same port", OWN, labels::PEER_PORT, "31625", None),
     ] {
-        let stored = created(&with(set.clone(), place, &json!({ annotation: value })));
+        let stored = admit_create(&merge_at(set.clone(), place, &json!({ annotation: value })));
 
         let verdict = check(&(&stored).into());
 

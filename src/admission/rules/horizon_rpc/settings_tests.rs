@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::admission::context::NoContext;
-use crate::admission::fixtures::{horizon, validate, with};
+use crate::admission::fixtures::{horizon, validate, with_value};
 use crate::admission::validate::validate_stored;
 use crate::admission::verdict::Verdict;
 
@@ -22,15 +22,15 @@ fn rpc_with(config: &str) -> Value {
     let settings = json!({ "captiveCoreConfig": config });
     let spec =
         json!({ "nodeType": "SorobanRpc", "network": "testnet", "version": "27.0.0", "sorobanConfig": settings });
-    with(horizon(), "/spec", &spec)
+    with_value(horizon(), "/spec", &spec)
 }
 
 fn horizon_with(config: &str) -> Value {
-    with(horizon(), "/spec/horizonConfig/captiveCoreConfig", &json!(config))
+    with_value(horizon(), "/spec/horizonConfig/captiveCoreConfig", &json!(config))
 }
 
 fn with_variable(node: Value, name: &str, value: &str) -> Value {
-    with(node, "/spec/env", &json!([{ "name": name, "value": value }]))
+    with_value(node, "/spec/env", &json!([{ "name": name, "value": value }]))
 }
 
 /// Returns how the creation of `node` ends, and asserts that any error or warning names `setting`.
@@ -63,9 +63,9 @@ fn query_server_setting_is_refused_when_it_differs_from_rpc() {
         ("variable agrees", with_variable(other_port.clone(), PORT_VARIABLE, "11630"), Accepted),
         ("variable differs", with_variable(two_threads.clone(), THREADS_VARIABLE, "4"), Refused),
         ("default depends on the machine", two_threads, Warned),
-        ("variable from a Secret", with(other_port.clone(), "/spec/env", &from_secret), Warned),
+        ("variable from a Secret", with_value(other_port.clone(), "/spec/env", &from_secret), Warned),
         ("RPC has a config file", with_variable(other_port.clone(), "SOROBAN_RPC_CONFIG_PATH", "/a"), Warned),
-        ("RPC without a query server", with(other_port, "/spec/version", &json!("22.1.5")), Accepted),
+        ("RPC without a query server", with_value(other_port, "/spec/version", &json!("22.1.5")), Accepted),
         ("Horizon", horizon_with("HTTP_QUERY_PORT=11630\nQUERY_THREAD_POOL_SIZE=2"), Accepted),
         ("stellar-core's HTTP port", horizon_with("HTTP_QUERY_PORT=11626"), Refused),
         ("Horizon's API port", horizon_with("HTTP_QUERY_PORT=8000"), Refused),
@@ -78,7 +78,7 @@ fn query_server_setting_is_refused_when_it_differs_from_rpc() {
 #[test]
 fn stored_query_server_setting_only_gets_warning() {
     let stored = rpc_with("HTTP_QUERY_PORT=11630");
-    let suspended = with(stored.clone(), "/spec/suspended", &json!(true));
+    let suspended = with_value(stored.clone(), "/spec/suspended", &json!(true));
 
     let verdict = validate(&suspended, Some(&stored), &NoContext);
 
@@ -94,8 +94,8 @@ fn log_file_gets_warning_when_it_cannot_be_created() {
         let mut volume = json!({ "name": "logs" });
         json_patch::merge(&mut volume, &source);
         let mount = json!({ "name": "logs", "mountPath": "/var/log/captive", "readOnly": is_read_only });
-        let node = with(in_var_log.clone(), "/spec/volumes", &json!([volume]));
-        with(node, "/spec/volumeMounts", &json!([mount]))
+        let node = with_value(in_var_log.clone(), "/spec/volumes", &json!([volume]));
+        with_value(node, "/spec/volumeMounts", &json!([mount]))
     };
 
     #[rustfmt::skip]

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::settings_tests::{rpc, sidecar};
 use crate::admission::context::NoContext;
-use crate::admission::fixtures::{horizon, validate, validator, with};
+use crate::admission::fixtures::{horizon, validate, validator, with_value};
 use crate::admission::validate::validate_stored;
 use crate::admission::verdict::Verdict;
 
@@ -13,7 +13,7 @@ const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 /// Returns a node of each type with `value` in `spec.{field}`.
 fn nodes_with(field: &str, value: &Value) -> [Value; 3] {
-    [validator("a"), horizon(), rpc()].map(|node| with(node, &format!("/spec/{field}"), value))
+    [validator("a"), horizon(), rpc()].map(|node| with_value(node, &format!("/spec/{field}"), value))
 }
 
 /// Asserts that a new node is refused at the path that ends in `path_end`, whereas a stored node only gets a warning.
@@ -27,7 +27,7 @@ fn assert_refused_unless_stored(case: &str, field: &str, value: &Value, path_end
         assert!(error.field.starts_with(&format!("spec.{field}")), "{case}: {error}");
         assert!(error.field.ends_with(path_end), "{case}: {error}");
 
-        let upgraded = with(node.clone(), "/spec/version", &json!("27.0.0"));
+        let upgraded = with_value(node.clone(), "/spec/version", &json!("27.0.0"));
         let updated = validate(&upgraded, Some(&node), &NoContext);
         assert!(updated.passes(), "{case}: {updated:?}");
         let warning = format!("as before, {error}");
@@ -195,7 +195,7 @@ fn other_invalid_pod_settings_are_refused_unless_stored() {
 fn update_is_refused_when_invalid_value_changes_to_another() {
     let with_memory = |amount: &str| {
         let sidecars = sidecar(&json!({ "resources": { "requests": { "memory": amount } } }));
-        with(validator("a"), "/spec/sidecars", &sidecars)
+        with_value(validator("a"), "/spec/sidecars", &sidecars)
     };
 
     let verdict = validate(&with_memory("512MB"), Some(&with_memory("256MB")), &NoContext);
@@ -250,7 +250,11 @@ fn valid_sidecar_is_accepted() {
 fn sidecar_with_restart_policy_gets_warning() {
     let sidecars = sidecar(&json!({ "restartPolicy": "Always" }));
 
-    let verdict = validate(&with(validator("a"), "/spec/sidecars", &sidecars), None, &NoContext);
+    let verdict = validate(
+        &with_value(validator("a"), "/spec/sidecars", &sidecars),
+        None,
+        &NoContext,
+    );
 
     assert!(verdict.passes(), "{verdict:?}");
     assert!(verdict.warnings.concat().contains("[0].restartPolicy"), "{verdict:?}");

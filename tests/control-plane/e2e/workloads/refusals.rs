@@ -1,7 +1,7 @@
 //! Whatever the API server refuses in a node's workload appears in the node's status, until the spec is corrected.
 
 use serde_json::{Value, json};
-use test_kit::{Options, SOON, TestEnv, Validators, plain_sample, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, plain_sample, wait_for};
 
 use super::{allow, says, try_patch};
 
@@ -26,9 +26,11 @@ fn with_empty_hook() -> Value {
 }
 
 async fn wait_for_reason(env: &TestEnv, node: &str, condition: &str, reason: &str) {
-    wait_for(&format!("{condition} of {node} to be {reason}"), SOON, async || {
-        (env.reason(node, condition)? == reason).then_some(())
-    })
+    wait_for(
+        &format!("{condition} of {node} to be {reason}"),
+        DEFAULT_TIMEOUT,
+        async || (env.reason(node, condition)? == reason).then_some(()),
+    )
     .await;
 }
 
@@ -36,16 +38,16 @@ async fn wait_for_reason(env: &TestEnv, node: &str, condition: &str, reason: &st
 async fn validator_reports_refused_template_while_it_waits_for_a_slot() {
     let env = TestEnv::start("refused-template", Options::default()).await;
     env.apply(&Validators::new(4).manifests([1]));
-    env.settled(&[VALIDATOR]).await;
+    env.wait_until_converged(&[VALIDATOR]).await;
     let pod_counts = env.recorder().history().lives();
     env.kubectl(&["annotate", "stellarnode", VALIDATOR, "stellar.org/pause-restarts=true"])
-        .ok("pause");
+        .expect_success("pause");
 
-    try_patch(&env, VALIDATOR, &with_unknown_field()).ok("an unknown field");
+    try_patch(&env, VALIDATOR, &with_unknown_field()).expect_success("an unknown field");
     says(&env, VALIDATOR, "Degraded", "workDir").await;
     says(&env, VALIDATOR, "Stalled", "workDir").await;
 
-    try_patch(&env, VALIDATOR, &json!({ "sidecars": null })).ok("the revert");
+    try_patch(&env, VALIDATOR, &json!({ "sidecars": null })).expect_success("the revert");
     wait_for_reason(&env, VALIDATOR, "Ready", "PodReady").await;
 
     assert_eq!(env.reason(VALIDATOR, "Degraded"), None);
@@ -56,7 +58,7 @@ async fn validator_reports_refused_template_while_it_waits_for_a_slot() {
 async fn validator_reports_malformed_quantity_when_it_was_stored_without_the_webhook() {
     let env = TestEnv::start("refused-quantity", Options::default()).await;
     env.apply(&Validators::new(4).manifests([1]));
-    env.settled(&[VALIDATOR]).await;
+    env.wait_until_converged(&[VALIDATOR]).await;
     let pod_counts = env.recorder().history().lives();
     let spec = with_sidecar(&json!({ "resources": { "requests": { "memory": "256MB" } } }));
 
@@ -64,7 +66,7 @@ async fn validator_reports_malformed_quantity_when_it_was_stored_without_the_web
     assert!(refused.stderr.contains("\"256MB\" is not a quantity"), "{refused:?}");
 
     env.delete_validating_webhook();
-    wait_for("the API server to store the quantity", SOON, async || {
+    wait_for("the API server to store the quantity", DEFAULT_TIMEOUT, async || {
         try_patch(&env, VALIDATOR, &spec).stderr.is_empty().then_some(())
     })
     .await;
