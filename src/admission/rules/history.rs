@@ -5,7 +5,7 @@
 //! container names.
 
 use super::pod::volumes::persistent_mounts;
-use super::stellar_node::parse_quantity;
+use super::quantity::parse_quantity;
 use super::storage;
 use crate::admission::raw;
 use crate::admission::verdict::Verdict;

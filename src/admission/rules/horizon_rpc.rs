@@ -11,7 +11,7 @@ mod query_server;
 mod settings_tests;
 
 use super::pod::volumes::writable_mounts;
-use super::stellar_node::parse_quantity;
+use super::quantity::parse_quantity;
 use super::{disruption, storage, url};
 use crate::admission::context::Context;
 use crate::admission::raw;

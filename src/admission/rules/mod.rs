@@ -21,10 +21,12 @@ mod overlay;
 pub(crate) mod pasted_seeds;
 pub(crate) mod pod;
 pub(crate) mod port;
+mod quantity;
 pub(crate) mod quorum;
 pub(crate) mod readable;
 #[cfg(test)]
 mod readable_tests;
+mod resources;
 mod second_network;
 pub(crate) mod stellar_node;
 pub(crate) mod storage;

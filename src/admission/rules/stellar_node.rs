@@ -4,9 +4,9 @@
 //! mirror stellar-core's own validation are in [`crate::core_config`].
 
 mod core_settings;
-mod resources;
 
 use super::pod::{self, sidecars};
+use super::resources::check_resources;
 use super::{
     exclusivity, history, horizon_rpc, image, key_source, network, overlay, port, readable, second_network, storage,
     testing_keys, upgrades,
@@ -19,8 +19,6 @@ use crate::kubernetes::names::{is_dns_label, is_key, is_subdomain, not_a_key, no
 use crate::labels;
 use crate::util::json::Json;
 use core_settings::check_core_settings;
-pub(crate) use resources::parse_quantity;
-pub(super) use resources::{check_quantity, check_resources, check_unit};
 
 /// The longest name with which a StatefulSet can create pods. Their revision label adds up to 11 characters to the
 /// name, and is limited to 63.

@@ -2,7 +2,7 @@
 //!
 //! The operator never moves data, so most of these settings cannot change after the node is created.
 
-use super::stellar_node::{check_unit, parse_quantity};
+use super::quantity::{check_unit, parse_quantity};
 use crate::admission::raw;
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;

@@ -9,7 +9,8 @@ use super::{
     is_unset,
 };
 use crate::admission::raw;
-use crate::admission::rules::stellar_node::{check_quantity, check_resources};
+use crate::admission::rules::quantity::check_quantity;
+use crate::admission::rules::resources::check_resources;
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::{is_dns_label, is_key, not_a_key};

@@ -12,8 +12,8 @@ use k8s_openapi::api::core::v1::Volume;
 
 use super::{check_shape, container, first_duplicate};
 use crate::admission::raw;
+use crate::admission::rules::quantity::{check_quantity, check_unit};
 use crate::admission::rules::readable;
-use crate::admission::rules::stellar_node::{check_quantity, check_unit};
 use crate::admission::verdict::Verdict;
 use crate::core_config::pod_paths;
 use crate::crd::{MAX_VOLUMES, Mount};

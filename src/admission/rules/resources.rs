@@ -3,13 +3,13 @@
 //! Kubernetes would refuse an unknown resource, a malformed quantity or a request above its limit only when the
 //! operator creates the workload. These rules report the mistake at once. `field` is the value's path, for messages.
 
+use super::quantity::{check_quantity, check_unit, parse_quantity};
 use crate::admission::verdict::Verdict;
 use crate::kubernetes::field_error::FieldError;
 use crate::kubernetes::names::is_qualified;
-use crate::kubernetes::quantity::Quantity;
 use crate::util::json::{Fields, Json};
 
-pub(crate) fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
+pub(super) fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut Verdict) {
     let empty = Fields::default();
     let requests = resources["requests"].as_object().unwrap_or(&empty);
     let limits = resources["limits"].as_object().unwrap_or(&empty);
@@ -43,37 +43,8 @@ pub(crate) fn check_resources(resources: &Json<'_>, field: &str, verdict: &mut V
     }
 }
 
-pub(crate) fn check_quantity(amount: &Json<'_>, field: impl Fn() -> String, verdict: &mut Verdict) {
-    if parse_quantity(amount).is_none() {
-        verdict.error(FieldError::invalid(
-            field(),
-            format!("{amount} is not a quantity: use a value such as 500m or 2 (cpu), 4Gi (memory)"),
-        ));
-    }
-}
-
-/// Warns about a size so small that its unit is probably missing or wrong, such as `512m` for `512Mi`.
-pub(crate) fn check_unit(amount: &Json<'_>, field: impl Fn() -> String, verdict: &mut Verdict) {
-    if parse_quantity(amount).is_some_and(Quantity::is_tiny) {
-        verdict.warn(format!(
-            "{}: {amount} is less than 1Mi, because a plain number means bytes and the suffix m means thousandths: use \
-             Mi or Gi",
-            field()
-        ));
-    }
-}
-
 /// Returns `true` if a container can request this resource. Mirrors Kubernetes' `ValidateContainerResourceName`.
 fn is_resource_name(name: &str) -> bool {
     let is_standard = ["cpu", "memory", "ephemeral-storage"].contains(&name) || name.starts_with("hugepages-");
     is_qualified(name) && (is_standard || name.contains('/'))
-}
-
-/// Parses a quantity: a string or, in YAML without quotes, a number.
-pub(crate) fn parse_quantity(value: &Json<'_>) -> Option<Quantity> {
-    match value {
-        Json::String(text) => Quantity::parse(text),
-        Json::Number(number) => Quantity::parse(&number.to_string()),
-        _ => None,
-    }
 }
