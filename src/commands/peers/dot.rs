@@ -26,7 +26,7 @@ pub(crate) fn graph(plans: &[(OperatorState, Plan)]) -> String {
     let mut subgraph_number = 0;
     for (operator, plan) in plans {
         let snapshot = &operator.observed.snapshot;
-        for group in groups::form(snapshot, &operator.options) {
+        for group in groups::form_with(snapshot, &operator.observed.roster, &operator.options) {
             text.push_str(&render_group(subgraph_number, snapshot, &group, plan));
             subgraph_number += 1;
         }

@@ -6,8 +6,8 @@
 //! A change of members restarts validators, so membership is deliberately stable (rule R5). It is kept in a
 //! [`MemberRecord`] that outlives the pod, and an object that cannot be parsed never causes a member to be removed.
 //!
-//! In the snapshot, `unreadable` lists the StellarNodes that cannot be parsed, a `workload` is a StatefulSet, and `ours`
-//! marks an object that the operator manages. `is_credible` rejects a timestamp that lies too far in the future.
+//! In the snapshot, `unreadable` lists the StellarNodes that cannot be parsed, and a `workload` is a StatefulSet.
+//! `is_credible` rejects a timestamp that lies too far in the future.
 
 mod member_record;
 mod network_choice;
@@ -124,7 +124,7 @@ pub(crate) fn form_with<'a>(snapshot: &'a Snapshot, roster: &Roster, options: &O
     }
     let local_groups: Vec<LocalGroup<'_>> = by_list
         .into_iter()
-        .filter_map(|(id, validators)| LocalGroup::new(snapshot, options, id, validators))
+        .filter_map(|(id, validators)| LocalGroup::new(snapshot, roster, options, id, validators))
         .collect();
 
     let mut groups = Vec::with_capacity(local_groups.len());
@@ -189,6 +189,7 @@ struct LocalGroup<'a> {
 impl<'a> LocalGroup<'a> {
     fn new(
         snapshot: &'a Snapshot,
+        roster: &Roster,
         options: &Options,
         id: &'a ListId,
         mut validators: Vec<&'a Validator>,
@@ -200,7 +201,7 @@ impl<'a> LocalGroup<'a> {
         let published = snapshot.list(id).filter(|published| published.is_managed());
         let network = published
             .and_then(|published| network_of_unreadable_member(snapshot, id, published))
-            .or_else(|| elect_network(&validators, published, snapshot.now, options))?;
+            .or_else(|| elect_network(&validators, roster, published, snapshot.now, options))?;
         let (validators, other_network): (Vec<_>, Vec<_>) = validators
             .into_iter()
             .partition(|validator| validator.network == network);

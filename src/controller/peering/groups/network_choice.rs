@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use super::membership;
+use super::membership_with;
 use crate::controller::model::options::Options;
+use crate::controller::model::roster::Roster;
 use crate::controller::model::snapshot::{ListId, PublishedList, Snapshot, Validator};
 use crate::crd::Network;
 
@@ -39,6 +40,7 @@ pub(super) fn network_of_unreadable_member(
 /// oldest validator breaks a tie.
 pub(super) fn elect_network(
     validators: &[&Validator],
+    roster: &Roster,
     published: Option<&PublishedList>,
     now: Timestamp,
     options: &Options,
@@ -53,7 +55,7 @@ pub(super) fn elect_network(
 
     let mut member_counts: BTreeMap<&str, usize> = BTreeMap::new();
     for validator in validators {
-        if membership(validator, now, options).is_some() {
+        if membership_with(validator, roster, now, options).is_some() {
             *member_counts.entry(validator.network.passphrase()).or_default() += 1;
         }
     }
