@@ -2,6 +2,7 @@
 //! change.
 
 #![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::disallowed_methods, reason = "a benchmark can call only the public adapters")]
 
 mod groups;
 

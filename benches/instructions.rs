@@ -9,6 +9,7 @@
 //! `make instructions` checks the counts, and `cargo bench --profile count --bench instructions -- write` records them.
 
 #![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::disallowed_methods, reason = "a benchmark can call only the public adapters")]
 
 mod bodies;
 mod callgrind;

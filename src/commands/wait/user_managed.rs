@@ -15,6 +15,7 @@ use crate::commands::peers::view::ViewArgs;
 use crate::controller::discovery::decide::Plan;
 use crate::controller::model::conditions::UpdatePending;
 use crate::controller::model::severity::Severity;
+use crate::controller::model::snapshot::Workload;
 use crate::controller::user_managed::condition::NOT_IN_SYNC;
 use crate::run::connection::Connection;
 
@@ -89,10 +90,7 @@ fn node_states(plans: &[(OperatorState, Plan)], peer_lists: &BTreeSet<String>) -
             };
 
             // Right after a change or a restart request, the old pod is still healthy. Keep waiting for its successor.
-            let has_kubernetes_seen_spec = validator
-                .workload
-                .as_ref()
-                .is_some_and(|workload| workload.is_spec_observed());
+            let has_kubernetes_seen_spec = validator.workload.as_ref().is_some_and(Workload::is_spec_observed);
             let is_pod_current =
                 has_kubernetes_seen_spec && !validator.is_outdated() && node.stateful_set.requested_restart.is_none();
             let should_run = validator.is_wanted();

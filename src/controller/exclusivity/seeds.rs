@@ -18,7 +18,7 @@ use super::{
 };
 use crate::controller::resources;
 use crate::core_config::pod_paths;
-use crate::crd::{GuardedNode, Network, SecretKeyRef, SeedSource, StellarNode};
+use crate::crd::{AddedSpec, GuardedNode, Network, SecretKeyRef, SeedSource, StellarNode};
 use crate::kubernetes::watched::{Pod, PodSpec, StatefulSet};
 use crate::labels;
 use trim::{trim_pod, trim_stateful_set};
@@ -179,7 +179,7 @@ pub(crate) fn network_hash(
     let mut parsed_nodes = nodes.iter().filter_map(|parse_result| parse_result.0.as_ref().ok());
     let node = parsed_nodes.find(|node| node.metadata.uid.as_ref() == Some(node_uid))?;
     let pod_spec_hash = metadata.annotations.as_ref()?.get(labels::SPEC_HASH)?;
-    if *pod_spec_hash != resources::spec_hash(&node.spec) {
+    if *pod_spec_hash != resources::hash_spec(&node.spec, &AddedSpec::default()) {
         return None;
     }
 

@@ -16,7 +16,7 @@ use crate::controller::model::conditions::{ConditionType, Finding, Progressing, 
 use crate::controller::model::diagnosis;
 use crate::controller::model::node::Node;
 use crate::controller::model::upstream::NoUpstream;
-use crate::controller::resources::horizon_rpc::{self, HorizonRpcObjects, kept as deployment_without_template};
+use crate::controller::resources::horizon_rpc::{self, HorizonRpcObjects};
 use crate::controller::resources::{self, BuildError, Obstacle, holds as contains_fields};
 use crate::controller::status::horizon_rpc::Serving;
 use crate::controller::status::node::{NodeReport, invalid, name_conflict};
@@ -71,7 +71,7 @@ pub(super) fn leave_running(node: &StellarNode, error: &BuildError, stored: &Sto
     // The Deployment's labels, owner and replica count can be built even from an invalid spec.
     if node.spec.suspended
         && let Some(deployment) = deployment
-        && let Ok(without_template) = deployment_without_template(node)
+        && let Ok(without_template) = horizon_rpc::always_applied_fields(Node::from_base(node))
     {
         decision.writes.extend(repair_deployment(deployment, &without_template));
         // Reconcile again after a write, so that the status reflects the updated Deployment.

@@ -23,7 +23,7 @@ use super::start_gate::Clause;
 use super::{Input, Recovery};
 use crate::controller::model::ledger_condition::{self, LedgerCondition, LedgerReason};
 use crate::controller::model::options::RestartMode;
-use crate::controller::model::snapshot::{ListId, Validator};
+use crate::controller::model::snapshot::{ListId, Validator, Workload};
 use crate::controller::model::times::{is_credible, later};
 use crate::controller::model::volumes::Volume;
 use crate::controller::peering::{first_quorum, tally};
@@ -212,7 +212,7 @@ impl<'a> RecoveryGroup<'a> {
 
         !self.active().any(|participant| {
             let workload = participant.validator.workload.as_ref();
-            let is_updated_manually = workload.is_some_and(|workload| workload.has_manual_update_strategy());
+            let is_updated_manually = workload.is_some_and(Workload::has_manual_update_strategy);
             wait_if_paused(self.input.snapshot, participant.validator).is_some() || is_updated_manually
         })
     }

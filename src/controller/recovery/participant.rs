@@ -79,7 +79,7 @@ impl<'a> Participant<'a> {
 
     /// Returns `true` if stellar-core is serving its peer port. It may not be voting yet.
     pub(super) fn is_serving(&self) -> bool {
-        self.pod.is_some_and(|pod| pod.serves_peer_port())
+        self.pod.is_some_and(Pod::serves_peer_port)
     }
 
     /// Returns `true` if the pod is blocked by a problem that is not expected to resolve itself.

@@ -123,7 +123,7 @@ impl<'a> Context<'a> {
             group,
             last_list_activity: last_list_activity(group, snapshot.now),
             newcomer_wait: wait_for_new_validators(snapshot, options, group),
-            all_peer_ports_open: pods.clone().all(|pod| pod.is_some_and(|pod| pod.serves_peer_port())),
+            all_peer_ports_open: pods.clone().all(|pod| pod.is_some_and(Pod::serves_peer_port)),
             has_stale_read: pods.flatten().any(|pod| loaded_stale_list(pod, list_changed_at)),
             reconnect_grace: if connects_live {
                 options.live_wait
@@ -311,10 +311,7 @@ fn is_being_replaced(member: &Member<'_>) -> bool {
         return true;
     };
 
-    let can_report_view = validator
-        .workload
-        .as_ref()
-        .is_some_and(|workload| workload.reports_loaded_peers());
+    let can_report_view = validator.workload.as_ref().is_some_and(Workload::reports_loaded_peers);
     let has_read_list = pod.rendered.is_some();
     let is_loading_peers = can_report_view && !has_read_list && pod.started.is_none();
     pod.address(validator.spec_port).is_none() || is_loading_peers

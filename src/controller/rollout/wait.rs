@@ -122,7 +122,7 @@ pub(crate) fn restartable(validator: &Validator) -> Option<(&Workload, &Pod)> {
 
 /// Blocks the restart while the pod's peer port is closed. A new pod would not connect either, and would keep its slot.
 pub(crate) fn wait_if_peer_port_closed(validator: &Validator) -> Option<Wait> {
-    let serves_peer_port = validator.pod.as_ref().is_some_and(|pod| pod.serves_peer_port());
+    let serves_peer_port = validator.pod.as_ref().is_some_and(Pod::serves_peer_port);
     if serves_peer_port {
         return None;
     }

@@ -26,7 +26,7 @@ use super::update_pending::{self, SlotState};
 pub use crate::compat::adapters::reports_of_group as of_group;
 use crate::controller::model::conditions::{Finding, Joined, PeerGroupJoined, PodBlocked, RolloutStalled, Voting};
 use crate::controller::model::options::Options;
-use crate::controller::model::snapshot::{Cause, SlotLease, Snapshot, Validator};
+use crate::controller::model::snapshot::{Cause, Pod, SlotLease, Snapshot, Validator, Workload};
 use crate::controller::peering::groups::{Group, Member};
 use crate::controller::rollout::gate::Hold;
 use crate::controller::rollout::needs::{Need, Wait};
@@ -306,7 +306,7 @@ impl Reporter<'_> {
             workload.is_some_and(|workload| workload.is_managed() && workload.member.is_none());
         // `mirror` is the membership according to the stored `Joined` condition.
         let is_missing_from_status = self.validator.mirror.is_none();
-        let accepts_peers = self.validator.pod.as_ref().is_some_and(|pod| pod.serves_peer_port());
+        let accepts_peers = self.validator.pod.as_ref().is_some_and(Pod::serves_peer_port);
 
         is_missing_from_stateful_set && is_missing_from_status && !accepts_peers
     }
@@ -364,7 +364,7 @@ impl Reporter<'_> {
                 .validator
                 .workload
                 .as_ref()
-                .is_none_or(|workload| workload.reports_loaded_peers());
+                .is_none_or(Workload::reports_loaded_peers);
             let message = if has_operator_probe {
                 "the pod is Ready"
             } else {
@@ -424,7 +424,7 @@ impl Reporter<'_> {
 /// - the operator manages no StatefulSet for this validator, and so has nowhere else to store the time.
 fn lost_address(member: &Member<'_>) -> Option<LostAddress> {
     let workload = member.validator.workload.as_ref();
-    if member.address.is_some() && workload.is_some_and(|workload| workload.is_managed()) {
+    if member.address.is_some() && workload.is_some_and(Workload::is_managed) {
         return None;
     }
 

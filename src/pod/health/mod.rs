@@ -182,7 +182,7 @@ impl Health {
                 Some(connector) => {
                     connector
                         .run(started_at, latest.clone(), connections_tx, members_tx)
-                        .await
+                        .await;
                 }
                 None => std::future::pending().await,
             }

@@ -93,7 +93,7 @@ async fn upgrades_and_a_drain(releases: &[Release]) {
         releases.iter().for_each(|one| {
             _ = guests
                 .helm(&format!("rollback {}", one.name))
-                .expect_success("a rollback")
+                .expect_success("a rollback");
         });
     };
     upgrade(Release::clone);

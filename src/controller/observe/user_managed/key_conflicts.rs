@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::controller::exclusivity::shared_keys::{MAX_NAMED_PODS, SharedKey};
-use crate::controller::model::snapshot::Validator;
+use crate::controller::model::snapshot::{Pod, Validator};
 use crate::controller::observe::observed::Observed;
 use crate::peers::NodeId;
 
@@ -15,7 +15,7 @@ pub(crate) fn shared_keys(observed: &Observed) -> BTreeMap<NodeId, SharedKey> {
     let user_managed: Vec<&Validator> = observed
         .user_managed_nodes()
         .map(|(validator, ..)| validator)
-        .filter(|validator| validator.pod.as_ref().is_some_and(|pod| pod.serves_peer_port()))
+        .filter(|validator| validator.pod.as_ref().is_some_and(Pod::serves_peer_port))
         .collect();
     let keys: BTreeSet<&String> = user_managed
         .iter()

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use crate::controller::model::options::{AddressMode, Options};
 use crate::controller::model::roster::Roster;
-use crate::controller::model::snapshot::{MemberRecord, Validator};
+use crate::controller::model::snapshot::{MemberRecord, Pod, Validator};
 use crate::controller::model::times::is_credible;
 use crate::labels;
 use crate::peers::NodeId;
@@ -69,7 +69,7 @@ pub(crate) fn membership_with(
 /// Returns `true` if a validator that is not yet a member is ready to become one.
 fn may_become_member(validator: &Validator, mode: AddressMode, options: &Options) -> bool {
     let pod = validator.pod.as_ref();
-    let serves_peer_port = pod.is_some_and(|pod| pod.serves_peer_port());
+    let serves_peer_port = pod.is_some_and(Pod::serves_peer_port);
     let responds_to_probes = pod.is_some_and(|pod| pod.serves_peer_port() && pod.answers);
     if options.probe_before_listing && !responds_to_probes {
         return false;

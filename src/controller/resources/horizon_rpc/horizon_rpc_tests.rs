@@ -8,6 +8,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
 use crate::controller::resources::horizon_rpc::*;
 use crate::controller::resources::{ClaimStep, horizon_rpc};
+use crate::crd::StellarNode;
 
 fn build(node: &StellarNode) -> Result<HorizonRpcObjects, BuildError> {
     horizon_rpc::build(node, PodSecurity::default())

@@ -7,7 +7,7 @@
 use jiff::Timestamp;
 
 use super::Planner;
-use crate::controller::model::snapshot::{Cause, Slot, Validator};
+use crate::controller::model::snapshot::{Cause, Pod, Slot, Validator};
 use crate::controller::model::times::{is_credible, is_past, later};
 use crate::controller::model::user_managed::Availability;
 use crate::controller::rollout::user_managed_pods::UserManagedPod;
@@ -115,6 +115,6 @@ impl<'a> Planner<'a, '_> {
 /// network and key.
 fn is_non_voter_back(slot: &Slot, holder: UserManagedPod<'_>) -> bool {
     let pod = holder.validator.pod.as_ref();
-    let serves_peer_port = pod.is_some_and(|pod| pod.serves_peer_port());
+    let serves_peer_port = pod.is_some_and(Pod::serves_peer_port);
     serves_peer_port && holder.node.changed_role(pod).is_none() && !slot.holder_was_voting()
 }

@@ -39,7 +39,7 @@ async fn validator_reports_refused_template_while_it_waits_for_a_slot() {
     let env = TestEnv::start("refused-template", Options::default()).await;
     env.apply(&Validators::new(4).manifests([1]));
     env.wait_until_converged(&[VALIDATOR]).await;
-    let pod_counts = env.recorder().history().lives();
+    let pod_counts = env.recorder().history().pod_counts();
     env.kubectl(&["annotate", "stellarnode", VALIDATOR, "stellar.org/pause-restarts=true"])
         .expect_success("pause");
 
@@ -51,7 +51,7 @@ async fn validator_reports_refused_template_while_it_waits_for_a_slot() {
     wait_for_reason(&env, VALIDATOR, "Ready", "PodReady").await;
 
     assert_eq!(env.reason(VALIDATOR, "Degraded"), None);
-    assert_eq!(env.recorder().history().lives(), pod_counts);
+    assert_eq!(env.recorder().history().pod_counts(), pod_counts);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,7 +59,7 @@ async fn validator_reports_malformed_quantity_when_it_was_stored_without_the_web
     let env = TestEnv::start("refused-quantity", Options::default()).await;
     env.apply(&Validators::new(4).manifests([1]));
     env.wait_until_converged(&[VALIDATOR]).await;
-    let pod_counts = env.recorder().history().lives();
+    let pod_counts = env.recorder().history().pod_counts();
     let spec = with_sidecar(&json!({ "resources": { "requests": { "memory": "256MB" } } }));
 
     let refused = try_patch(&env, VALIDATOR, &spec);
@@ -72,7 +72,7 @@ async fn validator_reports_malformed_quantity_when_it_was_stored_without_the_web
     .await;
 
     says(&env, VALIDATOR, "Degraded", "sidecars[0].resources.requests.memory").await;
-    assert_eq!(env.recorder().history().lives(), pod_counts);
+    assert_eq!(env.recorder().history().pod_counts(), pod_counts);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,7 +88,7 @@ async fn horizon_and_rpc_report_refused_deployment_and_refused_pods() {
 
     for (spec, cause) in [(with_unknown_field(), "workDir"), (with_empty_hook(), "preStop")] {
         for node in nodes {
-            try_patch(&env, node, &spec).ok(cause);
+            try_patch(&env, node, &spec).expect_success(cause);
         }
         for node in nodes {
             says(&env, node, "Degraded", cause).await;
