@@ -14,6 +14,8 @@ const PERIOD_SECONDS: u32 = 10;
 const FAILURE_THRESHOLD: u32 = 24;
 /// A hung process ignores SIGTERM, so the pod's longer grace period would only delay the restart.
 const GRACE_SECONDS: u32 = 20;
+/// Enough for all requests of the script, which have their own timeouts.
+const SCRIPT_TIMEOUT_SECONDS: u32 = 20;
 
 /// What runs in the container of a Horizon or RPC node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +36,9 @@ pub(super) fn for_server(server: Server) -> Value {
         core_port: HTTP_PORT,
         marker: "/tmp/synced-core",
     };
-    probe("exec", &json!({ "command": ["sh", "-c", script(server, &paths)] }))
+    let mut probe = probe("exec", &json!({ "command": ["sh", "-c", script(server, &paths)] }));
+    probe["timeoutSeconds"] = json!(SCRIPT_TIMEOUT_SECONDS);
+    probe
 }
 
 /// Returns a probe that only checks that the API port is open, for an image that may have no shell.
@@ -46,7 +50,8 @@ fn probe(kind: &str, action: &Value) -> Value {
     json!({
         kind: action,
         "periodSeconds": PERIOD_SECONDS,
-        "timeoutSeconds": 20,
+        // The next probe starts only after this timeout, so a longer timeout would delay the restart.
+        "timeoutSeconds": PERIOD_SECONDS,
         "failureThreshold": FAILURE_THRESHOLD,
         "terminationGracePeriodSeconds": GRACE_SECONDS,
     })

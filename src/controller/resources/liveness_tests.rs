@@ -136,3 +136,14 @@ fn api_must_respond() {
         assert!(!container.probe(State::ApiExited), "{server:?}");
     }
 }
+
+#[test]
+fn sidecar_that_never_responds_is_restarted_within_five_minutes() {
+    let probe = for_sidecar(11628);
+    let seconds = |field: &str| probe[field].as_u64().unwrap();
+
+    let time_per_failure = seconds("periodSeconds").max(seconds("timeoutSeconds"));
+    let time_to_restart = time_per_failure * seconds("failureThreshold") + seconds("terminationGracePeriodSeconds");
+
+    assert!(time_to_restart <= 300, "{time_to_restart} s");
+}

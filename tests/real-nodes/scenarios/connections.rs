@@ -70,7 +70,9 @@ async fn blocked_archive_port_is_named() {
     // Peers supply about 100 ledgers, so a validator that is further behind needs an archive.
     network.until_ledger("validator-1", 150).await;
 
-    let firewall = Firewall::new("validator-4-0", &["ip saddr != 127.0.0.1 tcp sport 11629"]);
+    let others = ["validator-1", "validator-2", "validator-3"].map(|validator| pod_ip(&network, validator));
+    let filter = format!("ip daddr {{ {} }} tcp dport 11629", others.join(", "));
+    let firewall = Firewall::new("validator-4-0", &[&filter]);
     network.kubectl("delete pvc/data-validator-4-0 pod/validator-4-0");
     let members = "stellar/validator-1, stellar/validator-2, stellar/validator-3 (port 11629)";
     network.until_condition("validator-4", "PeersReachable", members).await;

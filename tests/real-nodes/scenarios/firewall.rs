@@ -31,7 +31,10 @@ impl Firewall {
         let thread = thread::spawn(move || {
             let mut filtered = Vec::new();
             loop {
-                for (namespace, process) in network_namespaces(&pod) {
+                let namespaces = network_namespaces(&pod);
+                // The kernel reuses the ID of a namespace that has ended.
+                filtered.retain(|namespace| namespaces.contains_key(namespace));
+                for (namespace, process) in namespaces {
                     if !filtered.contains(&namespace) && nft(&process, &table) {
                         filtered.push(namespace);
                     }

@@ -40,7 +40,7 @@ async fn assert_restarted(network: &Network, hangs: &[Hang]) {
         hangs.iter().all(is_restarted).then_some(())
     })
     .await;
-    println!("restarts began after {:.0?}", stopped_at.elapsed());
+    println!("the last restart began after {:.0?}", stopped_at.elapsed());
 
     sleep(Duration::from_secs(30)).await;
     assert!(network.run("wait").0);

@@ -82,7 +82,9 @@ async fn deleted_pvc_blocks_a_rollout_and_its_runbook_keeps_the_ledger() {
 
     let ledger_before = last_ledger(&guests, "validator-1", "num").unwrap();
     network.follow_runbook("operations.md", "#### A PVC is being deleted");
-    network.until_condition("validator-1", "Voting", "PodReady").await;
+    // No other validator can vouch for the volume, so the user confirms its ledger.
+    network.until_condition("validator-1", "Ledger", "To confirm").await;
+    assert!(network.run("recover --yes").0);
 
     wait_for_change(&network, &guests, 1).await;
     assert_eq!(bound_volume(), volume);
