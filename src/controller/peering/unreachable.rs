@@ -24,7 +24,8 @@ const ADVICE: &str = "A NetworkPolicy or firewall is the likely cause: see the p
 
 /// Returns a problem if the validator is not voting, and cannot reach the peer port of running members.
 pub(crate) fn peers_problem(observed: &Observed, validator: &Validator, details: &Details) -> Option<Problem> {
-    if validator.is_voting() || !validator.serves_peer_port() {
+    // The peer port need not count as open, because a firewall may block the kubelet's probe of that port too.
+    if validator.is_voting() || !has_live_pod(validator) {
         return None;
     }
     let addresses = unreachable_peers(observed, validator, details);
@@ -51,7 +52,8 @@ pub(crate) fn archives_problem(observed: &Observed, node: &NodeId, addresses: &[
         .and_then(|validator| observed.snapshot.list(&validator.list)?.list.as_ref());
     let members = describe_members(observed, addresses, |other| {
         let mut listed = peer_list.iter().flat_map(|list| &list.members);
-        other.id.namespace == node.namespace || listed.any(|member| member.node == other.id)
+        let is_member = other.id.namespace == node.namespace || listed.any(|member| member.node == other.id);
+        is_member && other.serves_peer_port()
     })?;
 
     let message = format!(
@@ -59,6 +61,10 @@ pub(crate) fn archives_problem(observed: &Observed, node: &NodeId, addresses: &[
          {members}. {ADVICE}"
     );
     Some(Problem::new(ProblemReason::ArchivesUnreachable, &message))
+}
+
+fn has_live_pod(validator: &Validator) -> bool {
+    validator.pod.as_ref().is_some_and(|pod| !pod.deleting)
 }
 
 fn unreachable_peers<'a>(observed: &'a Observed, validator: &Validator, details: &'a Details) -> &'a [SocketAddr] {
@@ -99,7 +105,7 @@ fn describe_members(
     let mut names_by_port: BTreeMap<u16, Vec<String>> = BTreeMap::new();
     for validator in &observed.snapshot.validators {
         if let Some(port) = validator.pod.as_ref().and_then(|pod| ports.get(pod.ip.as_ref()?))
-            && validator.serves_peer_port()
+            && has_live_pod(validator)
             && is_member(validator)
         {
             names_by_port.entry(*port).or_default().push(validator.id.to_string());
