@@ -170,10 +170,12 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_work_ends_with_discovery() {
-        let ended = spawn_scoped(async { panic!("a defect outside of a cycle") });
-        let work = run_until_either_ends(std::future::pending(), ended);
-        let soon = Duration::from_secs(60);
-        assert!(tokio::time::timeout(soon, work).await.is_ok());
+    async fn controllers_stop_when_peer_discovery_panics() {
+        let node_controller = std::future::pending();
+        let discovery = spawn_scoped(async { panic!("a bug outside of a cycle") });
+
+        let controllers = run_until_either_ends(node_controller, discovery);
+
+        assert!(tokio::time::timeout(Duration::from_secs(60), controllers).await.is_ok());
     }
 }

@@ -141,101 +141,114 @@ mod tests {
         super::find_problem(&NodeId::new("n".repeat(63), "a".repeat(63)), progress)
     }
 
+    fn damaged_file_message(path: &str) -> String {
+        let response = format!(r#"{{"obstacle":"damaged","culprit":"{path}"}}"#);
+        from_text(&response).and_then(problem).unwrap().message
+    }
+
+    fn set_diagnostics(observed: &mut Observed, validator: &Validator, response: &str) {
+        let pod_uid = validator.pod.clone().unwrap().uid;
+        observed.diagnostics.insert(pod_uid, from_text(response));
+    }
+
     #[test]
-    fn the_command_for_a_lost_bucket_file_packs_it_into_the_archive() {
-        let message = |path: &str| {
-            let response = format!(r#"{{"obstacle":"damaged","culprit":"{path}"}}"#);
-            from_text(&response).and_then(problem).unwrap().message
-        };
+    fn suggested_command_rebuilds_damaged_bucket_file() {
         let name = format!("bucket-{}.xdr", "0a1b2c3d".repeat(8));
-        let (path, pod) = (format!("bucket/0a/1b/2c/{name}.gz"), tempfile::tempdir().unwrap());
-        let said = message(&path);
-        assert!(said.ends_with("\"A damaged file\""), "{said}");
-        let (_, command) = said.split('`').nth(1).unwrap().split_once(" -- ").unwrap();
+        let path = format!("bucket/0a/1b/2c/{name}.gz");
+
+        let message = damaged_file_message(&path);
+        assert!(message.ends_with("\"A damaged file\""), "{message}");
+
+        // Run the command that follows `kubectl exec ... --`, with a temporary directory in place of `/data`.
+        let (_, command) = message.split('`').nth(1).unwrap().split_once(" -- ").unwrap();
         let script = format!(
             "mkdir buckets && echo entries >buckets/{name} && {} && gzip -d <history/{path}",
             command.replace("/data/", "")
         );
-        let ran = std::process::Command::new("sh")
+        let data_dir = tempfile::tempdir().unwrap();
+        let output = std::process::Command::new("sh")
             .args(["-c", &script])
-            .current_dir(&pod)
+            .current_dir(&data_dir)
             .output();
-        assert_eq!(ran.unwrap().stdout, b"entries\n");
-        assert!(!message("a/bucket-../../stellar.db.xdr.gz").contains("kubectl"));
+        assert_eq!(output.unwrap().stdout, b"entries\n");
     }
 
     #[test]
-    fn a_short_outage_is_no_trouble_and_another_history_is_at_once() {
-        for (response, expected) in [
-            (r#"{"ledger":63}"#, None),
-            (r#"{"obstacle":"failure"}"#, None),
+    fn no_command_is_suggested_for_invalid_bucket_path() {
+        assert!(!damaged_file_message("a/bucket-../../stellar.db.xdr.gz").contains("kubectl"));
+    }
+
+    #[test]
+    fn problem_is_reported_only_for_permanent_error_or_stale_backup() {
+        use ProblemReason::{BackupDamaged, BackupStale, ForeignBackup};
+
+        for (case, response, expected) in [
+            ("up to date", r#"{"ledger":63}"#, None),
+            ("brief outage", r#"{"obstacle":"failure"}"#, None),
             (
+                "stale with an unknown error",
                 r#"{"obstacle":"ofALaterRelease","isStale":true}"#,
-                Some(ProblemReason::BackupStale),
+                Some(BackupStale),
             ),
-            (r#"{"isStale":true}"#, Some(ProblemReason::BackupStale)),
-            (r#"{"obstacle":"damaged"}"#, Some(ProblemReason::BackupDamaged)),
-            (r#"{"obstacle":"foreign"}"#, Some(ProblemReason::ForeignBackup)),
+            ("stale", r#"{"isStale":true}"#, Some(BackupStale)),
+            ("damaged file", r#"{"obstacle":"damaged"}"#, Some(BackupDamaged)),
+            ("different history", r#"{"obstacle":"foreign"}"#, Some(ForeignBackup)),
         ] {
-            assert_eq!(
-                problem(from_text(response).unwrap()).map(|found| found.reason),
-                expected,
-                "{response}"
-            );
+            let found = problem(from_text(response).unwrap());
+            assert_eq!(found.map(|found| found.reason), expected, "{case}");
         }
     }
 
     #[test]
-    fn the_status_outlasts_a_leader_and_claims_no_more_than_the_pod() {
+    fn stored_backup_status_is_kept_until_pod_is_polled() {
         let validator = member("a", "10.0.0.1");
         let mut observed = Observed::new(snapshot(Vec::new()), Roster::default());
         observed.roster.get_mut(&validator.id).volume.backup_status = Some(BackupStatus {
             ledger: 63,
             ..BackupStatus::default()
         });
-        assert_eq!(
-            backup_status(&validator, &observed).map(|status| status.ledger),
-            Some(63)
-        );
-        for (response, expected) in [
-            (r#"{"backup":{"ledger":127}}"#, Some(127)),
-            (r#"{"backup":{}}"#, None),
-            ("", None),
+        let backed_up_ledger = |observed: &Observed| backup_status(&validator, observed).map(|status| status.ledger);
+
+        assert_eq!(backed_up_ledger(&observed), Some(63), "not polled yet");
+
+        for (case, response, expected) in [
+            ("newer ledger", r#"{"backup":{"ledger":127}}"#, Some(127)),
+            ("nothing backed up", r#"{"backup":{}}"#, None),
+            ("no response", "", None),
         ] {
-            observed
-                .diagnostics
-                .insert(validator.pod.clone().unwrap().uid, from_text(response));
-            assert_eq!(
-                backup_status(&validator, &observed).map(|status| status.ledger),
-                expected
-            );
+            set_diagnostics(&mut observed, &validator, response);
+            assert_eq!(backed_up_ledger(&observed), expected, "{case}");
         }
     }
 
     #[test]
-    fn a_culprit_is_named_at_once_if_it_is_plain() {
-        let response = |name: &str| from_text(&format!(r#"{{"obstacle":"misconfigured","culprit":"{name}"}}"#));
-        let found = response("AWS_REGION").and_then(problem).unwrap();
+    fn misconfigured_secret_key_is_named_only_if_short_and_plain() {
+        let parse = |key: &str| from_text(&format!(r#"{{"obstacle":"misconfigured","culprit":"{key}"}}"#));
+
+        let found = parse("AWS_REGION").and_then(problem).unwrap();
         assert!(found.message.starts_with("key AWS_REGION of"), "{found:?}");
-        assert_eq!([response("run this"), response(&"A".repeat(96))], [None, None]);
+
+        assert_eq!(parse("run this"), None, "contains a space");
+        assert_eq!(parse(&"A".repeat(96)), None, "too long");
     }
 
     #[test]
-    fn a_restore_has_a_status_during_its_download_and_its_replay() {
+    fn restore_status_is_set_only_during_download_and_replay() {
         let validator = member("a", "10.0.0.1");
         let mut observed = Observed::new(snapshot(Vec::new()), Roster::default());
-        for (response, expected) in [
-            (r#"{"backup":{"fetched":5}}"#, r#"{"fetchedBytes":5}"#),
-            (r#"{"backup":{"ledger":127,"replayed":70}}"#, r#"{"replayedLedger":70}"#),
-            (r#"{"backup":{"ledger":127}}"#, "null"),
+
+        for (case, response, expected) in [
+            ("download", r#"{"backup":{"fetched":5}}"#, r#"{"fetchedBytes":5}"#),
+            (
+                "replay",
+                r#"{"backup":{"ledger":127,"replayed":70}}"#,
+                r#"{"replayedLedger":70}"#,
+            ),
+            ("finished", r#"{"backup":{"ledger":127}}"#, "null"),
         ] {
-            observed
-                .diagnostics
-                .insert(validator.pod.clone().unwrap().uid, from_text(response));
-            assert_eq!(
-                serde_json::to_string(&restore_status(&validator, &observed)).unwrap(),
-                expected
-            );
+            set_diagnostics(&mut observed, &validator, response);
+            let status = restore_status(&validator, &observed);
+            assert_eq!(serde_json::to_string(&status).unwrap(), expected, "{case}");
         }
     }
 }

@@ -112,26 +112,28 @@ mod tests {
     use crate::controller::samples::{member, snapshot};
 
     #[test]
-    fn only_the_awaited_namespace_and_those_joined_with_it_wait() {
-        let namespaces = ["awaited", "free", "joined"];
-        let validators = namespaces.map(|namespace| {
+    fn plan_excludes_unsynced_namespace_and_namespaces_joined_to_it() {
+        let [unsynced, independent, joined] = ["unsynced", "independent", "joined"].map(|namespace| {
             let mut validator = member(namespace, "10.0.0.1");
             validator.id.namespace = namespace.to_owned();
             validator.list.namespace = namespace.to_owned();
             validator
         });
         let lease = SlotLease {
-            joined: [(validators[0].list.clone(), validators[2].list.clone())].into(),
+            joined: [(unsynced.list.clone(), joined.list.clone())].into(),
             ..SlotLease::default()
         };
-        let mut snapshot = snapshot(validators.into());
+        let mut snapshot = snapshot(vec![independent, joined, unsynced]);
         let mut plan = decide(&snapshot, &Options::default());
         assert_eq!((plan.lists.len(), plan.slots.len()), (3, 1));
         snapshot.slots.insert("any".to_owned(), lease);
-        exclude_unsynced_namespaces(&mut plan, &snapshot, &["awaited".to_owned()].into());
-        let lists = plan.lists.iter().map(|write| &write.id.namespace);
-        let reports = plan.reports.keys().map(|node| &node.namespace);
-        assert_eq!(lists.chain(reports).collect::<Vec<_>>(), ["free", "free"]);
-        assert!(plan.slots.is_empty(), "all three are on one network");
+
+        exclude_unsynced_namespaces(&mut plan, &snapshot, &["unsynced".to_owned()].into());
+
+        let with_list: Vec<_> = plan.lists.iter().map(|write| &write.id.namespace).collect();
+        let with_report: Vec<_> = plan.reports.keys().map(|node| &node.namespace).collect();
+        assert_eq!(with_list, ["independent"]);
+        assert_eq!(with_report, ["independent"]);
+        assert!(plan.slots.is_empty(), "all three namespaces share one network's slots");
     }
 }

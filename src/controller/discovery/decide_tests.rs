@@ -1,3 +1,8 @@
+//! Tests parts of the plan: the view that a pod is assumed to have loaded, when restart slots begin and end, and which
+//! peer lists get the operator's settings.
+//!
+//! Times are seconds, as in `at(990)`. Every snapshot is taken at second 1000.
+
 use super::decide::{RecordWrite, decide, lists_with_outdated_settings};
 use crate::controller::model::options::Options;
 use crate::controller::model::snapshot::{AssumedLoad, Cause, LastRestart, Slot, SlotLease, Snapshot, Validator};
@@ -8,166 +13,159 @@ use crate::controller::samples::{
 };
 use crate::peers::{NodeId, View};
 
-type Change = Box<dyn Fn(&mut Snapshot)>;
+const MEMBERS: [(&str, &str); 2] = [("a", "10.0.0.1"), ("b", "10.0.0.2")];
 
-/// The view that validator a should have: b at its port.
-fn present() -> View {
-    published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")])
-        .list
-        .unwrap()
-        .view_of(&NodeId::new("stellar", "a"))
+/// The second at which the slot of [`spec_change_slot`] was granted.
+const SLOT_START: i64 = 990;
+
+/// The view that validator `a` should have, which lists only `b`.
+fn current_view() -> View {
+    let list = published_list(&MEMBERS).list.unwrap();
+    list.view_of(&NodeId::new("stellar", "a"))
 }
 
-/// Two members. The pod of a does not report what it loaded; its container started at second 500, and the list is from
-/// second 0.
-fn silent() -> Snapshot {
+/// Two members, whose peer list dates from second 0. The pod of `a` started at second 500, and does not report which
+/// view it loaded.
+fn group_with_non_reporting_pod() -> Snapshot {
     let mut a = member("a", "10.0.0.1");
     workload_mut(&mut a).reports = false;
     pod_mut(&mut a).started = Some(at(500));
-    with_list(
-        snapshot(vec![a, member("b", "10.0.0.2")]),
-        published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]),
-    )
+    with_list(snapshot(vec![a, member("b", "10.0.0.2")]), published_list(&MEMBERS))
 }
 
-fn record(snapshot: &Snapshot) -> Option<RecordWrite> {
+/// Returns the planned update of the membership annotations on the StatefulSet of `a`.
+fn planned_record(snapshot: &Snapshot) -> Option<RecordWrite> {
     let records = decide(snapshot, &Options::default()).records;
-    assert!(records.len() <= 1, "only a has something to be noted");
+    assert!(records.len() <= 1, "only `a` can need an update");
     records.into_iter().next()
 }
 
+fn last_restart(second: i64, view: View) -> Option<LastRestart> {
+    Some(LastRestart {
+        at: at(second),
+        view,
+        pod_uid: None,
+    })
+}
+
 #[test]
-fn what_a_pod_that_cannot_tell_is_taken_to_have_loaded() {
-    let restarted = |view: View, second: i64| {
-        Some(LastRestart {
-            at: at(second),
-            view,
-            pod_uid: None,
-        })
-    };
-    let set_version = |snapshot: &mut Snapshot, second: i64| {
+fn pod_is_assumed_to_have_current_view_only_if_list_arrived_before_its_start() {
+    let list_changed_at = |second: i64| {
+        let mut snapshot = group_with_non_reporting_pod();
         let published = snapshot.lists.get_mut(&list_id("stellar")).unwrap();
         let list = published.list.as_mut().unwrap();
         list.version = at(second);
         published.data = crate::controller::peering::lists::data_of(list, &snapshot.validators[0].network);
+        snapshot
     };
-    let cases: Vec<(&str, Change, View)> = vec![
-        ("the list was there long before", Box::new(|_| {}), present()),
+    let restarted_at = |second: i64, view: View| {
+        let mut snapshot = list_changed_at(499);
+        workload_mut(&mut snapshot.validators[0]).last_restart = last_restart(second, view);
+        snapshot
+    };
+    let mut without_list = group_with_non_reporting_pod();
+    without_list.lists.clear();
+    let three_members = published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2"), ("c", "10.0.0.3")]);
+    let with_outdated_list = with_list(group_with_non_reporting_pod(), three_members);
+
+    // A changed list takes up to 30 seconds to reach the kubelet.
+    for (case, snapshot, view) in [
         (
-            "the list was there just long enough for kubelets to have it",
-            Box::new(move |all| set_version(all, 470)),
-            present(),
+            "list changed long before the start",
+            group_with_non_reporting_pod(),
+            current_view(),
         ),
         (
-            "the list came a moment before, and kubelets cache",
-            Box::new(move |all| set_version(all, 471)),
+            "list changed 30 s before the start",
+            list_changed_at(470),
+            current_view(),
+        ),
+        (
+            "list changed 29 s before the start",
+            list_changed_at(471),
+            View::empty(),
+        ),
+        ("list changed after the start", list_changed_at(501), View::empty()),
+        ("no list yet", without_list, View::empty()),
+        ("list has other members", with_outdated_list, View::empty()),
+        (
+            "restarted for this view",
+            restarted_at(498, current_view()),
+            current_view(),
+        ),
+        (
+            "restarted for another view",
+            restarted_at(498, View::empty()),
             View::empty(),
         ),
         (
-            "the list came later",
-            Box::new(move |all| set_version(all, 501)),
+            "pod is older than the restart",
+            restarted_at(501, current_view()),
             View::empty(),
         ),
-        ("there is no list yet", Box::new(|all| all.lists.clear()), View::empty()),
-        (
-            "the list is another by now",
-            Box::new(|all| {
-                let others = [("a", "10.0.0.1"), ("b", "10.0.0.2"), ("c", "10.0.0.3")];
-                all.lists.insert(list_id("stellar"), published_list(&others).into());
-            }),
-            View::empty(),
-        ),
-        (
-            "we restarted it for this view",
-            Box::new(move |all| {
-                set_version(all, 499);
-                workload_mut(&mut all.validators[0]).last_restart = restarted(present(), 498);
-            }),
-            present(),
-        ),
-        (
-            "we restarted it for another view",
-            Box::new(move |all| {
-                set_version(all, 499);
-                workload_mut(&mut all.validators[0]).last_restart = restarted(View::empty(), 498);
-            }),
-            View::empty(),
-        ),
-        (
-            "we restart it, and this is the pod before",
-            Box::new(move |all| {
-                set_version(all, 499);
-                workload_mut(&mut all.validators[0]).last_restart = restarted(present(), 501);
-            }),
-            View::empty(),
-        ),
-    ];
-    for (what, change, expected) in cases {
-        let mut snapshot = silent();
-        change(&mut snapshot);
-        let assumed = record(&snapshot).and_then(|record| record.assumed);
-        let expected = AssumedLoad {
-            pod_uid: "a-pod".to_owned(),
-            view: expected,
-        };
-        assert_eq!(assumed, Some(expected), "{what}");
+    ] {
+        let assumed = planned_record(&snapshot).and_then(|record| record.assumed);
+
+        let pod_uid = "a-pod".to_owned();
+        assert_eq!(assumed, Some(AssumedLoad { pod_uid, view }), "{case}");
     }
 }
 
-#[test]
-fn it_is_settled_once_in_the_life_of_a_pod() {
-    let noted = |pod_uid: &str| {
-        Some(AssumedLoad {
-            pod_uid: pod_uid.to_owned(),
-            view: View::empty(),
-        })
-    };
-    let mut snapshot = silent();
-    workload_mut(&mut snapshot.validators[0]).assumed = noted("a-pod");
-    assert_eq!(record(&snapshot), None, "of this pod it is known");
-    // A restart of the container does not change the record.
-    pod_mut(&mut snapshot.validators[0]).started = Some(at(999));
-    assert_eq!(record(&snapshot), None);
+/// Like [`group_with_non_reporting_pod`], with an empty view already recorded for the pod with this UID.
+fn group_with_assumed_view(pod_uid: &str) -> Snapshot {
+    let mut snapshot = group_with_non_reporting_pod();
+    workload_mut(&mut snapshot.validators[0]).assumed = Some(AssumedLoad {
+        pod_uid: pod_uid.to_owned(),
+        view: View::empty(),
+    });
+    snapshot
+}
 
-    workload_mut(&mut snapshot.validators[0]).assumed = noted("the pod before");
-    let anew = record(&snapshot).unwrap().assumed.unwrap();
-    assert_eq!((anew.pod_uid.as_str(), anew.view), ("a-pod", present()), "another pod");
+#[test]
+fn assumed_view_is_recorded_once_per_started_pod() {
+    let mut same_pod = group_with_assumed_view("a-pod");
+    assert_eq!(planned_record(&same_pod), None, "already recorded");
+    pod_mut(&mut same_pod.validators[0]).started = Some(at(999));
+    assert_eq!(planned_record(&same_pod), None, "only the container restarted");
+
+    let mut new_pod = group_with_assumed_view("previous pod");
+    pod_mut(&mut new_pod.validators[0]).started = Some(at(999));
+    let assumed = planned_record(&new_pod).unwrap().assumed.unwrap();
+    assert_eq!((assumed.pod_uid.as_str(), assumed.view), ("a-pod", current_view()));
+    pod_mut(&mut new_pod.validators[0]).started = None;
+    assert_eq!(planned_record(&new_pod), None, "the new pod has not started");
+}
+
+#[test]
+fn assumed_view_is_cleared_when_pods_report_their_view() {
+    let mut snapshot = group_with_assumed_view("previous pod");
     pod_mut(&mut snapshot.validators[0]).started = None;
-    assert_eq!(
-        record(&snapshot),
-        None,
-        "a pod that has not started has loaded nothing yet"
-    );
-
     workload_mut(&mut snapshot.validators[0]).reports = true;
-    let cleared = record(&snapshot).unwrap();
-    assert_eq!(cleared.assumed, None, "one that can tell needs no note");
-    assert!(cleared.member.is_some());
+
+    let record = planned_record(&snapshot).unwrap();
+
+    assert_eq!(record.assumed, None);
+    assert!(record.member.is_some());
 }
 
 #[test]
-fn only_on_a_stateful_set_of_ours() {
-    let mut snapshot = silent();
+fn membership_is_not_recorded_on_unmanaged_stateful_set() {
+    let mut snapshot = group_with_non_reporting_pod();
     workload_mut(&mut snapshot.validators[0]).ours = false;
-    assert_eq!(record(&snapshot), None);
+
+    assert_eq!(planned_record(&snapshot), None);
 }
 
 #[test]
-fn nobody_that_votes_goes_down_beside_one_whose_node_cannot_be_parsed() {
+fn voting_validator_gets_no_slot_while_another_node_is_unreadable() {
     let mut a = member("a", "10.0.0.1");
     a.spec_hash = Some("new".to_owned());
     workload_mut(&mut a).spec_hash = Some("old".to_owned());
     pod_mut(&mut a).voting_since = Some(at(0));
     let mut b = member("b", "10.0.0.2");
     pod_mut(&mut b).voting_since = Some(at(0));
-    let list = || published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
-    let slots = |snapshot: &Snapshot| {
-        let plan = decide(snapshot, &Options::default());
-        let writes = plan.slots.into_values().filter_map(|slots| slots.write);
-        writes.flat_map(|write| write.slots).count()
-    };
-    let seen = |validators: Vec<Validator>| {
-        let mut snapshot = with_list(snapshot(validators), list());
+    let snapshot_with_lease = |validators: Vec<Validator>| {
+        let mut snapshot = with_list(snapshot(validators), published_list(&MEMBERS));
         let lease = SlotLease {
             readable: true,
             ..SlotLease::default()
@@ -175,168 +173,161 @@ fn nobody_that_votes_goes_down_beside_one_whose_node_cannot_be_parsed() {
         snapshot.slots.insert(a.network.short_hash().to_owned(), lease);
         snapshot
     };
-    assert_eq!(slots(&seen(vec![a.clone(), b])), 1, "both vote");
-    let mut unreadable = seen(vec![a.clone()]);
-    unreadable.unreadable.insert(NodeId::new("stellar", "b"));
-    assert_eq!(slots(&unreadable), 0);
-}
-
-#[test]
-fn a_spec_that_was_changed_back_before_its_pod_was_replaced_ends_its_slot() {
-    let mut a = member("a", "10.0.0.1");
-    let changed = |validator: &mut Validator, update_revision: &str| {
-        let workload = workload_mut(validator);
-        (workload.spec_hash, workload.update_revision) = (Some("now".to_owned()), Some(update_revision.to_owned()));
-        validator.spec_hash = Some("now".to_owned());
-        let pod = pod_mut(validator);
-        (pod.revision, pod.voting_since) = (Some("1".to_owned()), Some(at(0)));
+    let granted_slots = |snapshot: &Snapshot| {
+        let plan = decide(snapshot, &Options::default());
+        let writes = plan.slots.into_values().filter_map(|slots| slots.write);
+        writes.flat_map(|write| write.slots).count()
     };
-    let slot = slot_of(&a, "a-pod");
-    for (update_revision, slots_left) in [("2", None), ("1", Some(0))] {
-        changed(&mut a, update_revision);
-        assert_eq!(slots_written(&a, &slot), slots_left, "revision {update_revision}");
-    }
+
+    let both_voting = snapshot_with_lease(vec![a.clone(), b]);
+    assert_eq!(granted_slots(&both_voting), 1);
+
+    let mut b_unreadable = snapshot_with_lease(vec![a.clone()]);
+    b_unreadable.unreadable.insert(NodeId::new("stellar", "b"));
+    assert_eq!(granted_slots(&b_unreadable), 0);
 }
 
-/// The slot of a voting validator, for its changed spec, with its pod of that time.
-fn slot_of(holder: &Validator, pod_uid: &str) -> Slot {
+/// A slot in which `holder` replaces the pod with this UID, to apply the spec whose hash is `current`.
+fn spec_change_slot(holder: &Validator, pod_uid: &str) -> Slot {
     Slot {
-        since: at(990),
-        spec_hash: Some("now".to_owned()),
+        since: at(SLOT_START),
+        spec_hash: Some("current".to_owned()),
         pod_uid: Some(pod_uid.to_owned()),
         ..slot(holder)
     }
 }
 
-/// How many slots the plan writes for a group of one that holds this slot; `None` without a write.
-fn slots_written(alone: &Validator, slot: &Slot) -> Option<usize> {
+/// The result of [`slots_after_write`] if the plan leaves the Lease alone.
+const SLOT_KEPT: Option<usize> = None;
+const SLOT_ENDED: Option<usize> = Some(0);
+
+/// Plans for a group whose only member holds `slot`, and counts the slots that the plan writes to the Lease.
+fn slots_after_write(holder: &Validator, slot: Slot) -> Option<usize> {
     let lease = SlotLease {
         readable: true,
-        slots: vec![slot.clone()],
+        slots: vec![slot],
         ..SlotLease::default()
     };
-    let mut all = with_list(snapshot(vec![alone.clone()]), published_list(&[("a", "10.0.0.1")]));
-    all.slots.insert(alone.network.short_hash().to_owned(), lease);
-    let plan = decide(&all, &Options::default());
+    let mut snapshot = with_list(snapshot(vec![holder.clone()]), published_list(&[("a", "10.0.0.1")]));
+    snapshot.slots.insert(holder.network.short_hash().to_owned(), lease);
+
+    let plan = decide(&snapshot, &Options::default());
     let write = plan.slots.into_values().find_map(|slots| slots.write);
     write.map(|write| write.slots.len())
 }
 
-/// The same for a validator that came up after a restart for its spec, with this change.
-fn slots_after(change: fn(&mut Validator)) -> Option<usize> {
-    let mut a = member("a", "10.0.0.1");
-    let slot = slot_of(&a, "the pod before");
-    a.spec_hash = Some("now".to_owned());
-    (workload_mut(&mut a).spec_hash, workload_mut(&mut a).update_revision) =
-        (Some("now".to_owned()), Some("2".to_owned()));
-    (pod_mut(&mut a).revision, pod_mut(&mut a).voting_since) = (Some("2".to_owned()), Some(at(995)));
-    change(&mut a);
-    slots_written(&a, &slot)
+/// A validator whose StatefulSet has the current spec as revision 2.
+fn updated_holder(pod_revision: &str, voting_since: Option<i64>) -> Validator {
+    let mut holder = member("a", "10.0.0.1");
+    holder.spec_hash = Some("current".to_owned());
+    workload_mut(&mut holder).spec_hash = Some("current".to_owned());
+    workload_mut(&mut holder).update_revision = Some("2".to_owned());
+    pod_mut(&mut holder).revision = Some(pod_revision.to_owned());
+    pod_mut(&mut holder).voting_since = voting_since.map(at);
+    holder
 }
 
 #[test]
-fn a_used_slot_ends_when_its_holder_votes_for_long_or_is_ours_no_more() {
-    assert_eq!(slots_after(|_| {}), None, "it votes for 5 s");
-    assert_eq!(slots_after(|node| pod_mut(node).voting_since = Some(at(970))), Some(0));
-    let ahead = "its kubelet's clock is an hour ahead: its time says nothing, and nobody waits for it";
-    assert_eq!(
-        slots_after(|node| pod_mut(node).voting_since = Some(at(4600))),
-        Some(0),
-        "{ahead}"
-    );
-    let away: fn(&mut Validator) = |node| {
-        pod_mut(node).voting_since = None;
-        pod_mut(node).revision = Some("1".to_owned());
-    };
-    assert_eq!(slots_after(away), None, "it is down");
-    let taken: fn(&mut Validator) = |node| {
-        pod_mut(node).voting_since = None;
-        pod_mut(node).revision = Some("1".to_owned());
-        workload_mut(node).ours = false;
-    };
-    assert_eq!(slots_after(taken), Some(0), "what becomes of it is somebody else's");
+fn slot_ends_when_spec_is_reverted_before_pod_is_replaced() {
+    for (case, update_revision, expected) in [("changed", "2", SLOT_KEPT), ("reverted", "1", SLOT_ENDED)] {
+        let mut holder = updated_holder("1", Some(0));
+        workload_mut(&mut holder).update_revision = Some(update_revision.to_owned());
+        let slot = spec_change_slot(&holder, "a-pod");
+
+        assert_eq!(slots_after_write(&holder, slot), expected, "{case}");
+    }
 }
 
 #[test]
-fn a_record_of_another_slot_ends_none() {
-    assert_eq!(slots_after(|node| workload_mut(node).given_back = Some(at(980))), None);
-    assert_eq!(
-        slots_after(|node| workload_mut(node).given_back = Some(at(990))),
-        Some(0)
-    );
-    let mut a = member("a", "10.0.0.1");
-    let slot = |cause| Slot {
-        node: a.id.clone(),
-        uid: a.uid.clone(),
-        group: a.list.clone(),
-        since: at(990),
-        began: None,
+fn slot_ends_when_holder_has_voted_long_enough_or_is_unmanaged() {
+    let mut unmanaged = updated_holder("1", None);
+    workload_mut(&mut unmanaged).ours = false;
+
+    for (case, holder, expected) in [
+        ("voting for 5 s", updated_holder("2", Some(995)), SLOT_KEPT),
+        ("voting for 30 s", updated_holder("2", Some(970)), SLOT_ENDED),
+        ("clock is an hour ahead", updated_holder("2", Some(4600)), SLOT_ENDED),
+        ("not voting", updated_holder("1", None), SLOT_KEPT),
+        ("StatefulSet is unmanaged", unmanaged, SLOT_ENDED),
+    ] {
+        let slot = spec_change_slot(&holder, "previous pod");
+        assert_eq!(slots_after_write(&holder, slot), expected, "{case}");
+    }
+}
+
+#[test]
+fn slot_ends_only_if_holder_gave_back_that_same_slot() {
+    for (case, given_back, expected) in [("earlier slot", 980, SLOT_KEPT), ("same slot", SLOT_START, SLOT_ENDED)] {
+        let mut holder = updated_holder("2", Some(995));
+        workload_mut(&mut holder).given_back = Some(at(given_back));
+        let slot = spec_change_slot(&holder, "previous pod");
+
+        assert_eq!(slots_after_write(&holder, slot), expected, "{case}");
+    }
+}
+
+fn slot_with_cause(holder: &Validator, cause: Cause) -> Slot {
+    Slot {
+        since: at(SLOT_START),
         cause,
         spec_hash: None,
         pod_uid: None,
-        voting: true,
-    };
-    let slots = [Cause::PeersChanged, Cause::NotLinked].map(slot);
-    let mut restarted = |second: i64| {
-        let last = LastRestart {
-            at: at(second),
-            view: View::empty(),
-            pod_uid: None,
-        };
-        workload_mut(&mut a).last_restart = Some(last);
-        slots.each_ref().map(|slot| is_triggered(slot, &a))
-    };
-    assert_eq!(restarted(980), [false; 2]);
-    assert_eq!(restarted(990), [true; 2]);
+        ..slot(holder)
+    }
 }
 
 #[test]
-fn a_change_by_hand_after_the_write_of_a_slot_does_not_end_it() {
-    let mut a = member("a", "10.0.0.1");
-    let slot = Slot {
-        node: a.id.clone(),
-        uid: a.uid.clone(),
-        group: a.list.clone(),
-        since: at(990),
-        began: None,
-        cause: Cause::SpecChanged,
-        spec_hash: None,
-        pod_uid: None,
-        voting: true,
-    };
-    let mut is_written = |applied: i64| {
-        let fields = "spec.x by kubectl-set".to_owned();
-        workload_mut(&mut a).drift = Some(Drift {
-            applied: at(applied),
-            fields,
+fn restart_for_peers_is_triggered_only_if_stamped_with_slot_start() {
+    for cause in [Cause::PeersChanged, Cause::NotLinked] {
+        let mut holder = member("a", "10.0.0.1");
+        let slot = slot_with_cause(&holder, cause);
+
+        workload_mut(&mut holder).last_restart = last_restart(980, View::empty());
+        assert!(!is_triggered(&slot, &holder), "{cause:?}: stamp of an earlier slot");
+
+        workload_mut(&mut holder).last_restart = last_restart(SLOT_START, View::empty());
+        assert!(is_triggered(&slot, &holder), "{cause:?}: stamp of this slot");
+    }
+}
+
+#[test]
+fn restart_to_undo_drift_is_triggered_once_template_is_written_in_slot() {
+    for (case, last_write, expected) in [("before the slot", 100, false), ("in the slot", SLOT_START, true)] {
+        let mut holder = member("a", "10.0.0.1");
+        let slot = slot_with_cause(&holder, Cause::SpecChanged);
+        workload_mut(&mut holder).drift = Some(Drift {
+            applied: at(last_write),
+            fields: "spec.x by kubectl-set".to_owned(),
         });
-        is_triggered(&slot, &a)
-    };
-    assert!(!is_written(100), "the slot is to put it right");
-    assert!(is_written(990));
+
+        assert_eq!(is_triggered(&slot, &holder), expected, "template written {case}");
+    }
 }
 
 #[test]
-fn the_settings_are_written_on_each_list_of_ours_that_has_others() {
-    let lists = |change: &dyn Fn(&mut Snapshot)| {
-        let mut snapshot = silent();
-        change(&mut snapshot);
+fn settings_are_published_on_managed_lists_where_they_are_outdated() {
+    let with_settings = |settings: Option<&str>| {
+        let mut snapshot = group_with_non_reporting_pod();
+        snapshot.lists.get_mut(&list_id("stellar")).unwrap().settings = settings.map(str::to_owned);
+        snapshot
+    };
+    let mut unmanaged = with_settings(None);
+    unmanaged.lists.get_mut(&list_id("stellar")).unwrap().ours = false;
+    let other_operator = with_settings(Some(r#"{"operatorNamespace":"another","options":{}}"#));
+    let mut member_removed = with_settings(None);
+    member_removed.validators.truncate(1);
+
+    for (case, snapshot, expected_lists) in [
+        ("no settings", with_settings(None), 1),
+        ("older settings", with_settings(Some("old")), 1),
+        ("current settings", with_settings(Some("current")), 0),
+        ("unmanaged list", unmanaged, 0),
+        ("settings of another operator", other_operator, 0),
+        ("plan already rewrites the list", member_removed, 0),
+    ] {
         let plan = decide(&snapshot, &Options::default());
-        lists_with_outdated_settings(&snapshot, &plan, "now").len()
-    };
-    let list = |snapshot: &mut Snapshot| snapshot.lists.remove(&list_id("stellar")).unwrap();
-    let with = |settings: Option<&str>, ours| {
-        lists(&|snapshot| {
-            let mut changed = list(snapshot);
-            changed.settings = settings.map(str::to_owned);
-            changed.ours = ours;
-            snapshot.lists.insert(list_id("stellar"), changed);
-        })
-    };
-    assert_eq!([with(None, true), with(Some("before"), true)], [1, 1]);
-    assert_eq!([with(Some("now"), true), with(None, false)], [0, 0]);
-    let of_another = r#"{"operatorNamespace":"another","options":{}}"#;
-    assert_eq!(with(Some(of_another), true), 0, "it would write its own again");
-    // The write of a list has them.
-    assert_eq!(lists(&|snapshot| snapshot.validators.truncate(1)), 0);
+
+        let outdated = lists_with_outdated_settings(&snapshot, &plan, "current");
+        assert_eq!(outdated.len(), expected_lists, "{case}");
+    }
 }

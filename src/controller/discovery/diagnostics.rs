@@ -173,37 +173,43 @@ mod tests {
     use crate::controller::samples::snapshot;
     use crate::crd::Network;
 
+    /// Starts a fake sidecar that serves `response` at `path`, and returns its pod as the only target.
     async fn sidecar(path: &str, response: String) -> Vec<Target> {
         let server = sidecars::fake_sidecar(path, get(move || ready(response.clone()))).await;
         Vec::from([("pod".to_owned(), server)])
     }
 
     #[tokio::test]
-    async fn a_hang_triggers_one_cycle_per_stage_and_ends_with_the_first_missed_poll() {
+    async fn hang_triggers_replan_once_per_stage_and_ends_at_first_failed_poll() {
         let mut poller = DiagnosticsPoller::default();
         let mut previous = PolledDiagnostics::default();
-        for (response, seconds, triggers_cycle) in [
-            ("{}", None, true),
-            (r#"{"hungSeconds":59}"#, Some(59), false),
-            (r#"{"hungSeconds":60}"#, Some(60), true),
-            (r#"{"hungSeconds":299}"#, Some(299), false),
-            (r#"{"hungSeconds":300}"#, Some(300), true),
-            ("invalid", None, true),
+
+        for (step, response, hung_seconds, expects_replan) in [
+            ("first response", "{}", None, true),
+            ("before the first stage", r#"{"hungSeconds":59}"#, Some(59), false),
+            ("first stage begins", r#"{"hungSeconds":60}"#, Some(60), true),
+            ("first stage continues", r#"{"hungSeconds":299}"#, Some(299), false),
+            ("second stage begins", r#"{"hungSeconds":300}"#, Some(300), true),
+            ("failed poll", "invalid", None, true),
         ] {
-            let (current, should_replan) = poller.round(&sidecar(PATH, response.to_owned()).await, &previous).await;
-            assert_eq!(
-                current.by_pod["pod"].as_ref().unwrap().hung_seconds,
-                seconds,
-                "{response}"
-            );
-            assert_eq!(should_replan, triggers_cycle, "{response}");
+            let targets = sidecar(PATH, response.to_owned()).await;
+
+            let (current, should_replan) = poller.round(&targets, &previous).await;
+
+            let diagnostics = current.by_pod["pod"].as_ref().unwrap();
+            assert_eq!(diagnostics.hung_seconds, hung_seconds, "{step}");
+            assert_eq!(should_replan, expects_replan, "{step}");
             previous = current;
         }
     }
 
     #[tokio::test]
-    async fn the_sidecar_must_confirm_a_hang_just_before_the_restart() {
-        for (response, expected) in [(r#"{"hungSeconds":310}"#, Some(310)), ("{}", None), ("invalid", None)] {
+    async fn refresh_keeps_hang_only_if_sidecar_confirms_it() {
+        for (case, response, expected) in [
+            ("still hung", r#"{"hungSeconds":310}"#, Some(310)),
+            ("recovered", "{}", None),
+            ("failed poll", "invalid", None),
+        ] {
             let node = NodeId::new("stellar", "a");
             let (pod_uid, address) = sidecar(PATH, response.to_owned()).await.remove(0);
             let mut observed = Observed::from(snapshot(Vec::new()));
@@ -229,39 +235,35 @@ mod tests {
 
             refresh_hang(&mut observed, &node).await;
 
-            assert_eq!(
-                observed.diagnostics["pod"].as_ref().unwrap().hung_seconds,
-                expected,
-                "{response}"
-            );
+            let refreshed = observed.diagnostics["pod"].as_ref().unwrap();
+            assert_eq!(refreshed.hung_seconds, expected, "{case}");
         }
     }
 
     #[tokio::test]
-    async fn an_answer_outlasts_a_few_rounds_without_one() {
-        let newer = r#"{"inodes":{"free":1,"total":9,"later":0},"ofALaterRelease":[]}"#;
-        let answered = poll_targets(sidecar(PATH, newer.to_owned()).await, &BTreeMap::new()).await;
-        assert_eq!(
-            answered["pod"].diagnostics.as_ref().unwrap().inodes,
-            Some(Capacity { free: 1, total: 9 })
-        );
-        for unresponsive in [
-            sidecar("/ledger", "{}".to_owned()).await,
-            sidecar(PATH, r#"{"bytes":{"free":-1,"total":9}}"#.to_owned()).await,
-            sidecar(PATH, format!("{{}}{}", " ".repeat(sidecars::MAX_RESPONSE_BYTES))).await,
+    async fn last_diagnostics_are_kept_for_a_few_failed_polls() {
+        let with_unknown_fields = r#"{"inodes":{"free":1,"total":9,"later":0},"ofALaterRelease":[]}"#;
+        let first_poll = poll_targets(sidecar(PATH, with_unknown_fields.to_owned()).await, &BTreeMap::new()).await;
+        let diagnostics = first_poll["pod"].diagnostics.as_ref().unwrap();
+        assert_eq!(diagnostics.inodes, Some(Capacity { free: 1, total: 9 }));
+
+        let oversized = format!("{{}}{}", " ".repeat(sidecars::MAX_RESPONSE_BYTES));
+        for (case, path, response) in [
+            ("route is missing", "/ledger", "{}"),
+            ("invalid response", PATH, r#"{"bytes":{"free":-1,"total":9}}"#),
+            ("oversized response", PATH, oversized.as_str()),
         ] {
-            let mut states = answered.clone();
+            let failing = sidecar(path, response.to_owned()).await;
+            let mut states = first_poll.clone();
             for missed in 1..=MAX_MISSED_POLLS + 1 {
-                states = poll_targets(unresponsive.clone(), &states).await;
-                assert_eq!(
-                    states["pod"].diagnostics,
-                    answered["pod"]
-                        .diagnostics
-                        .clone()
-                        .filter(|_| missed <= MAX_MISSED_POLLS)
-                );
+                states = poll_targets(failing.clone(), &states).await;
+
+                let expected = (missed <= MAX_MISSED_POLLS).then_some(diagnostics);
+                assert_eq!(states["pod"].diagnostics.as_ref(), expected, "{case}, poll {missed}");
             }
         }
-        assert!(poll_targets(Vec::new(), &answered).await.is_empty());
+
+        let without_targets = poll_targets(Vec::new(), &first_poll).await;
+        assert!(without_targets.is_empty(), "a removed pod is forgotten at once");
     }
 }

@@ -84,29 +84,32 @@ mod tests {
     use crate::crd::Network;
 
     #[test]
-    fn who_has_not_joined_and_a_list_of_somebody_else_are_seen() {
+    fn metrics_count_non_members_and_flag_unmanaged_peer_list() {
         let mut never_ready = new_validator("c", "10.0.0.3");
         pod_mut(&mut never_ready).ready = false;
-        let mut other = new_validator("d", "10.0.0.4");
-        other.network = Network::parse("mainnet");
+        let mut other_network = new_validator("d", "10.0.0.4");
+        other_network.network = Network::parse("mainnet");
         let mut suspended = new_validator("e", "10.0.0.5");
         suspended.suspended = true;
-        let all = vec![
+        let validators = vec![
             member("a", "10.0.0.1"),
             member("b", "10.0.0.2"),
             never_ready,
-            other,
+            other_network,
             suspended,
         ];
-        let mut snapshot = snapshot(all);
+        let mut snapshot = snapshot(validators);
         let mut list = published_list(&[("a", "10.0.0.1"), ("b", "10.0.0.2")]);
         list.ours = false;
         snapshot.lists.insert(snapshot.validators[0].list.clone(), list.into());
         let options = Options::default();
         let groups = form(&snapshot, &options);
         let guard = Guard::new(&snapshot, &options, &groups);
+
         let metrics = of_group(&snapshot, &groups[0], &BTreeMap::new(), &BTreeMap::new(), &guard);
-        assert_eq!((metrics.validators, metrics.members), (4, 2));
+
+        assert_eq!(metrics.validators, 4, "all but the suspended validator");
+        assert_eq!(metrics.members, 2);
         assert!(metrics.not_ours);
     }
 }

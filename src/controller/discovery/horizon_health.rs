@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_horizons_own_report_counts_as_a_database_outage() {
+    async fn database_outage_is_detected_only_when_horizon_reports_it() {
         for (case, body, is_reported) in [
             (
                 "outage",

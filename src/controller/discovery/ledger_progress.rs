@@ -166,26 +166,30 @@ mod tests {
     use LedgerProgress::{AdvancedSinceWait, Advancing, Stalled};
 
     #[test]
-    fn only_ledgers_after_the_last_waiting_pod_prove_that_a_pod_votes() {
-        let (mut tracker, begin) = (ProgressTracker::default(), Instant::now());
-        for (second, waiting, number, progress, last) in [
-            (0, "", None, Stalled, None),
-            (1, "", Some(10), Advancing, Some(10)),
-            (10, "", Some(13), Advancing, Some(13)),
-            (12, "a", Some(15), Advancing, Some(15)),
-            (14, "a", Some(16), Advancing, Some(16)),
-            (16, "a", Some(17), AdvancedSinceWait, Some(17)),
-            (18, "ab", Some(18), Advancing, Some(18)),
-            (20, "b", Some(20), AdvancedSinceWait, Some(20)),
-            (22, "bc", None, Advancing, Some(20)),
-            (52, "bc", Some(20), Advancing, Some(20)),
-            (53, "bc", Some(20), Stalled, Some(20)),
-            (652, "", None, Stalled, Some(20)),
-            (653, "", None, Stalled, None),
+    fn progress_counts_ledgers_since_newest_waiting_pod_and_expires() {
+        let mut tracker = ProgressTracker::default();
+        let start = Instant::now();
+
+        // Each letter in `waiting` is a pod that waits for a start permit. `reported` is the polled pod's ledger.
+        for (step, second, waiting, reported, expected_progress, expected_last_ledger) in [
+            ("no report yet", 0, "", None, Stalled, None),
+            ("first report", 1, "", Some(10), Advancing, Some(10)),
+            ("no pod waits", 10, "", Some(13), Advancing, Some(13)),
+            ("a begins to wait", 12, "a", Some(15), Advancing, Some(15)),
+            ("one ledger since a", 14, "a", Some(16), Advancing, Some(16)),
+            ("two ledgers since a", 16, "a", Some(17), AdvancedSinceWait, Some(17)),
+            ("b begins to wait", 18, "ab", Some(18), Advancing, Some(18)),
+            ("two ledgers since b", 20, "b", Some(20), AdvancedSinceWait, Some(20)),
+            ("c begins to wait", 22, "bc", None, Advancing, Some(20)),
+            ("just before the stall", 52, "bc", Some(20), Advancing, Some(20)),
+            ("stall timeout", 53, "bc", Some(20), Stalled, Some(20)),
+            ("last ledger is still kept", 652, "", None, Stalled, Some(20)),
+            ("last ledger expires", 653, "", None, Stalled, None),
         ] {
+            // The default target has empty pod and node UIDs.
             let mut target = Target::default();
             target.waiting_pods = Arc::new(waiting.chars().map(String::from).collect());
-            let report = number.map(|number| Report {
+            let report = reported.map(|number| Report {
                 ledger: Ledger { number, hash: 0 },
                 protocol: 0,
                 earlier: Vec::new(),
@@ -193,9 +197,12 @@ mod tests {
                 upgrades: Default::default(),
             });
             let reports = report.map(|report| (String::new(), report)).into_iter().collect();
-            let live = tracker.record_round(&[target], reports, begin + Duration::from_secs(second));
-            let found = (live.progress[""], live.last_ledgers.get("").map(|last| last.number));
-            assert_eq!(found, (progress, last), "at {second} s");
+
+            let live = tracker.record_round(&[target], reports, start + Duration::from_secs(second));
+
+            let last_ledger = live.last_ledgers.get("").map(|last| last.number);
+            assert_eq!(live.progress[""], expected_progress, "{step}");
+            assert_eq!(last_ledger, expected_last_ledger, "{step}");
         }
     }
 }

@@ -254,9 +254,11 @@ mod tests {
     use crate::pod_messages::live::SeenLedgers;
     use crate::pod_messages::{Ledger, to_text};
 
+    const NO_PADDING: usize = 0;
+
     /// Starts a fake sidecar that has closed the ledgers up to `last`, all with `hash`, and pads its response.
     async fn pod(name: &str, last: u32, hash: u64, padding: usize) -> Target {
-        let answer = move |uri: Uri| {
+        let handler = move |uri: Uri| {
             let mut seen = SeenLedgers::default();
             (1..=last).for_each(|number| seen.record(Ledger { number, hash }));
             let report = Report {
@@ -270,57 +272,70 @@ mod tests {
         };
         Target {
             pod_uid: name.to_owned(),
-            address: sidecars::fake_sidecar(PATH, get(answer)).await,
+            address: sidecars::fake_sidecar(PATH, get(handler)).await,
             ..Target::default()
         }
     }
 
     #[tokio::test]
-    async fn the_second_round_shows_a_fork_behind_the_newest_ledger() {
+    async fn fork_between_pods_at_different_ledgers_is_found_in_second_round() {
         let targets = [
-            pod("ahead", 90, 1, 0).await,
-            pod("stuck", 38, 2, 0).await,
-            pod("talkative", 38, 3, sidecars::MAX_RESPONSE_BYTES).await,
+            pod("ahead", 90, 1, NO_PADDING).await,
+            pod("stuck", 38, 2, NO_PADDING).await,
+            pod("oversized", 38, 3, sidecars::MAX_RESPONSE_BYTES).await,
         ];
-        let forked = |reports: &Reports| find_forks(reports.iter()).into_keys().cloned().collect::<Vec<_>>();
-        let first = poll_targets(&targets, &Reports::new(), |_| false).await;
-        assert_eq!((first.len(), forked(&first).len()), (2, 0));
-        assert_eq!(
-            forked(&poll_targets(&targets, &first, |_| false).await),
-            ["ahead", "stuck"]
-        );
+        let skip_none = |_: &Target| false;
+        let forked_pods = |reports: &Reports| find_forks(reports.iter()).into_keys().cloned().collect::<Vec<_>>();
+
+        let first_round = poll_targets(&targets, &Reports::new(), skip_none).await;
+        assert_eq!(first_round.len(), 2, "the oversized response is dropped");
+        assert!(forked_pods(&first_round).is_empty());
+
+        let second_round = poll_targets(&targets, &first_round, skip_none).await;
+        assert_eq!(forked_pods(&second_round), ["ahead", "stuck"]);
     }
 
     #[tokio::test]
-    async fn a_stopping_pod_has_no_other_asked_before_its_time() {
-        let (mut ledgers, mut live) = (LedgerPoller::default(), LiveLedgers::default());
-        for (ledger, is_due, waiting, heard) in [
-            (1, false, None, 1),
-            (2, false, None, 1),
-            (3, true, None, 3),
-            (4, false, Some("new"), 4),
-            (5, false, None, 5),
-            (6, false, None, 5),
+    async fn stopping_pod_is_polled_every_round_and_others_only_when_due() {
+        let mut poller = LedgerPoller::default();
+        let mut live = LiveLedgers::default();
+        let hash = 1;
+
+        // Both pods close one ledger per round, so the last report of `other` shows when that pod was last polled.
+        for (step, ledger, is_full_poll_due, waiting_pod, other_last_polled) in [
+            ("first round", 1, false, None, 1),
+            ("fast round", 2, false, None, 1),
+            ("full poll", 3, true, None, 3),
+            ("a pod waits for a start permit", 4, false, Some("new"), 4),
+            ("first round after the wait", 5, false, None, 5),
+            ("second round after the wait", 6, false, None, 5),
         ] {
-            let mut targets = [pod("stopping", ledger, 1, 0).await, pod("other", ledger, 1, 0).await];
-            targets[0].is_stopping = true;
-            targets[1].waiting_pods = Arc::new(waiting.map(str::to_owned).into_iter().collect());
-            ledgers.next_full_poll = Some(Instant::now() + POLL_INTERVAL * u32::from(!is_due));
-            live = ledgers.round(&targets, &live).await.0;
-            assert_eq!(
-                ["stopping", "other"].map(|pod| live.reports[pod].ledger.number),
-                [ledger, heard]
-            );
+            let mut stopping = pod("stopping", ledger, hash, NO_PADDING).await;
+            stopping.is_stopping = true;
+            let mut other = pod("other", ledger, hash, NO_PADDING).await;
+            other.waiting_pods = Arc::new(waiting_pod.map(str::to_owned).into_iter().collect());
+            let until_full_poll = if is_full_poll_due {
+                Duration::ZERO
+            } else {
+                POLL_INTERVAL
+            };
+            poller.next_full_poll = Some(Instant::now() + until_full_poll);
+
+            (live, _) = poller.round(&[stopping, other], &live).await;
+
+            assert_eq!(live.reports["stopping"].ledger.number, ledger, "{step}");
+            assert_eq!(live.reports["other"].ledger.number, other_last_polled, "{step}");
         }
     }
 
     #[test]
-    fn a_pod_without_a_sidecar_is_no_target() {
+    fn validator_and_consumer_are_polled_only_if_validator_has_sidecar() {
         let snapshot = snapshot(vec![member("a", "10.0.0.1")]);
-        for has_sidecar in [false, true] {
+        for (case, has_sidecar, expected_targets) in [("no sidecar", false, 0), ("sidecar", true, 2)] {
             let mut observed = Observed::from(snapshot.clone());
             let details = observed.roster.get_mut(&snapshot.validators[0].id);
-            (details.has_sidecar, details.volume.start) = (has_sidecar, Some(StartState::default()));
+            details.has_sidecar = has_sidecar;
+            details.volume.start = Some(StartState::default());
             observed.consumers.push(Consumer {
                 node: NodeId::new("stellar", "rpc"),
                 uid: "rpc".to_owned(),
@@ -332,7 +347,8 @@ mod tests {
                 reset_for_plan: None,
                 last_ledger: None,
             });
-            assert_eq!(targets(&observed).len(), 2 * usize::from(has_sidecar));
+
+            assert_eq!(targets(&observed).len(), expected_targets, "{case}");
         }
     }
 }

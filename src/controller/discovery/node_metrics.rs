@@ -109,6 +109,7 @@ mod tests {
 
     use super::*;
 
+    /// Builds a StellarNode. Each condition is a type, a status and a reason.
     fn node(node_type: &str, conditions: &[(&str, &str, &str)]) -> Arc<GuardedNode> {
         let conditions = conditions.iter().map(|(condition, status, reason)| {
             json!({
@@ -126,23 +127,23 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_each_type_are_counted_by_their_conditions() {
+    fn nodes_are_counted_by_type_and_known_condition() {
+        let refused = ("Degraded", "True", "Refused");
+        let unknown_type = ("Of", "True", "Others");
+        let unknown_reason = ("Ready", "True", "WrittenByATenant");
+        let low_inodes = ("StorageHealthy", "False", "InodesLow");
+        let unreadable_node = node("Computer", &[]);
+
         let counts = count_conditions(&[
-            node(
-                "Horizon",
-                &[("Degraded", "True", "Refused"), ("Ready", "False", "Degraded")],
-            ),
-            node("Horizon", &[("Degraded", "True", "Refused"), ("Of", "True", "Others")]),
+            node("Horizon", &[refused, ("Ready", "False", "Degraded")]),
+            node("Horizon", &[refused, unknown_type]),
             node(
                 "Validator",
-                &[
-                    ("Degraded", "False", "AsExpected"),
-                    ("Ready", "True", "WrittenByATenant"),
-                    ("StorageHealthy", "False", "InodesLow"),
-                ],
+                &[("Degraded", "False", "AsExpected"), unknown_reason, low_inodes],
             ),
-            node("Computer", &[]),
+            unreadable_node,
         ]);
+
         let counts = counts
             .iter()
             .map(|(labels, count)| (labels.node_type, labels.condition, labels.status, labels.reason, *count));

@@ -361,73 +361,91 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_right_stellar_core_has_to_answer() {
+    async fn probe_succeeds_only_if_core_responds_with_expected_key_and_network() {
         let address = fake_stellar_core("testnet").await;
-        assert_eq!(probe(&target("a", &address)).await, Ok(()));
-        let reason = async |target: Target| probe(&target).await.unwrap_err().reason;
         let other_key = Target {
             key: Some("GOTHER".to_owned()),
             ..target("a", &address)
         };
-        assert_eq!(reason(other_key).await, Reachable::OtherKey);
         let other_network = Target {
             network: Network::parse("mainnet"),
             ..target("a", &address)
         };
-        assert_eq!(reason(other_network).await, Reachable::WrongAnswer);
-        assert_eq!(reason(target("a", "127.0.0.1:1")).await, Reachable::NoAnswer);
+        let closed_port = target("a", "127.0.0.1:1");
+        let failure_reason = async |target: Target| probe(&target).await.unwrap_err().reason;
+
+        assert_eq!(probe(&target("a", &address)).await, Ok(()));
+        assert_eq!(failure_reason(other_key).await, Reachable::OtherKey);
+        assert_eq!(failure_reason(other_network).await, Reachable::WrongAnswer);
+        assert_eq!(failure_reason(closed_port).await, Reachable::NoAnswer);
     }
 
     #[test]
-    fn one_silence_is_no_condition() {
-        let (results, now) = (ProbeResults::default(), Instant::now());
-        assert!(results.record("a-pod", Ok(()), now));
-        assert!(!results.record("a-pod", no_response(), now), "it may be about to stop");
+    fn pod_is_unreachable_only_after_two_failed_probes() {
+        let results = ProbeResults::default();
+        let now = Instant::now();
         let mut snapshot = snapshot(vec![member("a", "10.0.0.1")]);
-        results.mark_reachable_pods(&mut snapshot);
-        assert!(snapshot.validators[0].pod.as_ref().unwrap().answers);
-        assert!(results.record("a-pod", no_response(), now));
-        assert!(!results.record("a-pod", no_response(), now), "that is known");
-        results.mark_reachable_pods(&mut snapshot);
-        assert!(!snapshot.validators[0].pod.as_ref().unwrap().answers);
-        assert!(results.record("a-pod", Ok(()), now));
+
+        for (step, result, expects_change, is_reachable) in [
+            ("first success", Ok(()), true, true),
+            ("first failure", no_response(), false, true),
+            ("second failure", no_response(), true, false),
+            ("third failure", no_response(), false, false),
+            ("success after failures", Ok(()), true, true),
+        ] {
+            let has_changed = results.record("a-pod", result, now);
+            results.mark_reachable_pods(&mut snapshot);
+
+            let pod = snapshot.validators[0].pod.as_ref().unwrap();
+            assert_eq!(has_changed, expects_change, "{step}");
+            assert_eq!(pod.answers, is_reachable, "{step}");
+        }
     }
 
     #[test]
-    fn each_is_asked_in_its_time() {
-        let (results, start) = (ProbeResults::default(), Instant::now());
-        let all = [target("a", "10.0.0.1:1"), target("b", "10.0.0.2:1")];
-        let minute = Duration::from_secs(60);
-        let due = |after: u64| {
-            let (due, next) = results.due_targets(&all, minute, start + Duration::from_secs(after));
+    fn probe_repeats_after_interval_and_sooner_after_failure() {
+        let results = ProbeResults::default();
+        let start = Instant::now();
+        let targets = [target("a", "10.0.0.1:1"), target("b", "10.0.0.2:1")];
+        let interval = Duration::from_secs(60);
+        // Returns the names of the pods that are due, joined, and the seconds until the next pod is due.
+        let due_at = |second: u64| {
+            let (due, delay) = results.due_targets(&targets, interval, start + Duration::from_secs(second));
             let pods: String = due.into_iter().map(|target| target.pod_uid).collect();
-            (pods, next.as_secs())
+            (pods, delay.as_secs())
         };
-        assert_eq!(due(0), ("ab".to_owned(), 60));
+        assert_eq!(due_at(0), ("ab".to_owned(), 60));
+
         results.record("a", Ok(()), start);
         results.record("b", no_response(), start);
-        assert_eq!(due(4), (String::new(), 6));
-        assert_eq!(due(10), ("b".to_owned(), 50));
-        assert_eq!(due(60), ("ab".to_owned(), 60));
+
+        assert_eq!(due_at(4), (String::new(), 6));
+        assert_eq!(due_at(10), ("b".to_owned(), 50));
+        assert_eq!(due_at(60), ("ab".to_owned(), 60));
     }
 
     #[test]
-    fn many_silent_ones_do_not_delay_a_newcomer() {
-        let (results, now) = (ProbeResults::default(), Instant::now());
-        let names: Vec<String> = (0..50).map(|number| format!("p{number}")).collect();
-        let mut all: Vec<Target> = names.iter().map(|name| target(name, "10.0.0.1:1")).collect();
-        for name in &names {
-            results.record(name, no_response(), now);
+    fn new_pod_is_probed_before_many_unresponsive_pods() {
+        let results = ProbeResults::default();
+        let now = Instant::now();
+        let mut targets = Vec::new();
+        for number in 0..50 {
+            let name = format!("p{number}");
+            results.record(&name, no_response(), now);
+            targets.push(target(&name, "10.0.0.1:1"));
         }
-        all.push(target("new", "10.0.0.2:1"));
-        let (due, _) = results.due_targets(&all, Duration::from_secs(60), now + RETRY_DELAY);
-        assert_eq!((due.len(), due[0].pod_uid.as_str()), (MAX_CONCURRENT_PROBES, "new"));
+        targets.push(target("new", "10.0.0.2:1"));
+
+        let (due, _) = results.due_targets(&targets, Duration::from_secs(60), now + RETRY_DELAY);
+
+        assert_eq!(due.len(), MAX_CONCURRENT_PROBES);
+        assert_eq!(due[0].pod_uid, "new");
     }
 
     #[test]
-    fn a_new_leader_keeps_what_the_last_one_heard() {
+    fn stored_reachable_condition_is_kept_until_pod_is_probed() {
         let snapshot = snapshot(vec![member("a", "10.0.0.1")]);
-        let said = |results: &ProbeResults| {
+        let reason_and_unreachable_count = |results: &ProbeResults| {
             let mut observed = Observed::from(snapshot.clone());
             let stored = json!({
                 "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode", "metadata": { "name": "a" },
@@ -436,28 +454,32 @@ mod tests {
                     { "type": "Reachable", "status": "False", "reason": "OtherKey", "message": "another" },
                 ] },
             });
-            let node = |_: &NodeId| serde_json::from_value(stored.clone()).ok().map(Arc::new);
-            observed.probes = Some(results.findings(&snapshot, node));
+            let get_node = |_: &NodeId| serde_json::from_value(stored.clone()).ok().map(Arc::new);
+            observed.probes = Some(results.findings(&snapshot, get_node));
             let plan = make_plan(&observed, &Options::default());
             let report = plan.reports.into_values().next().unwrap();
-            let about = |finding: &Finding| finding.condition() == ConditionType::Reachable;
-            let found = report.conditions.into_iter().find(about).unwrap();
+            let is_reachable_condition = |finding: &Finding| finding.condition() == ConditionType::Reachable;
+            let found = report.conditions.into_iter().find(is_reachable_condition).unwrap();
             (found.reason.as_str(), plan.group_metrics[0].unreachable)
         };
+
         let results = ProbeResults::default();
-        assert_eq!(said(&results), ("OtherKey", Some(1)));
+        assert_eq!(reason_and_unreachable_count(&results), ("OtherKey", Some(1)));
+
         results.record("a-pod", Ok(()), Instant::now());
-        assert_eq!(said(&results), ("Answers", Some(0)));
+        assert_eq!(reason_and_unreachable_count(&results), ("Answers", Some(0)));
     }
 
     #[test]
-    fn only_pods_that_serve_are_asked() {
+    fn only_pods_that_serve_their_peer_port_are_probed() {
         let mut starting = member("b", "10.0.0.2");
         pod_mut(&mut starting).ready = false;
-        let mut gone = member("c", "10.0.0.3");
-        gone.pod = None;
-        let asked = targets(&snapshot(vec![member("a", "10.0.0.1"), starting, gone]));
-        let addresses: Vec<&str> = asked.iter().map(|target| target.address.as_str()).collect();
+        let mut without_pod = member("c", "10.0.0.3");
+        without_pod.pod = None;
+
+        let probed = targets(&snapshot(vec![member("a", "10.0.0.1"), starting, without_pod]));
+
+        let addresses: Vec<&str> = probed.iter().map(|target| target.address.as_str()).collect();
         assert_eq!(addresses, ["10.0.0.1:11625"]);
     }
 }

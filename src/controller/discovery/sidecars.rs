@@ -161,7 +161,7 @@ pub(super) async fn fake_sidecar(path: &str, handler: axum::routing::MethodRoute
 mod tests {
     use super::*;
 
-    /// A poller whose targets are their own intervals in seconds. Every round triggers a new planning cycle.
+    /// A poller whose targets are their own intervals in seconds. Target `1` is awaited. Every round triggers a replan.
     #[derive(Default)]
     struct Echo;
 
@@ -183,26 +183,26 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_first_target_and_an_awaited_one_are_asked_at_once_and_others_in_their_time() {
+    async fn round_starts_early_only_for_first_or_newly_awaited_target() {
         let mut tasks = JoinSet::new();
         let (replan_tx, mut replans) = watch::channel(());
         let scheduler = Scheduler::<Echo>::spawn(&mut tasks, move || replan_tx.send_replace(()));
 
-        for (targets, seconds) in [
-            (&[15][..], 0),
-            (&[15, 5], 15),
-            (&[15, 5], 5),
-            (&[15, 1], 0),
-            (&[15, 1], 1),
-            (&[], 1),
+        for (step, targets, seconds_until_round) in [
+            ("first target", vec![15], 0),
+            ("faster target is added", vec![15, 5], 15),
+            ("faster target sets the interval", vec![15, 5], 5),
+            ("awaited target is added", vec![15, 1], 0),
+            ("awaited target sets the interval", vec![15, 1], 1),
+            ("all targets are removed", vec![], 1),
         ] {
-            let begin = Instant::now();
-            scheduler.set_targets(targets.to_vec());
+            let start = Instant::now();
+
+            scheduler.set_targets(targets.clone());
             replans.changed().await.unwrap();
-            assert_eq!(
-                (&scheduler.results()[..], begin.elapsed().as_secs()),
-                (targets, seconds)
-            );
+
+            assert_eq!(*scheduler.results(), targets, "{step}");
+            assert_eq!(start.elapsed().as_secs(), seconds_until_round, "{step}");
         }
     }
 }

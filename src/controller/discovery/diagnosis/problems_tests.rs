@@ -1,3 +1,5 @@
+//! Tests how a full or corrupt volume and an outdated release are diagnosed, and how they appear in the status.
+
 use ProblemReason::*;
 use serde_json::json;
 
@@ -7,13 +9,14 @@ use crate::controller::model::options::Options;
 use crate::controller::observe::blocked::volume_writer_failure;
 use crate::controller::observe::observed::Observed;
 use crate::controller::observe::trim::Cached as _;
-use crate::controller::samples::{member, pod_mut, snapshot};
+use crate::controller::samples::{member, pod_mut, snapshot, workload_mut};
 use crate::crd::Network;
 use crate::kubernetes::quantity::Quantity;
 use crate::kubernetes::watched::Pod;
 use crate::pod_messages::diagnostics::{StartupProgress, Step};
 use crate::util::recorded::recorded;
 
+/// A mainnet pod whose release supports protocol 26, and whose spec requests a volume of 1000 bytes.
 fn target(name: &str, is_ready: bool) -> DiagnosticsTarget {
     DiagnosticsTarget {
         node: NodeId::new("stellar", name),
@@ -40,14 +43,13 @@ fn free_space(bytes: u64, inodes: u64) -> Diagnostics {
     }
 }
 
-fn protocols(supported: u32, ledger: u32, peers: Option<u32>) -> Option<Diagnostics> {
-    Some(Diagnostics {
-        protocols: Some(Protocols {
-            supported,
-            ledger,
-            peers,
-        }),
-        ..Diagnostics::default()
+/// `supported` is the newest protocol of the pod's release, `ledger` that of its last ledger, and `peers` the one that
+/// most of its peers support.
+fn protocols(supported: u32, ledger: u32, peers: Option<u32>) -> Option<Protocols> {
+    Some(Protocols {
+        supported,
+        ledger,
+        peers,
     })
 }
 
@@ -76,7 +78,7 @@ fn storage_reason(
 }
 
 #[test]
-fn a_volume_warns_before_it_is_full() {
+fn low_space_is_reported_below_20_percent_and_full_volume_below_1() {
     // The warning starts below 20%.
     assert_eq!(when_ready(&free_space(200, 200), None), None);
     assert_eq!(when_ready(&free_space(199, 900), None), Some(BytesLow));
@@ -96,28 +98,30 @@ fn a_volume_warns_before_it_is_full() {
 }
 
 #[test]
-fn on_a_shared_disk_the_size_of_the_spec_counts() {
+fn free_space_on_larger_disk_is_measured_against_requested_size() {
     for (free, expected) in [(200, None), (199, Some(BytesLow))] {
         let diagnostics = Diagnostics {
             bytes: Some(Capacity { free, total: 1 << 40 }),
             inodes: Some(Capacity { free: 0, total: 0 }),
             ..Diagnostics::default()
         };
-        assert_eq!(reason(storage_problem(&target("a", true), &diagnostics)), expected);
+
+        assert_eq!(when_ready(&diagnostics, None), expected, "{free} bytes free");
     }
 }
 
 #[test]
-fn the_end_of_a_real_log_names_the_fault() {
-    let endings: BTreeMap<String, String> = serde_json::from_str(&recorded("core-endings.json")).unwrap();
-    let found = |container: &str, case: &str| {
-        let state = json!({ "terminated": { "exitCode": 1, "message": endings[case] } });
+fn crash_is_diagnosed_from_recorded_stellar_core_logs() {
+    let log_tails: BTreeMap<String, String> = serde_json::from_str(&recorded("core-endings.json")).unwrap();
+    let diagnose_log = |container: &str, case: &str| {
+        let state = json!({ "terminated": { "exitCode": 1, "message": log_tails[case] } });
         let pod = json!({ "status": { "containerStatuses": [{ "name": container, "state": state }] } });
         let mut pod: Pod = serde_json::from_value(pod).unwrap();
         pod.trim();
         let may_use_postgres = false;
         reason(volume_writer_failure(&pod).and_then(|message| diagnose_crash(&message, may_use_postgres)))
     };
+
     for (case, expected) in [
         ("no bytes", Some(VolumeFull)),
         ("no bytes, started again", Some(VolumeFull)),
@@ -128,126 +132,151 @@ fn the_end_of_a_real_log_names_the_fault() {
         ("bucket cut off", Some(DataCorrupt)),
         ("ledger of a newer protocol", Some(ReleaseTooOld)),
     ] {
-        assert_eq!(found("stellar-core", case), expected, "{case}");
-        assert_eq!(found("exporter", case), None, "it has a volume of its own");
+        assert_eq!(diagnose_log("stellar-core", case), expected, "{case}");
+        assert_eq!(diagnose_log("exporter", case), None, "{case}: unrelated container");
     }
 }
 
 #[test]
-fn only_a_node_that_does_not_vote_is_too_old() {
-    for (is_ready, reported, network, expected) in [
-        (false, protocols(26, 27, None), None, Some(ReleaseTooOld)),
-        (false, protocols(26, 26, None), Some(27), Some(ReleaseTooOld)),
-        (false, protocols(26, 0, Some(27)), None, Some(PeersAreNewer)),
-        (false, protocols(26, 26, Some(26)), None, None),
-        (false, protocols(26, 26, Some(27)), Some(26), None),
-        (false, protocols(27, 26, None), Some(27), None),
-        (false, None, Some(27), Some(ReleaseTooOld)),
-        (false, None, Some(26), None),
-        (false, None, None, None),
-        (true, protocols(26, 26, Some(27)), Some(27), None),
+fn outdated_release_is_reported_when_unready_pod_sees_newer_protocol() {
+    for (case, reported, network_protocol, expected) in [
+        ("ledger is newer", protocols(26, 27, None), None, Some(ReleaseTooOld)),
+        (
+            "network is newer",
+            protocols(26, 26, None),
+            Some(27),
+            Some(ReleaseTooOld),
+        ),
+        ("peers are newer", protocols(26, 0, Some(27)), None, Some(PeersAreNewer)),
+        ("peers are the same", protocols(26, 26, Some(26)), None, None),
+        ("network overrides peers", protocols(26, 26, Some(27)), Some(26), None),
+        ("release is new enough", protocols(27, 26, None), Some(27), None),
+        ("no report, network is newer", None, Some(27), Some(ReleaseTooOld)),
+        ("no report, network is the same", None, Some(26), None),
+        ("nothing is known", None, None, None),
     ] {
-        let found = protocol_problem(
-            &target("a", is_ready),
-            reported.as_ref().and_then(|reported| reported.protocols),
-            network,
-        );
-        let names_both = |found: &Problem| {
-            ["protocol 26", "protocol 27"]
-                .iter()
-                .all(|protocol| found.message.contains(protocol))
-        };
-        assert!(found.as_ref().is_none_or(names_both), "{found:?}");
-        assert_eq!(reason(found), expected, "{reported:?} {network:?}");
+        let found = protocol_problem(&target("a", false), reported, network_protocol);
+
+        if let Some(Problem { message, .. }) = &found {
+            assert!(message.contains("protocol 26"), "{case}: {message}");
+            assert!(message.contains("protocol 27"), "{case}: {message}");
+        }
+        assert_eq!(reason(found), expected, "{case}");
     }
 }
 
 #[test]
-fn only_a_voter_of_its_namespace_and_network_tells_the_protocol() {
-    type Change = fn(&mut DiagnosticsTarget);
-    let changes: [(Change, usize); 4] = [
-        (|_| {}, 1),
-        (|other| other.is_ready = false, 0),
-        (|other| other.node.namespace = "other".to_owned(), 0),
-        (|other| other.network = Network::parse("testnet"), 0),
-    ];
-    for (change, expected) in changes {
-        let mut all = [target("a", false), target("b", true)];
-        change(&mut all[1]);
-        let polled = DiagnosticsByPod::from([("b".to_owned(), protocols(27, 27, None))]);
-        assert_eq!(find(&all, &polled).len(), expected);
+fn outdated_release_is_not_reported_for_ready_pod() {
+    let network_protocol = Some(27);
+
+    let found = protocol_problem(&target("a", true), protocols(26, 26, Some(27)), network_protocol);
+
+    assert_eq!(reason(found), None);
+}
+
+#[test]
+fn network_protocol_comes_only_from_ready_pods_of_same_namespace_and_network() {
+    let mut other_namespace = target("b", true);
+    other_namespace.node.namespace = "other".to_owned();
+    let mut other_network = target("b", true);
+    other_network.network = Network::parse("testnet");
+    let on_protocol_27 = Diagnostics {
+        protocols: protocols(27, 27, None),
+        ..Diagnostics::default()
+    };
+    let polled = DiagnosticsByPod::from([("b".to_owned(), Some(on_protocol_27))]);
+
+    for (case, newer_pod, nodes_with_problems) in [
+        ("Ready", target("b", true), 1),
+        ("not Ready", target("b", false), 0),
+        ("other namespace", other_namespace, 0),
+        ("other network", other_network, 0),
+    ] {
+        let targets = [target("a", false), newer_pod];
+        assert_eq!(find(&targets, &polled).len(), nodes_with_problems, "{case}");
     }
 }
 
 #[test]
-fn a_new_leader_keeps_a_warning_until_it_has_asked() {
-    let mut all = [target("a", true)];
-    all[0].stored_problems = vec![Problem::new(InodesLow, "low"), Problem::new(PeersAreNewer, "old")];
-    assert_eq!(
-        find(&all, &DiagnosticsByPod::new())[&all[0].node],
-        all[0].stored_problems[..1]
-    );
-    assert!(find(&all, &DiagnosticsByPod::from([("a".to_owned(), None)])).is_empty());
+fn stored_warning_is_kept_until_pod_is_polled() {
+    let low_inodes = Problem::new(InodesLow, "low");
+    let disproved_by_readiness = Problem::new(PeersAreNewer, "old");
+    let mut pod = target("a", true);
+    pod.stored_problems = vec![low_inodes.clone(), disproved_by_readiness];
+
+    let not_polled = DiagnosticsByPod::new();
+    assert_eq!(find([&pod], &not_polled)[&pod.node], [low_inodes]);
+
+    let no_response = DiagnosticsByPod::from([("a".to_owned(), None)]);
+    assert!(find([&pod], &no_response).is_empty());
 }
 
 #[test]
-fn a_trouble_changes_the_status_and_nothing_else() {
+fn full_volume_changes_only_status_conditions_in_plan() {
     let mut validator = member("a", "10.0.0.1");
     pod_mut(&mut validator).voting_since = None;
     let mut observed = Observed::from(snapshot(vec![validator]));
-    let without = make_plan(&observed, &Options::default());
+    let healthy_plan = make_plan(&observed, &Options::default());
     observed.consumers_to_diagnose = vec![target("a", false)];
     *observed.diagnostics = DiagnosticsByPod::from([("a".to_owned(), Some(free_space(900, 0)))]);
+
     let mut plan = make_plan(&observed, &Options::default());
+
     let reports = plan.take_reports(&observed);
     let conditions = reports[&NodeId::new("stellar", "a")].conditions();
     let message = "the volume is full, with less than 1 % of its inodes free: raise spec.storage.size";
-    let matching = conditions.iter().filter(|condition| condition.message == message);
-    let matching: Vec<_> = matching
+    let with_message: Vec<_> = conditions
+        .iter()
+        .filter(|condition| condition.message == message)
         .map(|condition| (condition.r#type, condition.status, condition.warns))
         .collect();
-    assert_eq!(
-        matching,
-        [
-            ("Voting", "False", false),
-            ("StorageHealthy", "False", true),
-            ("Stalled", "True", false)
-        ]
-    );
+    let expected = [
+        ("Voting", "False", false),
+        ("StorageHealthy", "False", true),
+        ("Stalled", "True", false),
+    ];
+    assert_eq!(with_message, expected);
+
     plan.problems.clear();
-    plan.reports.clone_from(&without.reports);
-    assert_eq!(plan, without);
+    plan.reports.clone_from(&healthy_plan.reports);
+    assert_eq!(plan, healthy_plan, "the rest of the plan is unchanged");
 }
 
 #[test]
-fn the_step_of_a_start_is_told_unless_a_trouble_explains_more() {
+fn conditions_show_startup_step_unless_a_problem_takes_precedence() {
     let mut validator = member("a", "10.0.0.1");
-    (pod_mut(&mut validator).voting_since, pod_mut(&mut validator).ready) = (None, false);
-    (validator.workload.as_mut().unwrap().member, validator.mirror) = (None, None);
+    pod_mut(&mut validator).voting_since = None;
+    pod_mut(&mut validator).ready = false;
+    workload_mut(&mut validator).member = None;
+    validator.mirror = None;
     let mut observed = Observed::from(snapshot(vec![validator]));
     observed.consumers_to_diagnose = vec![target("a", false)];
-    for (inodes, expected) in [(900, &["Joined", "Voting"][..]), (0, &["Joined"])] {
-        let starting = Some(StartupProgress::at(Step::Restore));
-        *observed.diagnostics = DiagnosticsByPod::from([(
-            "a".to_owned(),
-            Some(Diagnostics {
-                starting,
-                ..free_space(900, inodes)
-            }),
-        )]);
+
+    for (case, free_inodes, expected) in [
+        ("healthy volume", 900, vec!["Joined", "Voting"]),
+        ("full volume", 0, vec!["Joined"]),
+    ] {
+        let diagnostics = Diagnostics {
+            starting: Some(StartupProgress::at(Step::Restore)),
+            ..free_space(900, free_inodes)
+        };
+        *observed.diagnostics = DiagnosticsByPod::from([("a".to_owned(), Some(diagnostics))]);
+
         let reports = make_plan(&observed, &Options::default()).take_reports(&observed);
+
         let conditions = reports[&NodeId::new("stellar", "a")].conditions();
-        let matching = conditions
+        let mut showing_step: Vec<&str> = conditions
             .iter()
-            .filter(|condition| condition.message.starts_with("the pod is restoring the ledger"));
-        let mut matching: Vec<&str> = matching.map(|condition| condition.r#type).collect();
-        matching.sort_unstable();
-        assert_eq!(matching, expected);
+            .filter(|condition| condition.message.starts_with("the pod is restoring the ledger"))
+            .map(|condition| condition.r#type)
+            .collect();
+        showing_step.sort_unstable();
+        assert_eq!(showing_step, expected, "{case}");
     }
 }
 
 #[test]
-fn the_advice_to_wipe_does_not_outlive_the_crash() {
+fn stored_corruption_is_cleared_when_pod_has_not_crashed() {
     let mut new_pod = target("a", false);
     new_pod.stored_problems = vec![Problem::new(DataCorrupt, "wipe")];
     assert!(find([&new_pod], &DiagnosticsByPod::new()).is_empty());

@@ -89,24 +89,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_catch_up_that_retries_says_so_in_bounded_plain_words() {
-        assert_eq!(
-            message(&StartupProgress::at(Step::CheckArchives), &Diagnostics::default()),
-            "the pod is checking the archives"
-        );
+    fn message_names_the_startup_step() {
+        let text = message(&StartupProgress::at(Step::CheckArchives), &Diagnostics::default());
+
+        assert_eq!(text, "the pod is checking the archives");
+    }
+
+    #[test]
+    fn catch_up_message_counts_failed_downloads_and_sanitizes_core_output() {
         let progress = StartupProgress {
             step: Step::CatchUp,
             failed_downloads: 7,
             note: format!("Retrying\u{1b}[2J{}", "x".repeat(4000)),
         };
-        let said = message(&progress, &Diagnostics::default());
-        assert!(
-            said.starts_with("the pod is catching up, and stellar-core says \"Retrying"),
-            "{said}"
-        );
-        assert!(
-            said.contains("(7 so far)") && said.len() < 500 && !said.contains('\u{1b}'),
-            "{said}"
-        );
+
+        let text = message(&progress, &Diagnostics::default());
+
+        let expected_start = "the pod is catching up, and stellar-core says \"Retrying";
+        assert!(text.starts_with(expected_start), "{text}");
+        assert!(text.contains("(7 so far)"), "{text}");
+        assert!(text.len() < 500, "{text}");
+        assert!(!text.contains('\u{1b}'), "{text}");
     }
 }
