@@ -293,17 +293,26 @@ mod tests {
 
     use super::*;
 
-    fn of(status: &Value) -> Option<(PodBlocked, String)> {
+    /// Returns the reason and message of the blocker of a pod with this status.
+    fn blocker(status: &Value) -> Option<(PodBlocked, String)> {
         let pod = json!({ "metadata": { "name": "validator-1-0" }, "status": status });
         let pod: Pod = serde_json::from_value(pod).unwrap();
         find_blocker(&pod).map(|found| (found.reason, found.message))
     }
 
-    fn status(name: &str, state: &Value, last: &Value, restarts: i32) -> Value {
+    fn container(name: &str, state: &Value) -> Value {
+        restarted(name, state, &json!({}), 0)
+    }
+
+    fn restarted(name: &str, state: &Value, last_state: &Value, restarts: i32) -> Value {
         json!({
             "name": name, "image": "", "imageID": "", "ready": false, "restartCount": restarts,
-            "state": state, "lastState": last,
+            "state": state, "lastState": last_state,
         })
+    }
+
+    fn running() -> Value {
+        json!({ "running": {} })
     }
 
     fn waiting(reason: &str, message: &str) -> Value {
@@ -314,204 +323,182 @@ mod tests {
         json!({ "terminated": { "exitCode": code, "reason": reason, "message": message } })
     }
 
+    /// Checks the status both as a regular container and as an init container, and that a Ready pod is never blocked.
+    #[track_caller]
+    fn assert_blocker(case: &str, container: &Value, expected: Option<(PodBlocked, &str)>) {
+        let expected = expected.map(|(reason, message)| (reason, message.to_owned()));
+        for field in ["containerStatuses", "initContainerStatuses"] {
+            assert_eq!(blocker(&json!({ field: [container] })), expected, "{case}, {field}");
+        }
+
+        let ready = json!([{ "type": "Ready", "status": "True" }]);
+        let ready_pod = json!({ "conditions": ready, "containerStatuses": [container] });
+        assert_eq!(blocker(&ready_pod), None, "{case}, Ready pod");
+    }
+
     #[test]
-    fn the_kubelet_says_why() {
-        let none = json!({});
-        let running = json!({ "running": {} });
-        let error = ended(1, "Error", "the secret seed is wrong\n");
-        for (name, state, last, restarts, expected) in [
+    fn container_that_cannot_be_created_blocks_pod() {
+        let missing_secret = waiting("CreateContainerConfigError", "secret \"seed\" not found");
+        let message = "container render-config cannot be created: secret \"seed\" not found. The pod starts \
+                       automatically once this is fixed";
+        let expected = Some((PodBlocked::CreateContainerConfigError, message));
+        assert_blocker("missing Secret", &container("render-config", &missing_secret), expected);
+
+        let no_details = waiting("CreateContainerError", "");
+        let message = "container exporter cannot be started: CreateContainerError";
+        let expected = Some((PodBlocked::CreateContainerError, message));
+        assert_blocker("no details", &container("exporter", &no_details), expected);
+    }
+
+    #[test]
+    fn failed_image_pull_blocks_pod() {
+        let message = "the image of container stellar-core cannot be pulled: a:1: not found";
+
+        for (reason, error) in [
             (
-                "render-config",
-                waiting("CreateContainerConfigError", "secret \"seed\" not found"),
-                &none,
-                0,
-                Some((
-                    PodBlocked::CreateContainerConfigError,
-                    "container render-config cannot be created: secret \"seed\" not found. The pod starts \
-                     automatically once this is fixed",
-                )),
+                "ImagePullBackOff",
+                "Back-off pulling image \"a:1\": ErrImagePull: a:1: not found",
             ),
-            (
-                "stellar-core",
-                waiting(
-                    "ImagePullBackOff",
-                    "Back-off pulling image \"a:1\": ErrImagePull: a:1: not found",
-                ),
-                &none,
-                0,
-                Some((
-                    PodBlocked::ImagePullBackOff,
-                    "the image of container stellar-core cannot be pulled: a:1: not found",
-                )),
-            ),
-            (
-                "stellar-core",
-                waiting("ErrImagePull", "a:1: not found"),
-                &none,
-                0,
-                Some((
-                    PodBlocked::ImagePullBackOff,
-                    "the image of container stellar-core cannot be pulled: a:1: not found",
-                )),
-            ),
-            (
-                "render-config",
-                waiting("CrashLoopBackOff", "back-off 10s restarting failed container"),
-                &error,
-                1,
-                Some((
-                    PodBlocked::CrashLoopBackOff,
-                    "container render-config ended with exit code 1: the secret seed is wrong",
-                )),
-            ),
-            (
-                "stellar-core",
-                ended(137, "OOMKilled", ""),
-                &none,
-                0,
-                Some((
-                    PodBlocked::CrashLoopBackOff,
-                    "container stellar-core ended with exit code 137 (OOMKilled): the container ran out of memory; \
-                     raise its limits.memory",
-                )),
-            ),
-            (
-                "stellar-core",
-                running.clone(),
-                &error,
-                2,
-                Some((
-                    PodBlocked::CrashLoopBackOff,
-                    "container stellar-core ended with exit code 1: the secret seed is wrong",
-                )),
-            ),
-            (
-                "exporter",
-                waiting("CreateContainerError", ""),
-                &none,
-                0,
-                Some((
-                    PodBlocked::CreateContainerError,
-                    "container exporter cannot be started: CreateContainerError",
-                )),
-            ),
-            (
-                "render-config",
-                ended(75, "Error", "1 9 - - - G"),
-                &none,
-                0,
-                Some((
-                    PodBlocked::AwaitsQuorumSet,
-                    "the pod has reported its public key and is waiting for the other validators in its group to \
-                     report theirs; the quorum set is generated from these keys",
-                )),
-            ),
-            (
-                "await-quorum-set",
-                running.clone(),
-                &none,
-                0,
-                Some((
-                    PodBlocked::AwaitsQuorumSet,
-                    "the pod has reported its public key and is waiting for the other validators in its group to \
-                     report theirs; the quorum set is generated from these keys",
-                )),
-            ),
-            ("await-quorum-set", waiting("PodInitializing", ""), &none, 0, None),
-            ("stellar-core", running.clone(), &error, 1, None),
-            ("stellar-core", running.clone(), &ended(255, "Unknown", ""), 3, None),
-            ("health", running.clone(), &error, 9, None),
-            ("stellar-core", waiting("PodInitializing", ""), &none, 0, None),
-            ("stellar-core", waiting("ContainerCreating", ""), &error, 1, None),
-            ("new-db", ended(0, "Completed", ""), &none, 0, None),
+            ("ErrImagePull", "a:1: not found"),
         ] {
-            let all = json!([status(name, &state, last, restarts)]);
-            let expected = expected.map(|(reason, message)| (reason, message.to_owned()));
-            assert_eq!(of(&json!({ "containerStatuses": all })), expected, "{state}");
-            assert_eq!(of(&json!({ "initContainerStatuses": all })), expected, "{state}");
-            let ready = json!([{ "type": "Ready", "status": "True" }]);
-            assert_eq!(of(&json!({ "conditions": ready, "containerStatuses": all })), None);
+            let status = container("stellar-core", &waiting(reason, error));
+            assert_blocker(reason, &status, Some((PodBlocked::ImagePullBackOff, message)));
         }
     }
 
     #[test]
-    fn the_scheduler_says_why() {
+    fn crashing_container_blocks_pod_with_its_exit_code_and_error() {
+        let failed = ended(1, "Error", "the secret seed is wrong\n");
+        let backing_off = waiting("CrashLoopBackOff", "back-off 10s restarting failed container");
+
+        for (case, status, message) in [
+            (
+                "backing off",
+                restarted("render-config", &backing_off, &failed, 1),
+                "container render-config ended with exit code 1: the secret seed is wrong",
+            ),
+            (
+                "out of memory",
+                container("stellar-core", &ended(137, "OOMKilled", "")),
+                "container stellar-core ended with exit code 137 (OOMKilled): the container ran out of memory; \
+                 raise its limits.memory",
+            ),
+            (
+                "running after two crashes",
+                restarted("stellar-core", &running(), &failed, 2),
+                "container stellar-core ended with exit code 1: the secret seed is wrong",
+            ),
+        ] {
+            assert_blocker(case, &status, Some((PodBlocked::CrashLoopBackOff, message)));
+        }
+    }
+
+    #[test]
+    fn waiting_for_generated_quorum_set_blocks_pod() {
+        let reported_key = ended(75, "Error", "1 9 - - - G");
+        let message = "the pod has reported its public key and is waiting for the other validators in its group to \
+                       report theirs; the quorum set is generated from these keys";
+
+        for (name, state) in [("render-config", reported_key), ("await-quorum-set", running())] {
+            let expected = Some((PodBlocked::AwaitsQuorumSet, message));
+            assert_blocker(name, &container(name, &state), expected);
+        }
+    }
+
+    #[test]
+    fn normal_startup_and_harmless_restarts_do_not_block_pod() {
+        let failed = ended(1, "Error", "the secret seed is wrong\n");
+        let lost = ended(255, "Unknown", "");
+        let initializing = waiting("PodInitializing", "");
+        let creating = waiting("ContainerCreating", "");
+
+        for (case, status) in [
+            ("wait has not begun", container("await-quorum-set", &initializing)),
+            ("single crash", restarted("stellar-core", &running(), &failed, 1)),
+            ("lost by the kubelet", restarted("stellar-core", &running(), &lost, 3)),
+            ("sidecar crashed", restarted("health", &running(), &failed, 9)),
+            ("initializing", container("stellar-core", &initializing)),
+            ("being recreated", restarted("stellar-core", &creating, &failed, 1)),
+            ("completed", container("new-db", &ended(0, "Completed", ""))),
+        ] {
+            assert_blocker(case, &status, None);
+        }
+    }
+
+    #[test]
+    fn unschedulable_pod_is_blocked_unless_it_is_terminating() {
         let conditions = json!([
             { "type": "Ready", "status": "False" },
             { "type": "PodScheduled", "status": "False", "message": "0/1 nodes are available: 1 Insufficient cpu." },
         ]);
+        let status = json!({ "conditions": conditions });
+
         let message = "the pod cannot be scheduled: 0/1 nodes are available: 1 Insufficient cpu".to_owned();
-        let expected = Some((PodBlocked::Unschedulable, message));
-        assert_eq!(of(&json!({ "conditions": conditions })), expected);
-        let pod = json!({
-            "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" }, "status": { "conditions": conditions },
-        });
-        assert_eq!(
-            find_blocker(&serde_json::from_value(pod).unwrap()),
-            None,
-            "it goes anyway"
-        );
+        assert_eq!(blocker(&status), Some((PodBlocked::Unschedulable, message)));
+
+        let terminating = json!({ "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" }, "status": status });
+        assert_eq!(find_blocker(&serde_json::from_value(terminating).unwrap()), None);
     }
 
     #[test]
-    fn stellar_core_needs_an_ipv4_address() {
-        let with = |addresses: &[&str]| {
+    fn pod_with_only_an_ipv6_address_is_blocked() {
+        for (case, addresses, expected) in [
+            ("IPv6 only", vec!["fd00::1"], Some(PodBlocked::NoIpv4Address)),
+            ("dual stack", vec!["fd00::1", "10.0.0.1"], None),
+            ("IPv4 only", vec!["10.0.0.1"], None),
+            ("no address yet", vec![], None),
+        ] {
             let ips: Vec<Value> = addresses.iter().map(|ip| json!({ "ip": ip })).collect();
-            of(&json!({ "podIP": addresses.first(), "podIPs": ips })).map(|(reason, _)| reason)
-        };
-        assert_eq!(with(&["fd00::1"]), Some(PodBlocked::NoIpv4Address));
-        assert_eq!(with(&["fd00::1", "10.0.0.1"]), None);
-        assert_eq!(with(&["10.0.0.1"]), None);
-        assert_eq!(with(&[]), None, "it only starts");
+
+            let found = blocker(&json!({ "podIP": addresses.first(), "podIPs": ips }));
+
+            assert_eq!(found.map(|(reason, _)| reason), expected, "{case}");
+        }
+    }
+
+    fn blocker_message(name: &str, state: &Value) -> String {
+        let (_, message) = blocker(&json!({ "containerStatuses": [container(name, state)] })).unwrap();
+        message
     }
 
     #[test]
-    fn a_seed_in_the_words_of_the_kubelet_is_not_repeated() {
+    fn seed_in_kubelet_error_is_redacted() {
         let seed = stellar_strkey::ed25519::PrivateKey([7; 32]).as_unredacted().to_string();
-        let said = format!("references non-existent secret key: {}", seed.as_str());
-        let all = json!([status(
-            "a",
-            &waiting("CreateContainerConfigError", &said),
-            &json!({}),
-            0
-        )]);
-        let (_, message) = of(&json!({ "containerStatuses": all })).unwrap();
+        let error = format!("references non-existent secret key: {}", seed.as_str());
+
+        let message = blocker_message("a", &waiting("CreateContainerConfigError", &error));
+
         assert!(message.contains("secret key: (a secret seed, not shown)"), "{message}");
     }
 
     #[test]
-    fn of_a_log_only_the_fatal_line_is_repeated() {
-        let told = |log: &str| {
-            let all = json!([status("stellar-core", &ended(1, "Error", log), &json!({}), 0)]);
-            of(&json!({ "containerStatuses": all })).unwrap().1
-        };
+    fn message_quotes_only_first_fatal_line_of_stellar_core_log() {
         let log = "[Process WARNING] process 7 exited 1: curl https://a:b@c\n[Ledger INFO] Ledger close complete: 12\n";
-        assert!(told(log).ends_with("--previous` to see the cause"));
+        let message = blocker_message("stellar-core", &ended(1, "Error", log));
+        assert!(message.ends_with("--previous` to see the cause"), "{message}");
+
+        let fatal_log = format!("{log}[default FATAL] Got an exception: no\n[default FATAL] Please report this bug\n");
+        let message = blocker_message("stellar-core", &ended(1, "Error", &fatal_log));
         assert_eq!(
-            told(&format!(
-                "{log}[default FATAL] Got an exception: no\n[default FATAL] Please report this bug\n"
-            )),
+            message,
             "container stellar-core ended with exit code 1: Got an exception: no"
         );
     }
 
     #[test]
-    fn a_hold_keeps_the_command_at_its_end() {
-        let why = format!("{}: Got an exception: kubectl annotate", "x".repeat(MAX_DETAIL_CHARS));
-        let all = json!([status(
-            "new-db",
-            &ended(BLOCKED_EXIT_CODE.into(), "Error", &why),
-            &json!({}),
-            0
-        )]);
-        let (_, message) = of(&json!({ "initContainerStatuses": all })).unwrap();
-        assert_eq!(message, format!("container new-db is blocking the pod: {why}"));
+    fn long_message_is_kept_whole_when_container_blocks_pod_on_purpose() {
+        let advice = format!("{}: Got an exception: kubectl annotate", "x".repeat(MAX_DETAIL_CHARS));
+        let status = container("new-db", &ended(BLOCKED_EXIT_CODE.into(), "Error", &advice));
+
+        let (_, message) = blocker(&json!({ "initContainerStatuses": [status] })).unwrap();
+
+        assert_eq!(message, format!("container new-db is blocking the pod: {advice}"));
     }
 
     #[test]
-    fn long_words_are_cut() {
-        let all = json!([status("a", &ended(1, "Error", &"x".repeat(4096)), &json!({}), 0)]);
-        let (_, message) = of(&json!({ "containerStatuses": all })).unwrap();
+    fn long_termination_message_is_truncated() {
+        let message = blocker_message("a", &ended(1, "Error", &"x".repeat(4096)));
+
         assert!(message.chars().count() < MAX_DETAIL_CHARS + 60, "{message}");
     }
 }

@@ -171,7 +171,7 @@ mod tests {
     use crate::crd::GuardedNode;
     use crate::kubernetes::mock::api_server;
 
-    const LONG: Duration = Duration::from_secs(600);
+    const TIMEOUT: Duration = Duration::from_secs(600);
 
     fn node(name: &str, version: &str) -> Value {
         json!({ "metadata": { "name": name, "namespace": "n", "uid": name, "resourceVersion": version } })
@@ -183,51 +183,56 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn it_waits_for_each_kind_of_missed_event() {
+    async fn catch_up_waits_until_missed_event_reaches_cache() {
         let (client, _) = api_server(|_| json!({ "metadata": {}, "items": [node("a", "10")] }));
         let cached = |name, version| from_value(node(name, version)).unwrap();
-        for (what, before, missed) in [
-            ("a create", vec![], Event::Apply(cached("a", "10"))),
-            ("a change", vec![cached("a", "9")], Event::Apply(cached("a", "10"))),
+
+        for (case, stale_cache, missed_event) in [
+            ("creation", vec![], Event::Apply(cached("a", "10"))),
+            ("update", vec![cached("a", "9")], Event::Apply(cached("a", "10"))),
             (
-                "a delete",
+                "deletion",
                 vec![cached("a", "10"), cached("b", "9")],
                 Event::Delete(cached("b", "11")),
             ),
         ] {
             let (nodes, mut watch) = store();
-            for node in before {
+            for node in stale_cache {
                 watch.apply_watcher_event(&Event::Apply(node));
             }
+
             let mut wait = Box::pin(catch_up(&client, &nodes));
-            assert!(timeout(LONG, &mut wait).await.is_err(), "{what}");
-            watch.apply_watcher_event(&missed);
+            assert!(timeout(TIMEOUT, &mut wait).await.is_err(), "{case}");
+
+            watch.apply_watcher_event(&missed_event);
             watch.apply_watcher_event(&Event::Apply(cached("later", "12")));
-            assert!(timeout(LONG, wait).await.is_ok(), "{what}");
+            assert!(timeout(TIMEOUT, wait).await.is_ok(), "{case}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_object_that_only_one_list_lacks_does_not_prolong_the_wait() {
-        let lists = Arc::new(AtomicUsize::new(0));
+    async fn catch_up_finishes_when_unlisted_object_is_listed_again() {
+        let list_count = Arc::new(AtomicUsize::new(0));
         let (client, _) = api_server(move |_| {
-            let is_back = lists.fetch_add(1, Ordering::Relaxed) > 0;
+            let is_back = list_count.fetch_add(1, Ordering::Relaxed) > 0;
             json!({ "metadata": {}, "items": Vec::from_iter(is_back.then(|| node("a", "10"))) })
         });
         let (nodes, mut watch) = store();
         watch.apply_watcher_event(&Event::Apply(from_value(node("a", "10")).unwrap()));
-        assert!(timeout(LONG, catch_up(&client, &nodes)).await.is_ok());
+
+        assert!(timeout(TIMEOUT, catch_up(&client, &nodes)).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn objects_that_come_and_go_do_not_prolong_the_wait() {
-        let lists = Arc::new(AtomicUsize::new(1));
+    async fn catch_up_finishes_when_objects_keep_being_created_and_deleted() {
+        let list_count = Arc::new(AtomicUsize::new(1));
         let (client, calls) = api_server(move |_| {
-            let number = lists.fetch_add(1, Ordering::Relaxed).to_string();
+            let number = list_count.fetch_add(1, Ordering::Relaxed).to_string();
             json!({ "metadata": {}, "items": [node(&number, &number)] })
         });
         let (nodes, _watch) = store();
-        assert!(timeout(LONG, catch_up(&client, &nodes)).await.is_ok());
+
+        assert!(timeout(TIMEOUT, catch_up(&client, &nodes)).await.is_ok());
         assert_eq!(calls.all().len(), 2);
     }
 }

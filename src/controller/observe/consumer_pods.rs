@@ -142,7 +142,7 @@ mod tests {
         Arc::new(serde_json::from_value(pod).unwrap())
     }
 
-    fn event(uid: &str, count: i32) -> Arc<Event> {
+    fn failed_mount(uid: &str, count: i32) -> Arc<Event> {
         let event = json!({
             "metadata": { "name": "a", "namespace": "stellar" }, "lastTimestamp": "2026-01-01T00:00:00Z", "count": count,
             "involvedObject": { "kind": "Pod", "name": uid, "uid": uid },
@@ -151,13 +151,13 @@ mod tests {
         Arc::new(serde_json::from_value(event).unwrap())
     }
 
-    /// The reason and the message of each reported condition.
-    fn found(pods: &[Arc<Pod>], events: &[Arc<Event>]) -> Vec<(String, PodBlocked, String)> {
+    /// Returns the node name, reason and message of each planned condition.
+    fn blocked_conditions(pods: &[Arc<Pod>], events: &[Arc<Event>]) -> Vec<(String, PodBlocked, String)> {
         let nodes = [node("Horizon", "a"), node("SorobanRpc", "b"), node("Validator", "c")];
         let mut observed = Observed::from(snapshot(Vec::new()));
         observed.consumer_pods = find(&nodes, pods, events);
         let reports = make_plan(&observed, &Options::default()).reports;
-        assert_eq!(reports.len(), 2, "validators have reports of their own");
+        assert_eq!(reports.len(), 2, "the validator is not a consumer");
         let conditions = reports.into_iter().flat_map(|(id, report)| {
             let conditions = report.conditions.into_iter();
             conditions.map(move |finding| (id.name.clone(), finding))
@@ -173,40 +173,44 @@ mod tests {
     }
 
     #[test]
-    fn the_first_pod_that_does_not_run_is_named() {
-        let image = json!({ "waiting": { "reason": "ErrImagePull", "message": "a:1: not found" } });
-        // Its machine was shut down, and another pod took its place.
+    fn condition_names_first_blocked_pod_that_has_not_ended() {
+        let pull_failed = json!({ "waiting": { "reason": "ErrImagePull", "message": "a:1: not found" } });
+        // This pod's machine was shut down, and another pod took its place.
         let mut ended = Arc::unwrap_or_clone(pod("a-0", "a", &json!({ "terminated": { "exitCode": 137 } })));
         ended.status.as_mut().unwrap().phase = Some("Failed".to_owned());
-        let ended = Arc::new(ended);
         let pods = [
-            pod("a-2", "a", &image),
-            pod("a-1", "a", &image),
+            pod("a-2", "a", &pull_failed),
+            pod("a-1", "a", &pull_failed),
             pod("b-1", "b", &json!({ "running": {} })),
-            pod("c-0", "c", &image),
-            ended,
+            pod("c-0", "c", &pull_failed),
+            Arc::new(ended),
         ];
+
+        let conditions = blocked_conditions(&pods, &[]);
+
         let message = "a-1: the image of container horizon cannot be pulled: a:1: not found".to_owned();
-        assert_eq!(
-            found(&pods, &[]),
-            [("a".to_owned(), PodBlocked::ImagePullBackOff, message)]
-        );
+        assert_eq!(conditions, [("a".to_owned(), PodBlocked::ImagePullBackOff, message)]);
     }
 
     #[test]
-    fn a_volume_that_cannot_be_mounted_is_reported_until_a_container_starts() {
+    fn repeated_mount_failure_is_reported_until_a_container_starts() {
         let creating = json!({ "waiting": { "reason": "ContainerCreating" } });
-        let (waits, runs) = (pod("a-1", "a", &creating), pod("a-1", "a", &json!({ "running": {} })));
+        let running = json!({ "running": {} });
         let message = "a-1: a volume cannot be mounted: MountVolume.SetUp failed for volume \"config\" : configmap \"a\" \
                        not found";
-        let expected = [("a".to_owned(), PodBlocked::FailedMount, message.to_owned())];
-        assert_eq!(found(std::slice::from_ref(&waits), &[event("a-1", 2)]), expected);
-        assert_eq!(
-            found(std::slice::from_ref(&waits), &[event("a-1", 1)]),
-            [],
-            "the first attempt"
-        );
-        assert_eq!(found(&[waits], &[event("a-2", 9)]), [], "another pod");
-        assert_eq!(found(&[runs], &[event("a-1", 9)]), [], "an Event outlives its cause");
+        let reported = vec![("a".to_owned(), PodBlocked::FailedMount, message.to_owned())];
+
+        for (case, state, event, expected) in [
+            ("second failure", &creating, failed_mount("a-1", 2), reported),
+            ("first failure", &creating, failed_mount("a-1", 1), vec![]),
+            ("another pod's Event", &creating, failed_mount("a-2", 9), vec![]),
+            ("container has started", &running, failed_mount("a-1", 9), vec![]),
+        ] {
+            assert_eq!(
+                blocked_conditions(&[pod("a-1", "a", state)], &[event]),
+                expected,
+                "{case}"
+            );
+        }
     }
 }

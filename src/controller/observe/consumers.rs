@@ -112,39 +112,46 @@ fn has_never_been_ready(node: &StellarNode) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
+    /// Classifies the data of a node created at 12:00, whose `Ready` condition has been `ready` since `since`.
+    fn classify(node_type: &str, storage: &Value, ready: &str, since: &str) -> PersistentData {
+        let condition = json!({
+            "type": "Ready", "status": ready, "reason": "", "message": "",
+            "lastTransitionTime": format!("2026-01-01T{since}:01Z"),
+        });
+        let node = json!({
+            "metadata": { "creationTimestamp": "2026-01-01T12:00:00Z" },
+            "spec": { "nodeType": node_type, "network": "A b", "version": "27", "storage": storage },
+            "status": { "conditions": [condition] },
+        });
+        persistent_data(&serde_json::from_value(node).unwrap())
+    }
+
     #[test]
-    fn data_is_unused_only_if_its_node_was_never_ready() {
-        for (node_type, storage, ready, since, expected) in [
-            ("SorobanRpc", json!(null), "True", "12:00", PersistentData::Nothing),
-            (
-                "SorobanRpc",
-                json!({ "mode": "EmptyDir" }),
-                "True",
-                "12:00",
-                PersistentData::Nothing,
-            ),
-            ("SorobanRpc", json!({}), "True", "12:00", PersistentData::Used),
-            ("Horizon", json!(null), "False", "12:00", PersistentData::Unused),
-            ("Horizon", json!(null), "False", "12:05", PersistentData::Used),
-            ("Horizon", json!(null), "False", "11:00", PersistentData::Used),
+    fn rpc_node_has_persistent_data_only_on_a_pvc() {
+        for (case, storage, expected) in [
+            ("no storage", Value::Null, PersistentData::Nothing),
+            ("emptyDir", json!({ "mode": "EmptyDir" }), PersistentData::Nothing),
+            ("PVC", json!({}), PersistentData::Used),
         ] {
-            let ready = json!({
-                "type": "Ready", "status": ready, "reason": "", "message": "",
-                "lastTransitionTime": format!("2026-01-01T{since}:01Z"),
-            });
-            let node = json!({
-                "metadata": { "creationTimestamp": "2026-01-01T12:00:00Z" },
-                "spec": { "nodeType": node_type, "network": "A b", "version": "27", "storage": storage },
-                "status": { "conditions": [ready] },
-            });
+            assert_eq!(classify("SorobanRpc", &storage, "True", "12:00"), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn horizon_data_is_unused_only_if_node_has_been_unready_since_creation() {
+        for (case, unready_since, expected) in [
+            ("at creation", "12:00", PersistentData::Unused),
+            ("after creation", "12:05", PersistentData::Used),
+            ("before creation", "11:00", PersistentData::Used),
+        ] {
             assert_eq!(
-                persistent_data(&serde_json::from_value(node.clone()).unwrap()),
+                classify("Horizon", &Value::Null, "False", unready_since),
                 expected,
-                "{node}"
+                "{case}"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! Tests: conversion of objects, and forged values.
+//! Tests how Kubernetes objects are converted for a snapshot, and that invalid or forged values in them are ignored.
 
 use serde_json::{Value, json};
 
@@ -19,74 +19,80 @@ fn node(validator_config: &Value) -> StellarNode {
     .unwrap()
 }
 
+/// Without a spec hash, the spec is never rolled out.
 #[test]
-fn an_invalid_spec_takes_no_slot() {
-    let validator = |config: &Value| {
+fn invalid_spec_has_no_spec_hash() {
+    let spec_hash = |config: &Value| {
         let node = node(config);
-        validator(&node, &resources::spec_hash(&node.spec), None, None).unwrap()
+        validator(&node, &resources::spec_hash(&node.spec), None, None)
+            .unwrap()
+            .spec_hash
     };
-    let good = validator(&json!({ "seedSecretRef": "seed" }));
-    assert!(good.spec_hash.is_some());
-    for bad in [
-        json!({ "seedSecretRef": "seed", "peerPort": 11626 }),
-        json!({ "seedSecretRef": "seed", "quorumSet": "[QUORUM_SET" }),
+
+    assert!(spec_hash(&json!({ "seedSecretRef": "seed" })).is_some());
+
+    for (case, config) in [
+        ("reserved port", json!({ "seedSecretRef": "seed", "peerPort": 11626 })),
+        (
+            "invalid TOML",
+            json!({ "seedSecretRef": "seed", "quorumSet": "[QUORUM_SET" }),
+        ),
     ] {
-        assert_eq!(validator(&bad).spec_hash, None, "{bad}");
+        assert_eq!(spec_hash(&config), None, "{case}");
     }
 }
 
 #[test]
-fn a_report_counts_only_from_before_the_core_container() {
-    let statuses = |exit_code: i32, finished: &str| -> Vec<ContainerStatus> {
-        serde_json::from_value(json!([{
+fn loaded_peers_are_known_only_if_config_was_rendered_before_core_started() {
+    let started: Timestamp = "2026-01-01T00:00:10Z".parse().unwrap();
+
+    for (case, exit_code, rendered_at, core_started, is_known) in [
+        ("before the start", 0, "2026-01-01T00:00:09Z", Some(started), true),
+        ("in the same second", 0, "2026-01-01T00:00:10Z", Some(started), true),
+        ("core has not started", 0, "2026-01-01T00:00:09Z", None, true),
+        ("after the start", 0, "2026-01-01T00:00:11Z", Some(started), false),
+        ("rendering failed", 1, "2026-01-01T00:00:09Z", Some(started), false),
+    ] {
+        let statuses: Vec<ContainerStatus> = serde_json::from_value(json!([{
             "name": labels::RENDER_CONTAINER, "image": "", "imageID": "", "ready": true, "restartCount": 0,
             "state": { "terminated": {
-                "exitCode": exit_code, "finishedAt": finished, "message": Report::of_nothing().to_message("G"),
+                "exitCode": exit_code, "finishedAt": rendered_at, "message": Report::of_nothing().to_message("G"),
             } },
         }]))
-        .unwrap()
-    };
-    let started: Timestamp = "2026-01-01T00:00:10Z".parse().unwrap();
-    let counts = |exit_code, finished, core| loaded_peers(&statuses(exit_code, finished), core).is_some();
-    assert!(counts(0, "2026-01-01T00:00:09Z", Some(started)));
-    assert!(
-        counts(0, "2026-01-01T00:00:10Z", Some(started)),
-        "kubelets give whole seconds"
-    );
-    assert!(counts(0, "2026-01-01T00:00:09Z", None));
-    assert!(
-        !counts(0, "2026-01-01T00:00:11Z", Some(started)),
-        "an old message with a new sandbox"
-    );
-    assert!(!counts(1, "2026-01-01T00:00:09Z", Some(started)));
+        .unwrap();
+
+        assert_eq!(loaded_peers(&statuses, core_started).is_some(), is_known, "{case}");
+    }
 }
 
 #[test]
-fn the_status_remembers_a_member_and_since_when_its_address_is_lost() {
-    let mirrored = |peers: Value| {
+fn membership_is_read_from_current_or_lost_address_in_status() {
+    let membership = |peers: Value| {
         let mut node = node(&json!({ "seedSecretRef": "seed" }));
-        let joined = json!({
-            "type": "Joined", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z",
-        });
+        let joined = json!({ "type": "Joined", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z" });
         node.status = serde_json::from_value(json!({ "conditions": [joined], "peers": peers })).unwrap();
         membership_from_status(&node, &NodeId::new("stellar", "validator-1"))
-            .map(|record| (record.address, record.port, record.lost.map(|time| time.to_string())))
     };
-    let address = "10.0.0.1:11700".to_owned();
-    let dialled = mirrored(json!({ "address": address }));
-    assert_eq!(dialled, Some((address.clone(), 11700, None)));
-    // After the grace period the address is dropped, and the member stays.
-    let lost = mirrored(json!({ "lost": { "address": address, "since": "2026-01-01T01:00:00Z" } }));
-    assert_eq!(lost, Some((address, 11700, Some("2026-01-01T01:00:00Z".to_owned()))));
-    assert_eq!(mirrored(json!({})), None);
+    let address = "10.0.0.1:11700";
+
+    let current = membership(json!({ "address": address })).unwrap();
+    assert_eq!((current.address.as_str(), current.port), (address, 11700));
+    assert_eq!(current.lost, None);
+
+    // After the grace period the address is dropped from the peer list, but the validator stays a member.
+    let lost = membership(json!({ "lost": { "address": address, "since": "2026-01-01T01:00:00Z" } })).unwrap();
+    assert_eq!((lost.address.as_str(), lost.port), (address, 11700));
+    assert_eq!(lost.lost.unwrap().to_string(), "2026-01-01T01:00:00Z");
+
+    assert_eq!(membership(json!({})), None);
 }
 
-/// A validator with this address and port in its StatefulSet, and this address in its status.
-fn remembered(address: &str, port: u16, in_status: &str) -> Validator {
+/// Converts a validator whose StatefulSet records `address` and `port`, and whose status has the same address.
+fn validator_with_record(address: &str, port: u16) -> Validator {
     let mut node = node(&json!({ "seedSecretRef": "seed" }));
     let time = "2026-01-01T00:00:00Z";
     let joined = json!({ "type": "Joined", "status": "True", "lastTransitionTime": time });
-    let peers = json!({ "address": in_status });
+    let peers = json!({ "address": address });
     node.status = serde_json::from_value(json!({ "conditions": [joined], "peers": peers })).unwrap();
     let record = json!({ "joined": time, "port": port, "address": address, "since": time });
     let set = json!({ "metadata": {
@@ -97,37 +103,45 @@ fn remembered(address: &str, port: u16, in_status: &str) -> Validator {
 }
 
 #[test]
-fn a_recorded_address_counts_only_in_our_own_form() {
-    let name = "validator-1-0.validator-1-headless.stellar.svc.cluster.local:11625";
-    let believed = |address: &str, port| {
-        let validator = remembered(address, port, address);
-        (validator.workload.unwrap().member.is_some(), validator.mirror.is_some())
-    };
-    for good in ["10.0.0.1:11625", name] {
-        assert_eq!(believed(good, 11625), (true, true), "{good}");
-    }
-    assert_eq!(believed("10.0.0.1:11625", 11700), (false, true));
-    for bad in [
-        "x y\"]\nNODE_SEED=1:11625",
-        "core.example:11625",
-        "10.0.0.1:11625 10.0.0.2:11625",
-        &name.replace("validator-1", "validator-2"),
-        &format!("{}:11625", "a".repeat(1 << 20)),
+fn recorded_address_is_accepted_only_if_it_is_an_ip_or_the_pods_dns_name() {
+    let dns_name = "validator-1-0.validator-1-headless.stellar.svc.cluster.local:11625";
+    let other_dns_name = dns_name.replace("validator-1", "validator-2");
+    let oversized = format!("{}:11625", "a".repeat(1 << 20));
+
+    for (case, address, is_accepted) in [
+        ("IP address", "10.0.0.1:11625", true),
+        ("the pod's DNS name", dns_name, true),
+        ("injected setting", "x y\"]\nNODE_SEED=1:11625", false),
+        ("external host", "core.example:11625", false),
+        ("two addresses", "10.0.0.1:11625 10.0.0.2:11625", false),
+        ("another pod's DNS name", other_dns_name.as_str(), false),
+        ("oversized", oversized.as_str(), false),
     ] {
-        assert_eq!(believed(bad, 11625), (false, false), "{}", &bad[..20]);
+        let validator = validator_with_record(address, 11625);
+
+        assert_eq!(validator.workload.unwrap().member.is_some(), is_accepted, "{case}");
+        assert_eq!(validator.mirror.is_some(), is_accepted, "{case}, in the status");
     }
+}
+
+#[test]
+fn member_record_is_ignored_if_its_port_contradicts_its_address() {
+    let validator = validator_with_record("10.0.0.1:11625", 11700);
+
+    assert!(validator.workload.unwrap().member.is_none());
+    assert!(validator.mirror.is_some(), "the status has no separate port");
 }
 
 proptest::proptest! {
     #[test]
-    fn no_forged_address_gets_into_a_list(
+    fn forged_address_never_reaches_a_peer_list(
         address in "(\\PC|[\\x00-\\x1f]){0,40}(:[0-9]{1,6})?", text in proptest::arbitrary::any::<String>(), port: u16,
     ) {
         use crate::controller::peering::groups;
         use crate::controller::model::options::Options;
         use crate::controller::samples;
         for forged in [address, text] {
-            let snapshot = samples::snapshot(vec![remembered(&forged, port, &forged)]);
+            let snapshot = samples::snapshot(vec![validator_with_record(&forged, port)]);
             let groups = groups::form(&snapshot, &Options::default());
             for group in groups {
                 for address in group.list.addresses() {
@@ -139,53 +153,55 @@ proptest::proptest! {
 }
 
 #[test]
-fn ready_is_the_core_container_in_pods_that_we_build_and_the_pod_itself_in_others() {
-    let ready = |ours: bool, core: bool, pod: bool| {
-        let init = if ours { labels::RENDER_CONTAINER } else { "other" };
-        let object = serde_json::from_value(json!({
-            "spec": { "initContainers": [{ "name": init }], "containers": [{ "name": "stellar-core" }] },
+fn readiness_comes_from_core_container_only_in_operator_built_pods() {
+    // The operator recognises the pods that it built by this init container.
+    let operator_built = labels::RENDER_CONTAINER;
+
+    for (case, init_container, is_core_ready, pod_condition, expected) in [
+        ("operator's pod, core ready", operator_built, true, "False", true),
+        ("operator's pod, nothing ready", operator_built, false, "False", false),
+        ("other pod, core ready", "other", true, "False", false),
+        ("other pod, all ready", "other", true, "True", true),
+    ] {
+        let pod = serde_json::from_value(json!({
+            "spec": { "initContainers": [{ "name": init_container }], "containers": [{ "name": "stellar-core" }] },
             "status": {
                 "containerStatuses": [
-                    { "name": "stellar-core", "image": "", "imageID": "", "ready": core, "restartCount": 0 },
+                    { "name": "stellar-core", "image": "", "imageID": "", "ready": is_core_ready, "restartCount": 0 },
                 ],
-                "conditions": [{ "type": "Ready", "status": if pod { "True" } else { "False" } }],
+                "conditions": [{ "type": "Ready", "status": pod_condition }],
             },
         }));
-        convert_pod(&object.unwrap(), 11625).ready
-    };
-    for (ours, core, pod, expected) in [
-        (true, true, false, true),
-        (true, false, false, false),
-        (false, true, false, false),
-        (false, true, true, true),
-    ] {
-        assert_eq!(ready(ours, core, pod), expected, "ours {ours}, core {core}, pod {pod}");
+
+        assert_eq!(convert_pod(&pod.unwrap(), 11625).ready, expected, "{case}");
     }
 }
 
 #[test]
-fn a_dual_stack_pod_contributes_its_ipv4_address() {
+fn ipv4_address_is_chosen_from_dual_stack_pod() {
     let status = |json: Value| serde_json::from_value(json).unwrap();
-    let both = json!({ "podIP": "fd00::1", "podIPs": [{ "ip": "fd00::1" }, { "ip": "10.0.0.1" }] });
-    assert_eq!(ipv4(&status(both)).as_deref(), Some("10.0.0.1"));
+    let dual_stack = json!({ "podIP": "fd00::1", "podIPs": [{ "ip": "fd00::1" }, { "ip": "10.0.0.1" }] });
+    assert_eq!(ipv4(&status(dual_stack)).as_deref(), Some("10.0.0.1"));
     assert_eq!(ipv4(&status(json!({ "podIP": "fd00::1" }))), None);
 }
 
 #[test]
-fn a_record_longer_than_ours_is_ignored() {
-    let believed = |spaces: usize| {
+fn oversized_member_record_is_ignored() {
+    let read_padded_record = |spaces: usize| {
         let record = json!({
             "joined": "2026-01-01T00:00:00Z", "port": 11625, "address": "10.0.0.1:11625", "since": "2026-01-01T00:00:00Z",
         });
         let text = record.to_string() + &" ".repeat(spaces);
         let annotations = BTreeMap::from([(labels::MEMBER.to_owned(), text)]);
-        member_record(&annotations, labels::MEMBER, &NodeId::new("stellar", "validator-1")).is_some()
+        member_record(&annotations, labels::MEMBER, &NodeId::new("stellar", "validator-1"))
     };
-    assert!(believed(0) && !believed(MAX_RECORD_BYTES));
+
+    assert!(read_padded_record(0).is_some());
+    assert!(read_padded_record(MAX_RECORD_BYTES).is_none());
 }
 
 #[test]
-fn the_lease_of_the_slots_is_read_with_many_namespaces() {
+fn slot_lease_is_readable_with_records_of_many_namespaces() {
     let list = |number: usize| ListId {
         namespace: format!("namespace-{number}"),
         name: "stellar-peers".to_owned(),
@@ -200,7 +216,10 @@ fn the_lease_of_the_slots_is_read_with_many_namespaces() {
             labels::JOINED_LISTS: json!(joined).to_string(), labels::SLOTS_SERVED: json!(served).to_string(),
         },
     } });
-    let read = slot_lease(&serde_json::from_value(lease).unwrap());
-    assert!(read.readable);
-    assert_eq!((read.joined, read.served), (joined, served));
+
+    let parsed = slot_lease(&serde_json::from_value(lease).unwrap());
+
+    assert!(parsed.readable);
+    assert_eq!(parsed.joined, joined);
+    assert_eq!(parsed.served, served);
 }

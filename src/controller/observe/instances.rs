@@ -159,57 +159,61 @@ mod tests {
 
     use super::*;
 
-    /// Replaces or removes one of a few objects. Returns all of them.
-    fn put<K: serde::de::DeserializeOwned>(
-        all: &mut BTreeMap<u8, Arc<K>>,
+    /// Stores the object `name` with this instance label, or deletes it if there is no label. Returns all objects.
+    fn set_object<K: serde::de::DeserializeOwned>(
+        objects: &mut BTreeMap<u8, Arc<K>>,
         name: u8,
         instance: Option<u8>,
         version: usize,
     ) -> Vec<Arc<K>> {
-        all.remove(&name);
-        all.extend(instance.map(|instance| {
+        objects.remove(&name);
+        objects.extend(instance.map(|instance| {
             let metadata = json!({
                 "namespace": "n", "name": name.to_string(), "resourceVersion": version.to_string(),
                 "labels": { labels::INSTANCE: instance.to_string() },
             });
             (name, Arc::new(from_value(json!({ "metadata": metadata })).unwrap()))
         }));
-        all.values().cloned().collect()
+        objects.values().cloned().collect()
     }
 
     type Versions = BTreeSet<String>;
 
     fn versions(instance: &Instance<Versions>) -> Versions {
-        let node = instance.node.iter().map(|one| one.resource_version());
-        let sets = instance.stateful_sets.iter().map(|one| one.resource_version());
-        let pods = instance.pods.iter().map(|one| one.resource_version());
+        let node = instance.node.iter().map(|object| object.resource_version());
+        let sets = instance.stateful_sets.iter().map(|object| object.resource_version());
+        let pods = instance.pods.iter().map(|object| object.resource_version());
         node.chain(sets).chain(pods).flatten().collect()
     }
 
     proptest! {
         #[test]
-        fn an_update_derives_only_what_changed_and_equals_a_fresh_start(
+        fn incremental_update_equals_rebuild_and_derives_only_changed_instances(
             steps in collection::vec((0..3, 0..4_u8, option::of(0..4_u8)), 1..40),
         ) {
-            let mut stored: (_, _, _) = Default::default();
+            let (mut stored_nodes, mut stored_sets, mut stored_pods) = Default::default();
             let (mut nodes, mut sets, mut pods) = (Vec::new(), Vec::new(), Vec::new());
-            let mut kept = Instances::default();
+            let mut incremental = Instances::default();
+
             for (version, (kind, name, instance)) in steps.into_iter().enumerate() {
                 match kind {
-                    0 => nodes = put(&mut stored.0, name, instance, version),
-                    1 => sets = put(&mut stored.1, name, instance, version),
-                    _ => pods = put(&mut stored.2, name, instance, version),
+                    0 => nodes = set_object(&mut stored_nodes, name, instance, version),
+                    1 => sets = set_object(&mut stored_sets, name, instance, version),
+                    _ => pods = set_object(&mut stored_pods, name, instance, version),
                 }
+
                 let mut calls = 0;
-                kept.update(&nodes, &sets, &pods, |instance| {
+                incremental.update(&nodes, &sets, &pods, |instance| {
                     calls += 1;
                     versions(instance)
                 });
-                prop_assert!(calls <= 2, "the instance that an object left, and the one that it joined");
-                let mut fresh = Instances::default();
-                fresh.update(&nodes, &sets, &pods, versions);
-                let [kept, fresh] = [&kept, &fresh].map(|all| all.iter().map(|(id, one)| (id, &one.derived)));
-                prop_assert_eq!(kept.collect::<Vec<_>>(), fresh.collect::<Vec<_>>());
+                prop_assert!(calls <= 2, "only the object's old and new instances can change");
+
+                let mut rebuilt = Instances::default();
+                rebuilt.update(&nodes, &sets, &pods, versions);
+                let actual: Vec<_> = incremental.iter().map(|(id, instance)| (id, &instance.derived)).collect();
+                let expected: Vec<_> = rebuilt.iter().map(|(id, instance)| (id, &instance.derived)).collect();
+                prop_assert_eq!(actual, expected);
             }
         }
     }

@@ -1,3 +1,5 @@
+//! Tests how an unreachable machine is recognised from the state of its pods.
+
 use std::sync::Arc;
 
 use serde_json::json;
@@ -14,12 +16,14 @@ const NOW: i64 = 1000;
 enum State {
     Ready,
     Unready,
+    /// Kubernetes has marked the pod not Ready, although its containers were last reported as ready.
     MarkedUnready,
+    /// A readiness gate keeps the pod from being Ready.
     GateClosed,
     Ended,
 }
 
-/// A pod of the RPC node, as the cache stores it.
+/// A pod of the RPC node, as the cache stores it. A terminating pod's grace period ends at second `grace_ends`.
 fn pod(name: &str, state: State, grace_ends: Option<i64>) -> Arc<Pod> {
     let (phase, ready, reason, containers_ready) = match state {
         State::Ready => ("Running", "True", None, "True"),
@@ -63,28 +67,29 @@ fn observe_rpc(suspended: bool, pods: Vec<Arc<Pod>>) -> Observed {
 }
 
 #[test]
-fn only_the_symptoms_of_a_lost_machine_are_reported() {
-    for (state, grace_ends, expected) in [
-        (State::Ready, None, None),
-        (State::Unready, None, None),
-        (State::GateClosed, None, None),
-        (State::MarkedUnready, None, Some("was marked not Ready")),
-        (State::MarkedUnready, Some(NOW + 30), Some("was marked not Ready")),
-        (State::MarkedUnready, Some(NOW - 60), Some("is still terminating")),
-        // The pod was already unready when its machine died.
-        (State::Unready, Some(NOW - 60), Some("is still terminating")),
-        // The pod only terminates slowly.
-        (State::Unready, Some(NOW + 3600), None),
-        (State::Ready, Some(NOW - 59), None),
-        (State::Ended, Some(NOW - 600), None),
+fn machine_is_suspected_only_if_pod_is_marked_unready_or_stuck_terminating() {
+    let marked = Some("was marked not Ready");
+    let stuck = Some("is still terminating");
+
+    for (case, state, grace_ends, expected) in [
+        ("healthy", State::Ready, None, None),
+        ("container is unready", State::Unready, None, None),
+        ("readiness gate", State::GateClosed, None, None),
+        ("marked", State::MarkedUnready, None, marked),
+        ("marked, in grace period", State::MarkedUnready, Some(NOW + 30), marked),
+        ("marked and overdue", State::MarkedUnready, Some(NOW - 60), stuck),
+        ("unready and overdue", State::Unready, Some(NOW - 60), stuck),
+        ("long grace period", State::Unready, Some(NOW + 3600), None),
+        ("not yet overdue", State::Ready, Some(NOW - 59), None),
+        ("already ended", State::Ended, Some(NOW - 600), None),
     ] {
         let plan = make_plan(&observe(vec![pod("rpc-a", state, grace_ends)]), &Options::default());
 
         let problem = plan.problems.values().flatten().next();
-        assert_eq!(problem.is_some(), expected.is_some(), "{state:?} {grace_ends:?}");
+        assert_eq!(problem.is_some(), expected.is_some(), "{case}");
         if let (Some(problem), Some(symptom)) = (problem, expected) {
             let start = format!("machine worker-2 may be unreachable: pod rpc-a {symptom}");
-            assert!(problem.message.starts_with(&start), "{problem:?}");
+            assert!(problem.message.starts_with(&start), "{case}: {problem:?}");
         }
     }
 }
@@ -96,18 +101,19 @@ fn discovery_wakes_when_a_terminating_pod_becomes_overdue() {
 }
 
 #[test]
-fn a_stuck_pod_no_longer_matters_once_its_replacement_is_ready() {
+fn stuck_pod_is_reported_until_its_replacement_is_ready() {
     for (replacement, expected) in [(State::Unready, 1), (State::Ready, 0)] {
         let observed = observe(vec![
             pod("rpc-a", State::MarkedUnready, Some(0)),
             pod("rpc-b", replacement, None),
         ]);
-        assert_eq!(observed.lost_machines.problems.len(), expected);
+        assert_eq!(observed.lost_machines.problems.len(), expected, "{replacement:?}");
     }
 }
 
 #[test]
 fn suspending_a_node_does_not_hide_its_stuck_pod() {
-    let observed = observe_rpc(true, vec![pod("rpc-a", State::MarkedUnready, Some(0))]);
+    let suspended = true;
+    let observed = observe_rpc(suspended, vec![pod("rpc-a", State::MarkedUnready, Some(0))]);
     assert_eq!(observed.lost_machines.problems.len(), 1);
 }

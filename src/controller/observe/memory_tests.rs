@@ -1,4 +1,4 @@
-//! Tests: the memory that a tenant's objects take in the caches, with an API server in the same process.
+//! Measures how much memory the caches need for a tenant's oversized objects, which a fake API server serves.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,19 +8,18 @@ use kube::client::Body;
 use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};
 
-use crate::controller::model::snapshot::SharedList;
 use crate::controller::{Caches, Scope};
 use crate::labels;
 use crate::util::clock;
 
-/// The measurement runs in its own process: the test program again, with this variable.
-const ALONE: &str = "STELLAR_TEST_MEMORY";
+/// The test runs itself again with this environment variable, so that other tests do not affect the measurement.
+const IS_CHILD_PROCESS: &str = "STELLAR_TEST_MEMORY";
 const LISTS: usize = 120;
 const PODS: usize = 20;
 const MEGABYTE: usize = 1 << 20;
 
 /// The largest page that was requested.
-static MOST_AT_ONCE: AtomicUsize = AtomicUsize::new(0);
+static MAX_PAGE_SIZE: AtomicUsize = AtomicUsize::new(0);
 
 fn node() -> Value {
     json!({
@@ -65,8 +64,8 @@ fn pod(number: usize) -> Value {
     })
 }
 
-/// Answers lists page by page, and never answers watches.
-async fn answer(request: Request<Body>) -> Result<Response<Body>, Infallible> {
+/// Serves list requests page by page, and never responds to watches.
+async fn serve(request: Request<Body>) -> Result<Response<Body>, Infallible> {
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
     let parameter = |name: &str| {
         let pair = query
@@ -77,18 +76,18 @@ async fn answer(request: Request<Body>) -> Result<Response<Body>, Infallible> {
     if query.contains("watch=true") {
         return std::future::pending().await;
     }
-    MOST_AT_ONCE.fetch_max(parameter("limit").unwrap_or(usize::MAX), Ordering::Relaxed);
+    MAX_PAGE_SIZE.fetch_max(parameter("limit").unwrap_or(usize::MAX), Ordering::Relaxed);
     let accepts = request
         .headers()
         .get("accept")
         .and_then(|value| value.to_str().ok())
         .unwrap_or_default();
-    let is_of = |kind: &str| path.ends_with(kind) && !accepts.contains("PartialObjectMetadata");
+    let requests = |kind: &str| path.ends_with(kind) && !accepts.contains("PartialObjectMetadata");
     let (count, item): (usize, fn(usize) -> Value) = match () {
-        () if is_of("/stellarnodes") => (1, |_| node()),
-        () if is_of("/configmaps") => (LISTS, list),
+        () if requests("/stellarnodes") => (1, |_| node()),
+        () if requests("/configmaps") => (LISTS, list),
         // The second watch of pods selects none of these.
-        () if is_of("/pods") && !query.contains("joined") => (PODS, pod),
+        () if requests("/pods") && !query.contains("joined") => (PODS, pod),
         () => (0, |_| Value::Null),
     };
     let from = parameter("continue").unwrap_or_default();
@@ -101,68 +100,66 @@ async fn answer(request: Request<Body>) -> Result<Response<Body>, Infallible> {
     Ok(Response::new(Body::from(body.to_string().into_bytes())))
 }
 
-fn most_memory() -> usize {
+fn peak_memory() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").expect("the process's status");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let kilobytes = line
         .and_then(|line| line.trim().strip_suffix(" kB"))
-        .expect("the most memory");
+        .expect("the peak memory use");
     kilobytes.trim().parse::<usize>().expect("a number") << 10
 }
 
-async fn fill() {
-    let client = Client::new(tower::service_fn(answer), "operator");
+async fn fill_and_check_caches() {
+    let client = Client::new(tower::service_fn(serve), "operator");
     let caches = Caches::start(&client, &Scope::All, "operator");
-    let patience = std::time::Duration::from_secs(120);
-    let complete = tokio::time::timeout(patience, caches.wait_until_complete()).await;
+    let timeout = std::time::Duration::from_secs(120);
+    let complete = tokio::time::timeout(timeout, caches.wait_until_complete()).await;
     assert!(complete.is_ok(), "{:?}", caches.incomplete());
+
     let pods = caches.pods("a");
     assert_eq!(pods.len(), PODS);
-    let containers = |pod: &crate::kubernetes::watched::Pod| pod.spec.as_ref().map_or(0, |spec| spec.containers.len());
-    assert!(
-        pods.iter()
-            .all(|pod| containers(pod) <= 64 && pod.annotations().is_empty())
-    );
-    for snapshot in [
-        caches.snapshot(clock::now()),
-        caches
-            .snapshot_now(&client, &["a"].into(), clock::now())
-            .await
-            .expect("a snapshot"),
-    ] {
-        assert_eq!(snapshot.lists.len(), LISTS);
-        let list = |published: &SharedList| published.ours && published.data.is_empty();
-        assert!(snapshot.lists.values().any(list));
-        assert!(
-            snapshot
-                .lists
-                .values()
-                .all(|published| published.data.is_empty() && published.list.is_none())
-        );
+    for pod in &pods {
+        assert!(pod.spec.as_ref().map_or(0, |spec| spec.containers.len()) <= 64);
+        assert!(pod.annotations().is_empty());
     }
-    assert_eq!(MOST_AT_ONCE.load(Ordering::Relaxed), 16, "objects of one page");
+
+    let from_caches = caches.snapshot(clock::now());
+    let from_api = caches.snapshot_now(&client, &["a"].into(), clock::now()).await;
+    for snapshot in [from_caches, from_api.expect("a snapshot")] {
+        assert_eq!(snapshot.lists.len(), LISTS);
+        assert!(snapshot.lists.values().any(|published| published.ours));
+        assert!(snapshot.lists.values().all(|published| published.data.is_empty()));
+        assert!(snapshot.lists.values().all(|published| published.list.is_none()));
+    }
+
+    assert_eq!(MAX_PAGE_SIZE.load(Ordering::Relaxed), 16);
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: it reads /proc")]
-fn a_tenants_objects_cost_little_however_large_they_are() {
-    if std::env::var_os(ALONE).is_some() {
+fn cache_memory_stays_bounded_with_oversized_tenant_objects() {
+    if std::env::var_os(IS_CHILD_PROCESS).is_some() {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .expect("a runtime");
-        runtime.block_on(fill());
-        println!("{} MiB", most_memory() >> 20);
-        assert!(most_memory() < 192 << 20, "{} MiB", most_memory() >> 20);
+        runtime.block_on(fill_and_check_caches());
+
+        let peak_mib = peak_memory() / MEGABYTE;
+        println!("{peak_mib} MiB");
+        assert!(peak_mib < 192, "{peak_mib} MiB");
         return;
     }
-    let program = std::env::current_exe().expect("this program");
-    let name = "controller::observe::memory_tests::a_tenants_objects_cost_little_however_large_they_are";
-    let output = std::process::Command::new(program)
-        .args(["--exact", name, "--nocapture"])
-        .env(ALONE, "1")
+
+    let program = std::env::current_exe().expect("the test program's path");
+    let this_test = "controller::observe::memory_tests::cache_memory_stays_bounded_with_oversized_tenant_objects";
+    let child = std::process::Command::new(program)
+        .args(["--exact", this_test, "--nocapture"])
+        .env(IS_CHILD_PROCESS, "1")
         .output()
-        .expect("it runs");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.contains(" MiB"), "{said}");
+        .expect("the child process starts");
+
+    let output = String::from_utf8_lossy(&child.stdout).into_owned() + &String::from_utf8_lossy(&child.stderr);
+    assert!(child.status.success(), "{output}");
+    assert!(output.contains(" MiB"), "the child measured nothing: {output}");
 }

@@ -103,7 +103,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_comes_back(key in "(?s).{0,8}", text in "[\\x00\"\\\\aé]{0,8}", number in any::<i64>()) {
+        fn packing_round_trips_json_with_any_text(
+            key in "(?s).{0,8}", text in "[\\x00\"\\\\aé]{0,8}", number in any::<i64>(),
+        ) {
             let object = json!({ key: [text, number, null, { "a": true }] });
             prop_assert_eq!(Packed::new(&object).unwrap().unpack::<Value>().unwrap(), object);
         }

@@ -1,3 +1,5 @@
+//! Tests that the caches keep other applications' objects aside, and that those trigger a cycle only once they matter.
+
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use tokio::sync::broadcast;
 use tokio::time::{sleep, timeout};
 
 use super::*;
+use crate::controller::model::snapshot::Validator;
 use crate::controller::observe::deleted_pvcs::PvcMetadata;
 use crate::controller::observe::trim::Cached;
 use crate::controller::{Caches, Scope};
@@ -19,19 +22,24 @@ use crate::kubernetes::watched::{Pod, StatefulSet};
 use crate::labels;
 use crate::util::clock;
 
-const MOMENT: Duration = Duration::from_secs(1);
+const SHORT_WAIT: Duration = Duration::from_secs(1);
 
-fn object(name: &str, instance: &str, more: &Value) -> Value {
+fn object(name: &str, instance: &str, overrides: &Value) -> Value {
     let mut object = json!({ "metadata": {
         "name": name, "namespace": "n", "uid": name, "resourceVersion": "2", "labels": { labels::INSTANCE: instance },
     } });
-    json_patch::merge(&mut object, more);
+    json_patch::merge(&mut object, overrides);
     object
 }
 
-/// The caches of an empty cluster, and the events of its watches. Each event names a part of its watch's URI.
-struct Cluster(Caches, broadcast::Sender<(&'static str, String)>);
+/// Caches that watch a fake API server, which starts empty.
+struct Cluster {
+    caches: Caches,
+    /// Each item is a part of the URI of the watch that should receive the event, and the event itself.
+    events: broadcast::Sender<(&'static str, String)>,
+}
 
+/// The part of the URI that selects the watch of pods.
 const PODS: &str = "labelSelector=app.kubernetes.io%2Finstance";
 
 impl Cluster {
@@ -57,124 +65,146 @@ impl Cluster {
             };
             std::future::ready(Ok::<_, Infallible>(Response::new(body)))
         });
-        let cluster = Self(Caches::start(&Client::new(service, "n"), &Scope::All, "n"), events);
-        assert!(cluster.has_news().await);
+
+        let caches = Caches::start(&Client::new(service, "n"), &Scope::All, "n");
+        let cluster = Self { caches, events };
+        assert!(cluster.is_cycle_triggered().await);
         cluster
     }
 
-    async fn has_news(&self) -> bool {
-        sleep(MOMENT).await;
-        timeout(MOMENT, self.0.changed()).await.is_ok()
+    async fn is_cycle_triggered(&self) -> bool {
+        sleep(SHORT_WAIT).await;
+        timeout(SHORT_WAIT, self.caches.changed()).await.is_ok()
     }
 
-    /// Whether this event starts a cycle.
-    async fn sends(&self, watch: &'static str, change: &str, object: &Value) -> bool {
+    /// Sends a watch event, and returns whether it triggers a cycle of peer discovery.
+    async fn event_triggers_cycle(&self, watch: &'static str, change: &str, object: &Value) -> bool {
         let event = json!({ "type": change, "object": object });
-        self.1.send((watch, format!("{event}\n"))).unwrap();
-        self.has_news().await
+        self.events.send((watch, format!("{event}\n"))).unwrap();
+        self.is_cycle_triggered().await
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn foreign_objects_count_from_the_moment_that_a_node_takes_their_name() {
+async fn foreign_objects_become_visible_once_a_node_takes_their_name() {
     let cluster = Cluster::start().await;
     let owner = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "a", "uid": "a", "controller": true });
     let pod =
         json!({ "metadata": { "ownerReferences": [owner] }, "status": { "phase": "Running", "podIP": "10.0.0.1" } });
+    let peer_list = object(labels::DEFAULT_PEERS_CONFIG_MAP, "other", &json!({}));
     let foreign = [
         (PODS, object("a-0", "a", &pod)),
         ("/statefulsets", object("a", "a", &json!({ "spec": { "replicas": 1 } }))),
-        (
-            "/configmaps",
-            object(labels::DEFAULT_PEERS_CONFIG_MAP, "other", &json!({})),
-        ),
+        ("/configmaps", peer_list),
     ];
-    for (watch, object) in &foreign {
-        assert!(!cluster.sends(watch, "ADDED", object).await, "{watch}");
-    }
-    assert!(cluster.0.all_pods().is_empty());
 
+    // Without a node, the objects are invisible.
+    for (watch, object) in &foreign {
+        assert!(!cluster.event_triggers_cycle(watch, "ADDED", object).await, "{watch}");
+    }
+    assert!(cluster.caches.all_pods().is_empty());
+
+    // Node `a` makes all three visible at once.
     let config = json!({ "seedSecretRef": "seed" });
     let spec = json!({ "nodeType": "Validator", "network": "testnet", "version": "27", "validatorConfig": config });
-    assert!(
-        cluster
-            .sends("/stellarnodes", "ADDED", &object("a", "a", &json!({ "spec": spec })))
-            .await
-    );
-    let seen = || {
-        let snapshot = cluster.0.snapshot(clock::now());
-        let validator = &snapshot.validators[0];
-        (
-            validator.pod.as_ref().and_then(|pod| pod.ip.clone()),
-            validator.workload.is_some(),
-            snapshot.lists.len(),
-        )
-    };
-    assert_eq!(seen(), (Some("10.0.0.1".to_owned()), true, 1));
-    for (watch, own) in &foreign {
+    let node = object("a", "a", &json!({ "spec": spec }));
+    assert!(cluster.event_triggers_cycle("/stellarnodes", "ADDED", &node).await);
+    let pod_ip = |validator: &Validator| validator.pod.as_ref().and_then(|pod| pod.ip.clone());
+    let snapshot = cluster.caches.snapshot(clock::now());
+    assert_eq!(pod_ip(&snapshot.validators[0]).as_deref(), Some("10.0.0.1"));
+    assert!(snapshot.validators[0].workload.is_some());
+    assert_eq!(snapshot.lists.len(), 1);
+
+    // From now on their changes trigger cycles, unlike those of unrelated objects.
+    let unrelated = object("b", "b", &json!({}));
+    for (watch, related) in &foreign {
         for change in ["MODIFIED", "DELETED"] {
             assert!(
-                !cluster.sends(watch, change, &object("b", "b", &json!({}))).await,
-                "{watch}"
+                !cluster.event_triggers_cycle(watch, change, &unrelated).await,
+                "{watch} {change}"
             );
-            assert!(cluster.sends(watch, change, own).await, "{watch}");
+            assert!(
+                cluster.event_triggers_cycle(watch, change, related).await,
+                "{watch} {change}"
+            );
         }
     }
-    assert_eq!(seen(), (None, false, 0));
+    let snapshot = cluster.caches.snapshot(clock::now());
+    assert_eq!(pod_ip(&snapshot.validators[0]), None);
+    assert!(snapshot.validators[0].workload.is_none());
+    assert!(snapshot.lists.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_namespace_starts_a_cycle_only_for_its_pause() {
+async fn namespace_triggers_cycle_only_when_restarts_are_paused_or_resumed() {
     let cluster = Cluster::start().await;
-    for (pause, is_news, paused) in [("false", false, 0), ("true", true, 1), ("false", true, 0)] {
+
+    for (step, pause, expects_cycle, paused_namespaces) in [
+        ("not paused", "false", false, 0),
+        ("paused", "true", true, 1),
+        ("resumed", "false", true, 0),
+    ] {
         let metadata = json!({ "name": "n", "resourceVersion": "2", "annotations": { labels::PAUSE_RESTARTS: pause } });
-        assert_eq!(
-            cluster
-                .sends("/namespaces?", "MODIFIED", &json!({ "metadata": metadata }))
-                .await,
-            is_news
-        );
-        assert_eq!(cluster.0.snapshot(clock::now()).paused_namespaces.len(), paused);
+        let namespace = json!({ "metadata": metadata });
+
+        let is_triggered = cluster
+            .event_triggers_cycle("/namespaces?", "MODIFIED", &namespace)
+            .await;
+
+        let snapshot = cluster.caches.snapshot(clock::now());
+        assert_eq!(is_triggered, expects_cycle, "{step}");
+        assert_eq!(snapshot.paused_namespaces.len(), paused_namespaces, "{step}");
+    }
+}
+
+/// Returns whether the object goes into the reflector store, where every cycle sees it whatever its name.
+fn is_always_visible<K: Cached + DeserializeOwned>(overrides: &Value) -> bool {
+    let mut object: K = from_value(object("a", "a", overrides)).unwrap();
+    object.trim();
+    matches!(object.placement(), Placement::Store)
+}
+
+#[test]
+fn workload_that_reads_a_seed_is_always_visible() {
+    for (secret_key, expected) in [(labels::SEED_KEY, true), ("password", false)] {
+        let variable = json!({ "name": "A", "valueFrom": { "secretKeyRef": { "name": "s", "key": secret_key } } });
+        let pod = json!({ "spec": { "containers": [{ "name": "a", "env": [variable] }] } });
+        let set = json!({ "spec": { "template": pod } });
+
+        assert_eq!(is_always_visible::<Pod>(&pod), expected, "{secret_key}");
+        assert_eq!(is_always_visible::<StatefulSet>(&set), expected, "{secret_key}");
     }
 }
 
 #[test]
-fn a_seed_a_key_or_a_guest_counts_under_any_name() {
-    fn is_stored<K: Cached + DeserializeOwned>(more: &Value) -> bool {
-        let mut object: K = from_value(object("a", "a", more)).unwrap();
-        object.trim();
-        matches!(object.placement(), Placement::Store)
-    }
-    for (key, counts) in [(labels::SEED_KEY, true), ("password", false)] {
-        let variable = json!({ "name": "A", "valueFrom": { "secretKeyRef": { "name": "s", "key": key } } });
-        let pod = json!({ "spec": { "containers": [{ "name": "a", "env": [variable] }] } });
-        assert_eq!(is_stored::<Pod>(&pod), counts);
-        assert_eq!(
-            is_stored::<StatefulSet>(&json!({ "spec": { "template": pod } })),
-            counts
-        );
-    }
+fn user_managed_node_is_always_visible() {
     let labelled = |label: &str| json!({ "metadata": { "labels": { label: "list" } } });
-    assert!(is_stored::<Pod>(&labelled(labels::JOINED)));
-    assert!(is_stored::<StatefulSet>(
-        &json!({ "spec": { "template": labelled(labels::JOIN) } })
-    ));
-    assert!(is_stored::<Pod>(
-        &json!({ "status": { "initContainerStatuses": [{ "name": labels::RENDER_CONTAINER }] } })
-    ));
+    let set = json!({ "spec": { "template": labelled(labels::JOIN) } });
+
+    assert!(is_always_visible::<Pod>(&labelled(labels::JOINED)));
+    assert!(is_always_visible::<StatefulSet>(&set));
+}
+
+#[test]
+fn pod_that_can_report_a_public_key_is_always_visible() {
+    let pod = json!({ "status": { "initContainerStatuses": [{ "name": labels::RENDER_CONTAINER }] } });
+
+    assert!(is_always_visible::<Pod>(&pod));
 }
 
 proptest! {
     #[test]
-    fn store_and_shelf_together_equal_a_plain_store(
+    fn split_store_equals_plain_store_after_any_events(
         steps in proptest::collection::vec((0..5, "[a-c]", "[xy]", any::<bool>()), 1..20),
     ) {
-        let ((plain, mut all), (rest, mut writer)) = (store::<Pod>(), store::<Pod>());
-        let cache = SplitStore::new(rest);
+        let (plain, mut plain_writer) = store::<Pod>();
+        let (unpacked, mut unpacked_writer) = store::<Pod>();
+        let cache = SplitStore::new(unpacked);
+
         for (version, (change, name, instance, is_user_managed)) in steps.into_iter().enumerate() {
             let labels = json!({ labels::JOINED: is_user_managed.then_some("list") });
-            let more = json!({ "metadata": { "resourceVersion": version.to_string(), "labels": labels } });
-            let pod: Pod = from_value(object(&name, &instance, &more)).unwrap();
+            let overrides = json!({ "metadata": { "resourceVersion": version.to_string(), "labels": labels } });
+            let pod: Pod = from_value(object(&name, &instance, &overrides)).unwrap();
             let names = HashSet::from(["x", "y"].map(|name| NameDigest::in_namespace_of(&pod, name)));
             let events = match change {
                 0 => vec![Event::Delete(pod)],
@@ -182,18 +212,21 @@ proptest! {
                 2 => vec![Event::Init, Event::InitApply(pod), Event::InitDone],
                 _ => vec![Event::Apply(pod)],
             };
+
             for event in events {
-                all.apply_watcher_event(&event);
+                plain_writer.apply_watcher_event(&event);
                 if let Some(event) = cache.lock().route_event(event, Pod::placement).store_event {
-                    writer.apply_watcher_event(&event);
+                    unpacked_writer.apply_watcher_event(&event);
                 }
             }
+
             let [found, expected] = [cache.read(&names), plain.state()].map(|mut pods| {
                 pods.sort_by_key(|pod| pod.metadata.name.clone());
                 format!("{pods:?}")
             });
             prop_assert_eq!(found, expected);
             prop_assert_eq!(cache.versions(), SplitStore::new(plain.clone()).versions());
+            // All of these pods have the same JSON structure, so the packed ones share a single skeleton.
             let packed = cache.lock();
             prop_assert_eq!(packed.current.skeletons.len(), packed.current.entries.len().min(1));
         }
@@ -210,10 +243,12 @@ async fn pvc_is_cached_only_while_it_is_being_deleted() {
         "spec": { "volumes": [{ "name": "data", "persistentVolumeClaim": { "claimName": "rpc-data" } }] },
     });
     let node = object("rpc", "rpc", &json!({ "spec": spec }));
-    cluster.sends("/stellarnodes", "ADDED", &node).await;
-    cluster.sends(PODS, "ADDED", &object("rpc-x", "rpc", &pod)).await;
+    cluster.event_triggers_cycle("/stellarnodes", "ADDED", &node).await;
+    cluster
+        .event_triggers_cycle(PODS, "ADDED", &object("rpc-x", "rpc", &pod))
+        .await;
     let reported_pvcs = || {
-        let observed = cluster.0.observe(clock::now());
+        let observed = cluster.caches.observe(clock::now());
         let deleted = observed.consumer_pods.into_values().filter_map(|pods| pods.deleted_pvc);
         deleted.flat_map(|deleted| deleted.pvcs.clone()).collect::<Vec<_>>()
     };
@@ -223,17 +258,14 @@ async fn pvc_is_cached_only_while_it_is_being_deleted() {
     let terminating = json!({ "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" } });
     let cached: PvcMetadata = serde_json::from_value(in_use.clone()).unwrap();
     assert!(matches!(cached.placement(), Placement::Nowhere));
-    assert!(!cluster.sends(PVCS, "ADDED", &in_use).await);
-    assert!(
-        !cluster
-            .sends(PVCS, "MODIFIED", &object("other", "", &terminating))
-            .await
-    );
+    assert!(!cluster.event_triggers_cycle(PVCS, "ADDED", &in_use).await);
+    let unrelated = object("other", "", &terminating);
+    assert!(!cluster.event_triggers_cycle(PVCS, "MODIFIED", &unrelated).await);
 
     let deleted = object("rpc-data", "", &terminating);
-    assert!(cluster.sends(PVCS, "MODIFIED", &deleted).await);
+    assert!(cluster.event_triggers_cycle(PVCS, "MODIFIED", &deleted).await);
     assert_eq!(reported_pvcs(), ["rpc-data"]);
 
-    assert!(cluster.sends(PVCS, "DELETED", &deleted).await);
+    assert!(cluster.event_triggers_cycle(PVCS, "DELETED", &deleted).await);
     assert!(reported_pvcs().is_empty());
 }

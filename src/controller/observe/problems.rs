@@ -111,16 +111,14 @@ mod tests {
         Arc::new(serde_json::from_value(pod).unwrap())
     }
 
-    fn asked(one: &DiagnosticsTarget) -> String {
-        format!(
-            "{}:{}",
-            one.pod_uid,
-            one.sidecar.as_ref().map_or(0, |sidecar| sidecar.1)
-        )
+    /// Formats a target as `POD:SIDECAR_PORT`, with port 0 if the pod has no sidecar.
+    fn pod_and_port(target: &DiagnosticsTarget) -> String {
+        let port = target.sidecar.as_ref().map_or(0, |(_, port)| *port);
+        format!("{}:{port}", target.pod_uid)
     }
 
     #[test]
-    fn a_server_is_examined_by_a_pod_that_is_not_ready() {
+    fn consumer_is_diagnosed_through_its_first_unready_pod() {
         let nodes = [
             node("private", "Validator", "A b"),
             node("rpc", "SorobanRpc", "A b"),
@@ -133,23 +131,28 @@ mod tests {
             pod("rpc-a", "True"),
             pod("horizon-a", "False"),
         ];
-        let found: Vec<_> = for_consumers(&nodes, &pods).iter().map(asked).collect();
-        assert_eq!(found, ["rpc-b:11627", "horizon-a:0"]);
+
+        let targets: Vec<_> = for_consumers(&nodes, &pods).iter().map(pod_and_port).collect();
+
+        assert_eq!(targets, ["rpc-b:11627", "horizon-a:0"]);
     }
 
     #[test]
-    fn a_validator_is_asked_if_it_has_a_sidecar() {
+    fn validator_is_diagnosed_if_its_pod_has_a_sidecar_or_is_unready() {
         let node = node("a", "Validator", "mainnet");
-        for (container, ready, expected) in [
-            (labels::RENDER_CONTAINER, "True", Some("a-0:11628")),
-            ("other", "False", Some("a-0:0")),
-            ("other", "True", None),
+
+        for (case, init_container, ready, expected) in [
+            ("sidecar", labels::RENDER_CONTAINER, "True", Some("a-0:11628")),
+            ("no sidecar, unready", "other", "False", Some("a-0:0")),
+            ("no sidecar, Ready", "other", "True", None),
         ] {
             let mut pod = Pod::clone(&pod("a-0", ready));
-            let statuses = json!([{ "name": container, "state": { "terminated": { "exitCode": 0 } } }]);
+            let statuses = json!([{ "name": init_container, "state": { "terminated": { "exitCode": 0 } } }]);
             pod.status.as_mut().unwrap().init_container_statuses = serde_json::from_value(statuses).unwrap();
-            let found = for_validator(node.0.as_ref().unwrap(), &Network::parse("mainnet"), &pod);
-            assert_eq!(found.as_ref().map(asked).as_deref(), expected);
+
+            let target = for_validator(node.0.as_ref().unwrap(), &Network::parse("mainnet"), &pod);
+
+            assert_eq!(target.as_ref().map(pod_and_port).as_deref(), expected, "{case}");
         }
     }
 }

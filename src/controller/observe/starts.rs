@@ -154,6 +154,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::controller::exclusivity::shared_keys::announced_key;
     use crate::controller::observe::blocked::find_blocker;
     use crate::controller::observe::trim::Cached as _;
 
@@ -167,59 +168,103 @@ mod tests {
         json!({ "running": { "startedAt": "2026-01-01T00:00:01Z" } })
     }
 
-    /// The start of a cached pod whose init containers have these statuses, and whether the pod counts as blocked.
-    fn seen(statuses: &Value) -> (StartState, bool) {
+    /// A pod, as the cache stores it, whose init containers have these statuses.
+    fn cached_pod(statuses: &Value) -> Pod {
         let pod = json!({ "metadata": { "uid": "pod" }, "status": { "initContainerStatuses": statuses } });
         let mut pod: Pod = serde_json::from_value(pod).unwrap();
         pod.trim();
-        (start_state(&pod).unwrap(), find_blocker(&pod).is_some())
+        pod
     }
 
-    fn number(start: &StartState) -> Option<u32> {
+    fn pod_with_report(report: &str, await_state: &Value) -> Pod {
+        cached_pod(&json!([
+            { "name": labels::REPORT_CONTAINER, "state": ended(0, report) },
+            { "name": labels::AWAIT_CONTAINER, "state": await_state },
+        ]))
+    }
+
+    /// A pod of template format 3, whose `await-ledger` container reports by failing once with exit code 75.
+    fn legacy_pod(state: &Value, last_state: &Value) -> Pod {
+        let name = labels::AWAIT_CONTAINER;
+        cached_pod(&json!([{ "name": name, "state": state, "lastState": last_state, "restartCount": 1 }]))
+    }
+
+    fn reported_ledger(start: &StartState) -> Option<u32> {
         Some(start.report.as_ref()?.0.ledger?.number)
     }
 
     #[test]
-    fn a_report_stays_readable_without_a_last_state() {
-        let with = |report: &str, waiter: Value| {
-            seen(&json!([
-                { "name": labels::REPORT_CONTAINER, "state": ended(0, report) },
-                { "name": labels::AWAIT_CONTAINER, "state": waiter },
-            ]))
-        };
-        let (waits, is_blocked) = with(REPORT, running());
-        assert_eq!((number(&waits), waits.started.is_some()), (Some(27), false));
-        assert!(!is_blocked && !waits.is_legacy);
-        let (started, _) = with(REPORT, ended(0, "{}"));
-        assert_eq!((number(&started), started.started.is_some()), (Some(27), true));
-        let mut of_last_sandbox = ended(0, "{}");
-        of_last_sandbox["terminated"]["finishedAt"] = json!("2025-01-01T00:00:00Z");
-        assert_eq!(with(REPORT, of_last_sandbox).0.started, None);
-        for none in ["", r#"{"ledger":"27"#] {
-            assert_eq!(with(none, running()).0.report, None, "{none}");
+    fn report_is_readable_before_and_after_pod_confirms_its_start() {
+        let waiting_pod = pod_with_report(REPORT, &running());
+        let waiting = start_state(&waiting_pod).unwrap();
+        assert_eq!(reported_ledger(&waiting), Some(27));
+        assert!(waiting.started.is_none());
+        assert!(!waiting.is_legacy);
+        assert_eq!(find_blocker(&waiting_pod), None);
+
+        let confirmed = start_state(&pod_with_report(REPORT, &ended(0, "{}"))).unwrap();
+        assert_eq!(reported_ledger(&confirmed), Some(27));
+        assert!(confirmed.started.is_some());
+    }
+
+    #[test]
+    fn start_confirmation_older_than_report_is_ignored() {
+        let mut from_previous_sandbox = ended(0, "{}");
+        from_previous_sandbox["terminated"]["finishedAt"] = json!("2025-01-01T00:00:00Z");
+
+        let start = start_state(&pod_with_report(REPORT, &from_previous_sandbox)).unwrap();
+
+        assert_eq!(start.started, None);
+    }
+
+    #[test]
+    fn empty_or_truncated_report_is_ignored() {
+        for report in ["", r#"{"ledger":"27"#] {
+            let start = start_state(&pod_with_report(report, &running())).unwrap();
+            assert_eq!(start.report, None, "{report:?}");
         }
     }
 
     #[test]
-    fn a_pod_of_format_3_waits_from_its_failure_also_when_the_kubelet_forgets_it() {
-        let with = |state: &Value, before: &Value| {
-            seen(&json!([{ "name": labels::AWAIT_CONTAINER, "state": state, "lastState": before, "restartCount": 1 }]))
-        };
+    fn legacy_pod_reports_by_failing_and_does_not_count_as_blocked() {
         let reported = ended(75, REPORT);
-        let backs_off = json!({ "waiting": { "reason": "CrashLoopBackOff" } });
-        for state in [&reported, &backs_off, &running()] {
-            let (start, is_blocked) = with(state, &reported);
-            assert!(number(&start) == Some(27) && start.is_legacy && !is_blocked, "{state}");
+
+        for (case, state) in [
+            ("just failed", reported.clone()),
+            ("backing off", json!({ "waiting": { "reason": "CrashLoopBackOff" } })),
+            ("restarted", running()),
+        ] {
+            let pod = legacy_pod(&state, &reported);
+
+            let start = start_state(&pod).unwrap();
+            assert_eq!(reported_ledger(&start), Some(27), "{case}");
+            assert!(start.is_legacy, "{case}");
+            assert_eq!(find_blocker(&pod), None, "{case}");
         }
-        let (hangs, _) = with(&running(), &json!({}));
-        assert!(hangs.is_legacy && hangs.report.is_some_and(|(report, _)| report.ledger.is_none()));
-        assert!(with(&ended(0, "{}"), &reported).0.started.is_some());
-        let (start, is_blocked) = with(&ended(1, "the volume is full"), &reported);
-        assert!(start.report.is_none() && is_blocked);
     }
 
     #[test]
-    fn a_pod_that_waits_tells_its_public_key() {
+    fn legacy_pod_reports_unknown_ledger_when_kubelet_forgets_its_failure() {
+        let start = start_state(&legacy_pod(&running(), &json!({}))).unwrap();
+
+        assert!(start.is_legacy);
+        assert!(start.report.is_some_and(|(report, _)| report.ledger.is_none()));
+    }
+
+    #[test]
+    fn legacy_pod_is_started_or_blocked_according_to_its_second_exit() {
+        let reported = ended(75, REPORT);
+
+        let succeeded = legacy_pod(&ended(0, "{}"), &reported);
+        assert!(start_state(&succeeded).unwrap().started.is_some());
+
+        let failed = legacy_pod(&ended(1, "the volume is full"), &reported);
+        assert!(start_state(&failed).unwrap().report.is_none());
+        assert!(find_blocker(&failed).is_some());
+    }
+
+    #[test]
+    fn public_key_is_readable_while_pod_waits_for_start_permit() {
         let key = stellar_strkey::ed25519::PublicKey([1; 32]).to_string();
         let message = crate::peers::Report::of_nothing().to_message(key.as_str());
         let statuses = json!([
@@ -229,20 +274,15 @@ mod tests {
         let pod = json!({ "status": { "phase": "Pending", "initContainerStatuses": statuses } });
         let mut pod: Pod = serde_json::from_value(pod).unwrap();
         pod.trim();
-        assert_eq!(
-            crate::controller::exclusivity::shared_keys::announced_key(&pod),
-            Some(key.as_str())
-        );
+
+        assert_eq!(announced_key(&pod), Some(key.as_str()));
     }
 
     #[test]
-    fn a_pod_of_another_program_has_no_sidecar() {
+    fn pod_has_sidecar_only_if_it_ran_the_render_container() {
         for (name, expected) in [(labels::RENDER_CONTAINER, true), ("new-db", false)] {
-            let status = json!({ "name": name, "state": ended(0, "{}") });
-            let mut pod: Pod =
-                serde_json::from_value(json!({ "status": { "initContainerStatuses": [status] } })).unwrap();
-            pod.trim();
-            assert_eq!(has_sidecar(&pod), expected);
+            let pod = cached_pod(&json!([{ "name": name, "state": ended(0, "{}") }]));
+            assert_eq!(has_sidecar(&pod), expected, "{name}");
         }
     }
 }

@@ -51,17 +51,23 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn all_waiters_go_on_when_a_cache_is_complete() {
+    async fn all_waiters_return_when_store_becomes_complete() {
         let (reader, mut writer) = store::<ConfigMap>();
         let stores = [reader];
         let fill = async {
             tokio::task::yield_now().await;
-            assert!(!is_complete(&stores[0]), "is_complete replaces no waiter");
+            // A store wakes only its most recent waiter, and this check counts as a waiter too.
+            assert!(!is_complete(&stores[0]), "the initial list has not arrived");
             writer.apply_watcher_event(&watcher::Event::Init);
             writer.apply_watcher_event(&watcher::Event::InitDone);
         };
-        let all = async { tokio::join!(wait_for_stores(&stores), wait_for_stores(&stores), fill) };
-        let hour = Duration::from_secs(3600);
-        assert!(tokio::time::timeout(hour, all).await.is_ok());
+
+        let two_waiters = async { tokio::join!(wait_for_stores(&stores), wait_for_stores(&stores), fill) };
+
+        assert!(
+            tokio::time::timeout(Duration::from_secs(3600), two_waiters)
+                .await
+                .is_ok()
+        );
     }
 }

@@ -218,7 +218,7 @@ mod tests {
 
     use super::*;
 
-    fn set(change: &Value) -> StatefulSet {
+    fn stateful_set(change: &Value) -> StatefulSet {
         let owner = json!({ "apiVersion": labels::API_VERSION, "kind": labels::KIND, "name": "a", "uid": "1" });
         let mut set = json!({ "status": {}, "metadata": {
             "name": "a", "namespace": "n", "ownerReferences": [owner], "annotations": { labels::MEMBER: "old" },
@@ -228,52 +228,60 @@ mod tests {
     }
 
     #[test]
-    fn only_what_a_reconcile_reads_of_a_stateful_set_triggers_it() {
+    fn stateful_set_triggers_reconcile_only_when_relevant_field_changes() {
         let metadata = |metadata: Value| json!({ "metadata": metadata });
-        for (change, triggers) in [
-            (metadata(json!({ "resourceVersion": "2" })), false),
-            (metadata(json!({ "annotations": { labels::MEMBER: "new" } })), false),
-            (json!({ "status": { "availableReplicas": 1 } }), false),
-            // `kubectl delete --cascade=orphan`: a reconcile would adopt it again.
-            (metadata(json!({ "ownerReferences": null })), false),
-            (metadata(json!({ "annotations": { labels::MEMBER: null } })), true),
-            (metadata(json!({ "labels": { "a": "b" } })), true),
-            (metadata(json!({ "generation": 2 })), true),
-            (metadata(json!({ "uid": "2" })), true),
-            (json!({ "status": { "replicas": 1 } }), true),
-            (json!({ "status": { "readyReplicas": 1 } }), true),
-            (json!({ "status": { "updatedReplicas": 1 } }), true),
-            (json!({ "status": { "observedGeneration": 1 } }), true),
-            (json!({ "status": { "currentRevision": "a" } }), true),
-            (json!({ "status": { "updateRevision": "a" } }), true),
+        let status = |status: Value| json!({ "status": status });
+        let member = |record: Option<&str>| metadata(json!({ "annotations": { labels::MEMBER: record } }));
+
+        for (case, change, triggers) in [
+            ("resource version", metadata(json!({ "resourceVersion": "2" })), false),
+            ("member record updated", member(Some("new")), false),
+            ("available pods", status(json!({ "availableReplicas": 1 })), false),
+            // After `kubectl delete --cascade=orphan`, a reconcile would adopt the StatefulSet again.
+            ("orphaned", metadata(json!({ "ownerReferences": null })), false),
+            ("member record removed", member(None), true),
+            ("labels", metadata(json!({ "labels": { "a": "b" } })), true),
+            ("generation", metadata(json!({ "generation": 2 })), true),
+            ("recreated", metadata(json!({ "uid": "2" })), true),
+            ("pods", status(json!({ "replicas": 1 })), true),
+            ("ready pods", status(json!({ "readyReplicas": 1 })), true),
+            ("updated pods", status(json!({ "updatedReplicas": 1 })), true),
+            ("observed generation", status(json!({ "observedGeneration": 1 })), true),
+            ("current revision", status(json!({ "currentRevision": "a" })), true),
+            ("update revision", status(json!({ "updateRevision": "a" })), true),
         ] {
             let mut digests = Digests::default();
-            digests.update(&Event::Apply(set(&json!({}))), stateful_set_digest);
-            let due = digests.update(&Event::Apply(set(&change)), stateful_set_digest);
-            assert_eq!(!due.is_empty(), triggers, "{change}");
+            digests.update(&Event::Apply(stateful_set(&json!({}))), stateful_set_digest);
+
+            let triggered = digests.update(&Event::Apply(stateful_set(&change)), stateful_set_digest);
+
+            assert_eq!(!triggered.is_empty(), triggers, "{case}");
         }
     }
 
     #[test]
-    fn a_new_list_triggers_at_its_end_what_it_has_and_what_it_lost() {
-        let named = |name: &str| set(&json!({ "metadata": { "name": name } }));
+    fn end_of_relist_triggers_both_listed_and_vanished_objects() {
+        let named = |name: &str| stateful_set(&json!({ "metadata": { "name": name } }));
         let mut digests = Digests::default();
-        for (event, expected) in [
-            (Event::Apply(named("lost")), &["lost"][..]),
-            (Event::Apply(named("kept")), &["kept"]),
-            (Event::Init, &[]),
-            (Event::InitApply(named("kept")), &[]),
-            (Event::InitDone, &["lost", "kept"]),
-            (Event::Delete(named("kept")), &["kept"]),
-            (Event::InitDone, &[]),
+
+        for (step, event, expected) in [
+            ("first object", Event::Apply(named("lost")), vec!["lost"]),
+            ("second object", Event::Apply(named("kept")), vec!["kept"]),
+            ("relist begins", Event::Init, vec![]),
+            ("relist has one object", Event::InitApply(named("kept")), vec![]),
+            ("relist ends", Event::InitDone, vec!["lost", "kept"]),
+            ("deletion", Event::Delete(named("kept")), vec!["kept"]),
+            ("empty relist ends", Event::InitDone, vec![]),
         ] {
-            let due = digests.update(&event, stateful_set_digest);
-            assert_eq!(due.iter().map(|id| &id.name).collect::<Vec<_>>(), expected);
+            let triggered = digests.update(&event, stateful_set_digest);
+
+            let names: Vec<_> = triggered.iter().map(|id| id.name.as_str()).collect();
+            assert_eq!(names, expected, "{step}");
         }
     }
 
     #[test]
-    fn a_controller_that_starts_or_falls_behind_reconciles_all() {
+    fn controller_reconciles_all_nodes_at_start_and_after_falling_behind() {
         let (nodes, mut writer) = store::<CachedNode>();
         for name in ["a", "b"] {
             let node = json!({ "metadata": { "name": name, "namespace": "n" } });
@@ -281,15 +289,18 @@ mod tests {
         }
         let triggers = Triggers::default();
         let mut stream = triggers.subscribe(nodes).boxed();
-        let mut due = || {
+        let mut take_triggered = || {
             let mut names: Vec<_> = std::iter::from_fn(|| Some(stream.next().now_or_never()??.name)).collect();
             names.sort();
             names
         };
-        assert_eq!(due(), ["a", "b"]);
+
+        assert_eq!(take_triggered(), ["a", "b"], "at the start");
+
         triggers.send(vec![NodeId::new("n", "b"), NodeId::new("other", "a")]);
-        assert_eq!(due(), ["b"]);
+        assert_eq!(take_triggered(), ["b"], "while keeping up");
+
         triggers.send(vec![NodeId::new("n", "b"); BACKLOG + 1]);
-        assert_eq!(due(), ["a", "b"]);
+        assert_eq!(take_triggered(), ["a", "b"], "after falling behind");
     }
 }

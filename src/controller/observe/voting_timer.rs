@@ -56,29 +56,34 @@ mod tests {
     use crate::controller::samples::{at, member, pod_mut, slot, snapshot};
 
     #[test]
-    fn voting_time_counts_without_a_break() {
-        let (timer, start) = (VotingTimer::default(), Instant::now());
+    fn voting_time_resets_when_voting_stops_or_pod_is_replaced() {
+        let timer = VotingTimer::default();
+        let start = Instant::now();
         let mut snapshot = snapshot(vec![member("a", "10.0.0.1")]);
         let lease = SlotLease {
             slots: vec![slot(&snapshot.validators[0])],
             ..SlotLease::default()
         };
         snapshot.slots.insert("any".to_owned(), lease);
-        let mut update = |votes: bool, uid: &str, second: u64| {
-            // By its node's clock, it has voted for long.
-            pod_mut(&mut snapshot.validators[0]).voting_since = votes.then(|| at(-100_000));
-            pod_mut(&mut snapshot.validators[0]).uid = uid.to_owned();
-            pod_mut(&mut snapshot.validators[0]).voted_for = None;
+
+        for (step, second, is_voting, pod_uid, expected_seconds) in [
+            ("first seen voting", 0, true, "1", Some(0)),
+            ("still voting", 7, true, "1", Some(7)),
+            ("stops voting", 8, false, "1", None),
+            ("votes again", 9, true, "1", Some(0)),
+            ("new pod", 12, true, "2", Some(0)),
+            ("new pod is still voting", 15, true, "2", Some(3)),
+        ] {
+            let pod = pod_mut(&mut snapshot.validators[0]);
+            // This time comes from the machine's clock, and the timer must not rely on it.
+            pod.voting_since = is_voting.then(|| at(-100_000));
+            pod.uid = pod_uid.to_owned();
+            pod.voted_for = None;
+
             timer.update(&mut snapshot, &[], start + Duration::from_secs(second));
-            pod_mut(&mut snapshot.validators[0])
-                .voted_for
-                .map(|seen| seen.as_secs())
-        };
-        assert_eq!(update(true, "1", 0), Some(0));
-        assert_eq!(update(true, "1", 7), Some(7));
-        assert_eq!(update(false, "1", 8), None);
-        assert_eq!(update(true, "1", 9), Some(0), "it paused");
-        assert_eq!(update(true, "2", 12), Some(0), "another pod");
-        assert_eq!(update(true, "2", 15), Some(3));
+
+            let voted_for = pod_mut(&mut snapshot.validators[0]).voted_for;
+            assert_eq!(voted_for.map(|time| time.as_secs()), expected_seconds, "{step}");
+        }
     }
 }

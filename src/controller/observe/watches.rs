@@ -288,18 +288,22 @@ mod tests {
     use serde_json::json;
 
     #[tokio::test]
-    async fn a_watch_that_panics_breaks_the_caches() {
+    async fn panicking_watch_marks_caches_as_broken() {
         let mut watches = Watches::default();
         let panics = stream::once(ready(())).map(|()| -> watcher::Result<Event<ConfigMap>> { panic!("a defect") });
+
         watches.start(&KnownNodes::default(), panics);
+
         watches.broken.notified().await;
     }
 
     #[tokio::test]
-    async fn a_watch_that_goes_on_keeps_the_caches() {
+    async fn healthy_watch_fills_its_store_and_does_not_mark_caches_as_broken() {
         let mut watches = Watches::default();
         let events = stream::iter([Ok(Event::<ConfigMap>::Init), Ok(Event::InitDone)]).chain(stream::pending());
+
         let store = watches.start(&KnownNodes::default(), events).store;
+
         watches.changed.notified().await;
         store.wait_until_ready().await.unwrap();
         let broken = tokio::time::timeout(Duration::from_millis(10), watches.broken.notified());
@@ -307,31 +311,31 @@ mod tests {
     }
 
     #[test]
-    fn a_status_starts_a_decision_only_if_that_reads_it() {
+    fn status_change_triggers_cycle_only_if_discovery_reads_the_field() {
         let node = |status: &serde_json::Value| {
             let spec = json!({ "nodeType": "Validator", "network": "A b", "version": "27" });
             let node = json!({ "metadata": { "uid": "1" }, "spec": spec, "status": status });
             Event::<CachedNode>::Apply(serde_json::from_value(node).unwrap())
         };
         let condition = |name: &str| json!({ "conditions": [{ "type": name, "status": "False" }] });
-        for (status, is_news) in [
-            (json!({ "recovery": { "phase": "Halted" } }), true),
-            (condition("Ledger"), true),
-            (condition("Upgraded"), true),
-            (condition("Voting"), false),
+
+        for (case, status, expected) in [
+            ("recovery status", json!({ "recovery": { "phase": "Halted" } }), true),
+            ("Ledger condition", condition("Ledger"), true),
+            ("Upgraded condition", condition("Upgraded"), true),
+            ("Voting condition", condition("Voting"), false),
         ] {
-            let mut seen = ChangeFilter::default();
-            seen.is_relevant(&node(&json!({})), &KnownNodes::default());
-            assert_eq!(
-                seen.is_relevant(&node(&status), &KnownNodes::default()),
-                is_news,
-                "{status}"
-            );
+            let mut filter = ChangeFilter::default();
+            filter.is_relevant(&node(&json!({})), &KnownNodes::default());
+
+            let is_relevant = filter.is_relevant(&node(&status), &KnownNodes::default());
+
+            assert_eq!(is_relevant, expected, "{case}");
         }
     }
 
     #[test]
-    fn reverting_a_change_that_came_with_a_relist_starts_a_decision() {
+    fn reverting_a_change_that_came_with_a_relist_triggers_cycle() {
         let node = |paused: &str| -> CachedNode {
             let spec = json!({ "nodeType": "Validator", "network": "A b", "version": "27" });
             let metadata = json!({ "uid": "1", "annotations": { "stellar.org/pause-restarts": paused } });
@@ -351,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_version_does_not_hide_the_next_outage() {
+    fn expired_resource_version_does_not_count_as_start_of_outage() {
         let gone = serde_json::from_value(json!({ "status": "Failure", "code": 410 })).unwrap();
         let mut outage = Outage::default();
 
@@ -361,9 +365,13 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_is_logged_once() {
-        let (mut outage, start) = (Outage::default(), Instant::now());
-        let news = [0, 1, 31, 90, 151].map(|second| outage.record_failure(start + Duration::from_secs(second)));
-        assert_eq!(news, [true, false, false, false, true]);
+    fn failure_begins_new_outage_only_after_a_minute_without_failures() {
+        let mut outage = Outage::default();
+        let start = Instant::now();
+
+        for (second, expected) in [(0, true), (1, false), (31, false), (90, false), (151, true)] {
+            let begins_outage = outage.record_failure(start + Duration::from_secs(second));
+            assert_eq!(begins_outage, expected, "failure at second {second}");
+        }
     }
 }

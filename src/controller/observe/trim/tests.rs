@@ -1,4 +1,4 @@
-//! Tests: the fields that the caches keep.
+//! Tests that trimming an object for the caches bounds its size, and keeps every field that a snapshot needs.
 
 use std::sync::Arc;
 
@@ -33,8 +33,8 @@ fn node() -> StellarNode {
 }
 
 fn with_metadata(mut object: Value, metadata: &Value) -> Value {
-    let into = object["metadata"].as_object_mut().unwrap();
-    into.extend(metadata.as_object().unwrap().clone());
+    let existing = object["metadata"].as_object_mut().unwrap();
+    existing.extend(metadata.as_object().unwrap().clone());
     object
 }
 
@@ -113,7 +113,7 @@ fn stored_pod() -> Value {
     object
 }
 
-fn list() -> ConfigMap {
+fn peer_list() -> ConfigMap {
     serde_json::from_value(json!({
         "metadata": {
             "name": "stellar-peers", "namespace": "stellar", "uid": "4", "resourceVersion": "9",
@@ -124,7 +124,7 @@ fn list() -> ConfigMap {
     .unwrap()
 }
 
-fn foreign() -> PartialObjectMeta<ConfigMap> {
+fn foreign_config_map() -> PartialObjectMeta<ConfigMap> {
     serde_json::from_value(json!({ "metadata": {
         "name": "stellar-peers", "namespace": "stellar", "uid": "5", "resourceVersion": "9",
         "labels": { "app": "other" },
@@ -137,19 +137,21 @@ fn trimmed<K: Cached>(mut object: K) -> K {
     object
 }
 
-/// A pod that serves and does not vote, and a StatefulSet with another name for its core container.
-fn unready_and_foreign(mut objects: Objects) -> Objects {
+/// Makes the pod serve its peer port without voting, and renames the core container in the StatefulSet.
+fn with_unready_pod_and_renamed_container(mut objects: Objects) -> Objects {
     let pod = Arc::make_mut(&mut objects.pods[0]);
     let conditions = pod.status.as_mut().unwrap().conditions.as_mut().unwrap();
-    conditions.iter_mut().for_each(|one| one.status = "False".to_owned());
+    conditions
+        .iter_mut()
+        .for_each(|condition| condition.status = "False".to_owned());
     let set = Arc::make_mut(&mut objects.stateful_sets[0]);
     let template = set.spec.as_mut().unwrap().template.spec.as_mut().unwrap();
     template.containers[0].name = "core".to_owned();
     objects
 }
 
-/// A pod whose containers cannot run, and that no node takes.
-fn blocked(mut objects: Objects, scheduled: &str) -> Objects {
+/// Makes the pod's init containers crash with long messages. `scheduled` is the status of `PodScheduled`.
+fn with_blocked_pod(mut objects: Objects, scheduled: &str) -> Objects {
     let long = "x".repeat(4096);
     let ended = json!({ "terminated": { "exitCode": 1, "message": long } });
     let status = |name: &str, state: Value| {
@@ -170,112 +172,153 @@ fn blocked(mut objects: Objects, scheduled: &str) -> Objects {
     objects
 }
 
-/// All objects, in the order of the watches.
-fn objects(is_trimmed: bool) -> Objects {
-    fn one<K: Cached>(object: K, is_trimmed: bool) -> Vec<Arc<K>> {
-        vec![Arc::new(if is_trimmed { trimmed(object) } else { object })]
-    }
+fn full_objects() -> Objects {
     Objects {
-        nodes: one(DeserializeGuard(Ok(node())), is_trimmed),
-        stateful_sets: one(stateful_set(), is_trimmed),
-        pods: one(pod(), is_trimmed),
-        lists: one(list(), is_trimmed),
-        foreign: one(foreign(), is_trimmed),
+        nodes: vec![Arc::new(DeserializeGuard(Ok(node())))],
+        stateful_sets: vec![Arc::new(stateful_set())],
+        pods: vec![Arc::new(pod())],
+        lists: vec![Arc::new(peer_list())],
+        foreign: vec![Arc::new(foreign_config_map())],
         ..Objects::default()
     }
 }
 
-#[test]
-fn decisions_are_the_same_on_trimmed_objects() {
+fn trimmed_objects() -> Objects {
+    Objects {
+        nodes: vec![Arc::new(trimmed(DeserializeGuard(Ok(node()))))],
+        stateful_sets: vec![Arc::new(trimmed(stateful_set()))],
+        pods: vec![Arc::new(trimmed(pod()))],
+        lists: vec![Arc::new(trimmed(peer_list()))],
+        foreign: vec![Arc::new(trimmed(foreign_config_map()))],
+        ..Objects::default()
+    }
+}
+
+/// Checks that both sets of objects give the same snapshot, and returns its debug output. That output must contain
+/// each of `needles`, which shows that the comparison covers those fields.
+#[track_caller]
+fn assert_same_snapshot(full: &Objects, trimmed: &Objects, needles: &[&str]) -> String {
     let now = clock::now();
-    let [full, kept] = [false, true].map(|is_trimmed| format!("{:#?}", objects(is_trimmed).snapshot(now)));
-    assert_eq!(full, kept);
-    let others = [false, true].map(|is_trimmed| unready_and_foreign(objects(is_trimmed)));
-    let [other_full, other_kept] = others.map(|objects| format!("{:#?}", objects.snapshot(now)));
-    assert_eq!(other_full, other_kept);
-    for needle in [
-        "ready: true",
-        "voting_since: None",
-        "silent_since: Some(",
-        "convertible: false",
-    ] {
-        assert!(other_full.contains(needle), "{needle} in {other_full}");
+    let snapshot = format!("{:#?}", full.snapshot(now));
+    assert_eq!(snapshot, format!("{:#?}", trimmed.snapshot(now)));
+
+    for needle in needles {
+        assert!(snapshot.contains(needle), "expected {needle:?} in {snapshot}");
     }
-    for (scheduled, needle) in [("True", "container new-db ended"), ("False", "cannot be scheduled")] {
-        let [whole, part] = [false, true].map(|is_trimmed| {
-            let mut objects = blocked(objects(false), scheduled);
-            if is_trimmed {
-                Arc::make_mut(&mut objects.pods[0]).trim();
-                assert!(json!(&*objects.pods[0]).to_string().len() < 8 << 10);
-            }
-            format!("{:#?}", objects.snapshot(now))
-        });
-        assert_eq!(whole, part);
-        assert!(whole.contains(needle), "{needle} in {whole}");
-    }
-    // The comparison is meaningful: none of these is absent.
-    for needle in [
+    snapshot
+}
+
+/// The contents of a cache that has only [`node`].
+fn known_nodes() -> KnownNodes {
+    let (reader, mut writer) = store::<CachedNode>();
+    writer.apply_watcher_event(&Event::Apply(serde_json::from_value(json!(node())).unwrap()));
+    vec![reader].into()
+}
+
+fn no_nodes() -> KnownNodes {
+    let (reader, _) = store::<CachedNode>();
+    vec![reader].into()
+}
+
+#[test]
+fn trimming_does_not_change_snapshot_of_voting_validator() {
+    let needles = [
         "validator-1-b",
         "10.0.0.1",
         "Loaded {",
         "waits_for_person: true",
         "reports: true",
-    ] {
-        assert!(full.contains(needle), "{needle} in {full}");
-    }
-    for absent in [
-        "member: None",
-        "last_restart: None",
-        "given_back: None",
-        "assumed: None",
-        "voting_since: None",
-    ] {
-        assert!(!full.contains(absent), "{absent} in {full}");
+    ];
+
+    let snapshot = assert_same_snapshot(&full_objects(), &trimmed_objects(), &needles);
+
+    for field in ["member", "last_restart", "given_back", "assumed", "voting_since"] {
+        assert!(
+            !snapshot.contains(&format!("{field}: None")),
+            "{field} is unset in {snapshot}"
+        );
     }
 }
 
 #[test]
-fn most_of_an_object_is_dropped() {
-    fn size(object: &impl serde::Serialize) -> usize {
-        serde_json::to_string(object).unwrap().len()
-    }
-    let sizes = [
-        ("StatefulSet", size(&stored_set()), size(&trimmed(stateful_set()))),
-        ("Pod", size(&stored_pod()), size(&trimmed(pod()))),
+fn trimming_does_not_change_snapshot_of_unready_validator() {
+    let full = with_unready_pod_and_renamed_container(full_objects());
+    let trimmed = with_unready_pod_and_renamed_container(trimmed_objects());
+
+    let needles = [
+        "ready: true",
+        "voting_since: None",
+        "silent_since: Some(",
+        "convertible: false",
     ];
-    for (kind, before, after) in sizes {
+    assert_same_snapshot(&full, &trimmed, &needles);
+}
+
+#[test]
+fn trimming_shortens_blocked_pod_without_changing_snapshot() {
+    for (scheduled, message) in [("True", "container new-db ended"), ("False", "cannot be scheduled")] {
+        let full = with_blocked_pod(full_objects(), scheduled);
+        let mut trimmed = with_blocked_pod(full_objects(), scheduled);
+
+        Arc::make_mut(&mut trimmed.pods[0]).trim();
+
+        assert!(json_size(&*trimmed.pods[0]) < 8 << 10, "{message}");
+        assert_same_snapshot(&full, &trimmed, &[message]);
+    }
+}
+
+#[test]
+fn trimming_drops_two_thirds_of_a_typical_stateful_set_and_pod() {
+    for (kind, before, after) in [
+        (
+            "StatefulSet",
+            json_size(&stored_set()),
+            json_size(&trimmed(stateful_set())),
+        ),
+        ("Pod", json_size(&stored_pod()), json_size(&trimmed(pod()))),
+    ] {
         assert!(after * 3 < before, "{kind}: {before} → {after}");
     }
-    assert_eq!(trimmed(foreign()).metadata.labels, Some(BTreeMap::new()));
-    let managers = trimmed(DeserializeGuard(Ok(node())))
-        .meta()
-        .managed_fields
-        .clone()
-        .unwrap();
-    assert!(managers[0].fields_v1.is_none() && managers[0].time.is_some());
 }
 
 #[test]
-fn only_objects_of_a_node_trigger_a_decision() {
-    let (reader, mut writer) = store::<CachedNode>();
-    let no_nodes = vec![reader.clone()].into();
-    assert!(!pod().concerns(&no_nodes) && !stateful_set().concerns(&no_nodes));
-    writer.apply_watcher_event(&Event::Apply(serde_json::from_value(json!(node())).unwrap()));
-    let nodes = vec![reader].into();
-    assert!(pod().concerns(&nodes) && stateful_set().concerns(&nodes));
-    let mut other = pod();
-    other.metadata.namespace = Some("elsewhere".to_owned());
-    assert!(!other.concerns(&nodes));
+fn trimming_drops_unrelated_labels() {
+    assert_eq!(trimmed(foreign_config_map()).metadata.labels, Some(BTreeMap::new()));
 }
 
-/// The trimmed JSON of an object with fields of any size.
-fn kept<K: Cached + serde::Serialize + serde::de::DeserializeOwned>(object: Value) -> usize {
+#[test]
+fn trimming_keeps_time_of_managed_fields_but_not_their_field_list() {
+    let node = trimmed(DeserializeGuard(Ok(node())));
+
+    let entry = &node.meta().managed_fields.as_ref().unwrap()[0];
+    assert!(entry.fields_v1.is_none());
+    assert!(entry.time.is_some());
+}
+
+#[test]
+fn pod_and_stateful_set_concern_discovery_only_if_their_node_exists() {
+    let mut in_other_namespace = pod();
+    in_other_namespace.metadata.namespace = Some("elsewhere".to_owned());
+
+    assert!(pod().concerns(&known_nodes()));
+    assert!(stateful_set().concerns(&known_nodes()));
+
+    assert!(!pod().concerns(&no_nodes()));
+    assert!(!stateful_set().concerns(&no_nodes()));
+    assert!(!in_other_namespace.concerns(&known_nodes()));
+}
+
+fn json_size(object: &impl serde::Serialize) -> usize {
+    serde_json::to_string(object).unwrap().len()
+}
+
+fn trimmed_size<K: Cached + serde::Serialize + serde::de::DeserializeOwned>(object: Value) -> usize {
     let object: K = serde_json::from_value(object).unwrap();
-    serde_json::to_string(&trimmed(object)).unwrap().len()
+    json_size(&trimmed(object))
 }
 
 #[test]
-fn unread_and_large_fields_are_dropped() {
+fn trimming_bounds_size_of_objects_with_oversized_fields() {
     let long = "x".repeat(100 << 10);
     let seeds: Vec<Value> = (0..1_000)
         .map(|number| {
@@ -303,63 +346,64 @@ fn unread_and_large_fields_are_dropped() {
     });
     let pod = json!({ "metadata": metadata("other"), "spec": template["spec"] });
     let config_map = json!({ "metadata": metadata("other"), "binaryData": { "a": "eHh4".repeat(20 << 10) } });
-    let most = 16 << 10;
-    assert!(kept::<StatefulSet>(set) < most);
-    assert!(kept::<Pod>(pod) < most);
-    assert!(kept::<ConfigMap>(config_map.clone()) < most);
-    assert!(kept::<PartialObjectMeta<ConfigMap>>(json!({ "metadata": metadata(labels::INSTANCE) })) < most);
+    let metadata_only = json!({ "metadata": metadata(labels::INSTANCE) });
     let budget = json!({ "metadata": metadata("other"), "spec": { "selector": { "matchLabels": {} } } });
-    assert!(kept::<PodDisruptionBudget>(budget) < most);
+
+    let max_size = 16 << 10;
+    assert!(trimmed_size::<StatefulSet>(set) < max_size);
+    assert!(trimmed_size::<Pod>(pod) < max_size);
+    assert!(trimmed_size::<ConfigMap>(config_map) < max_size);
+    assert!(trimmed_size::<PartialObjectMeta<ConfigMap>>(metadata_only) < max_size);
+    assert!(trimmed_size::<PodDisruptionBudget>(budget) < max_size);
 }
 
 #[test]
-fn the_error_of_an_unreadable_node_is_shortened() {
+fn trimming_shortens_parse_error_of_unreadable_node() {
     let mut node = json!(node());
     node["spec"]["nodeType"] = json!("x".repeat(100 << 10));
     let guarded: GuardedNode = serde_json::from_value(node).unwrap();
+
     let invalid = trimmed(guarded).0.unwrap_err();
+
     assert!(invalid.error.len() <= MAX_PARSE_ERROR_CHARS, "{}", invalid.error.len());
 }
 
 #[test]
-fn the_data_of_an_unreferenced_list_is_dropped() {
-    let (reader, mut writer) = store::<CachedNode>();
-    let of = |nodes: &KnownNodes| {
-        let mut list = list();
-        list.trim_for_nodes(nodes);
-        list.data.is_some()
-    };
-    assert!(!of(&vec![reader.clone()].into()));
-    writer.apply_watcher_event(&Event::Apply(serde_json::from_value(json!(node())).unwrap()));
-    assert!(of(&vec![reader].into()));
+fn peer_list_keeps_its_data_only_if_a_node_references_it() {
+    for (case, nodes, keeps_data) in [("unreferenced", no_nodes(), false), ("referenced", known_nodes(), true)] {
+        let mut list = peer_list();
+
+        list.trim_for_nodes(&nodes);
+
+        assert_eq!(list.data.is_some(), keeps_data, "{case}");
+    }
 }
 
 #[test]
-fn an_event_is_bounded_and_only_one_about_a_node_keeps_its_words() {
+fn event_is_bounded_and_keeps_its_message_only_if_it_concerns_a_node() {
     let long = "x".repeat(100 << 10);
-    let event = |kind: &str, name: &str| -> k8s_openapi::api::core::v1::Event {
-        serde_json::from_value(json!({
+
+    for (case, kind, name, keeps_message) in [
+        ("node's StatefulSet", "StatefulSet", "validator-1", true),
+        ("other StatefulSet", "StatefulSet", "another", false),
+        ("oversized name", "StatefulSet", long.as_str(), false),
+        ("StatefulSet's pod", "Pod", "validator-1-0", true),
+        ("StatefulSet named like that pod", "StatefulSet", "validator-1-0", false),
+        ("Deployment's pod", "Pod", "validator-1-5d9f8-x7k2p", true),
+        ("wrong kind", "StatefulSet", "validator-1-5d9f8-x7k2p", false),
+        ("pod without a suffix", "Pod", "validator-1", false),
+        ("other pod", "Pod", "another-0", false),
+    ] {
+        let mut event: k8s_openapi::api::core::v1::Event = serde_json::from_value(json!({
             "metadata": { "name": "a", "namespace": "stellar", "annotations": { "other": long } },
             "involvedObject": { "kind": kind, "name": name, "uid": long, "fieldPath": long }, "message": long,
             "source": { "component": long }, "lastTimestamp": "2026-01-01T00:00:00Z",
         }))
-        .unwrap()
-    };
-    let (reader, mut writer) = store::<CachedNode>();
-    writer.apply_watcher_event(&Event::Apply(serde_json::from_value(json!(node())).unwrap()));
-    let kept = |kind: &str, name: &str| {
-        let mut event = event(kind, name);
-        event.trim_for_nodes(&vec![reader.clone()].into());
-        assert!(json!(event).to_string().len() < 4 << 10);
-        event.message.is_some()
-    };
-    assert!(kept("StatefulSet", "validator-1"));
-    assert!(!kept("StatefulSet", "another"));
-    assert!(!kept("StatefulSet", &long));
-    for pod in ["validator-1-0", "validator-1-5d9f8-x7k2p"] {
-        assert!(kept("Pod", pod), "{pod}");
-        assert!(!kept("StatefulSet", pod), "{pod}");
+        .unwrap();
+
+        event.trim_for_nodes(&known_nodes());
+
+        assert!(json_size(&event) < 4 << 10, "{case}");
+        assert_eq!(event.message.is_some(), keeps_message, "{case}");
     }
-    assert!(!kept("Pod", "validator-1"));
-    assert!(!kept("Pod", "another-0"));
 }
