@@ -218,6 +218,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::controller::samples::public_key;
     use crate::crd::Network;
     use crate::peers::Report;
 
@@ -237,14 +238,11 @@ mod tests {
         json!([{ "apiVersion": "v1", "kind": kind, "name": "any", "uid": uid, "controller": true }])
     }
 
-    fn set(namespace: &str, name: &str) -> Arc<StatefulSet> {
+    fn stateful_set(namespace: &str, name: &str) -> Arc<StatefulSet> {
         let owner = owner(labels::KIND, &format!("node-{namespace}-{name}"));
-        let metadata = json!({ "name": name, "namespace": namespace, "uid": format!("set-{namespace}-{name}"), "ownerReferences": owner });
+        let uid = format!("set-{namespace}-{name}");
+        let metadata = json!({ "name": name, "namespace": namespace, "uid": uid, "ownerReferences": owner });
         Arc::new(serde_json::from_value(json!({ "metadata": metadata })).unwrap())
-    }
-
-    fn key(number: u8) -> String {
-        PublicKey([number; 32]).to_string().as_str().to_owned()
     }
 
     /// A pod of a StatefulSet on testnet that reports this key.
@@ -262,9 +260,10 @@ mod tests {
         })
     }
 
-    fn found(pods: &[Value]) -> BTreeMap<String, SharedKey> {
+    /// Searches the pods for shared keys, among the validators `n/a`, `n/b` and `m/a`.
+    fn find_shared(pods: &[Value]) -> BTreeMap<String, SharedKey> {
         let nodes = [node("n", "a"), node("n", "b"), node("m", "a")];
-        let sets = [set("n", "a"), set("n", "b"), set("m", "a")];
+        let sets = [stateful_set("n", "a"), stateful_set("n", "b"), stateful_set("m", "a")];
         let pods: Vec<_> = pods
             .iter()
             .map(|pod| Arc::new(serde_json::from_value(pod.clone()).unwrap()))
@@ -274,74 +273,61 @@ mod tests {
     }
 
     #[test]
-    fn two_running_pods_with_one_key_are_reported_on_both_in_any_namespaces() {
-        let mine = pod("n", "a", 0, &key(1));
-        let changed = |mut pod: Value, pointer: &str, value: Value| {
+    fn key_is_reported_as_shared_when_two_running_pods_of_a_network_announce_it() {
+        let key = public_key(1);
+        let remote_pod_with = |pointer: &str, value: Value| {
+            let mut pod = pod("m", "a", 0, &key);
             *pod.pointer_mut(pointer).unwrap() = value;
             pod
         };
-        let network = "/metadata/labels/stellar.org~1network";
-        let message = "/status/initContainerStatuses/0/state/terminated/message";
+        let orphan = remote_pod_with("/metadata/ownerReferences", json!([]));
         let futurenet = json!(Network::parse("futurenet").short_hash());
-        let elsewhere = pod("m", "a", 0, &key(1));
-        let long = json!("1 30 - - - \u{1b}[31mred, no key...");
-        for (what, other, expected) in [
-            ("in its namespace", pod("n", "b", 0, &key(1)), vec!["n/a", "n/b"]),
-            ("in another", elsewhere.clone(), vec!["m/a", "n/a"]),
-            ("another key", pod("n", "b", 0, &key(2)), vec![]),
-            ("a second pod of its own", pod("n", "a", 1, &key(1)), vec!["n/a"]),
-            (
-                "without an owner",
-                changed(elsewhere.clone(), "/metadata/ownerReferences", json!([])),
-                vec!["n/a"],
-            ),
-            (
-                "on another network",
-                changed(elsewhere.clone(), network, futurenet),
-                vec![],
-            ),
-            (
-                "on a network that is not known",
-                changed(elsewhere.clone(), "/metadata/labels", json!({})),
-                vec!["m/a", "n/a"],
-            ),
-            (
-                "has ended",
-                changed(elsewhere.clone(), "/status/phase", json!("Succeeded")),
-                vec![],
-            ),
-            (
-                "has not started",
-                changed(elsewhere.clone(), "/status/phase", json!("Pending")),
-                vec![],
-            ),
-            ("reports no key", changed(elsewhere, message, long), vec![]),
+        let other_network = remote_pod_with("/metadata/labels/stellar.org~1network", futurenet);
+        let unknown_network = remote_pod_with("/metadata/labels", json!({}));
+        let garbage = json!("1 30 - - - \u{1b}[31mred, no key...");
+        let invalid_report = remote_pod_with("/status/initContainerStatuses/0/state/terminated/message", garbage);
+
+        for (case, other_pod, expected) in [
+            ("same namespace", pod("n", "b", 0, &key), vec!["n/a", "n/b"]),
+            ("other namespace", pod("m", "a", 0, &key), vec!["m/a", "n/a"]),
+            ("other key", pod("n", "b", 0, &public_key(2)), vec![]),
+            ("second pod of the validator", pod("n", "a", 1, &key), vec!["n/a"]),
+            ("no owner", orphan, vec!["n/a"]),
+            ("other network", other_network, vec![]),
+            ("unknown network", unknown_network, vec!["m/a", "n/a"]),
+            ("ended", remote_pod_with("/status/phase", json!("Succeeded")), vec![]),
+            ("pending", remote_pod_with("/status/phase", json!("Pending")), vec![]),
+            ("invalid report", invalid_report, vec![]),
         ] {
-            let found = found(&[mine.clone(), other.clone()]);
-            assert_eq!(found.keys().collect::<Vec<_>>(), expected, "{what}");
-            let pods = found.get("n/a").map(|shared| shared.pods.clone()).unwrap_or_default();
-            let name = format!("{}/{}", other["metadata"]["namespace"], other["metadata"]["name"]).replace('"', "");
-            assert_eq!(pods, if expected.is_empty() { vec![] } else { vec![name] }, "{what}");
+            let metadata = &other_pod["metadata"];
+            let other_name = format!("{}/{}", metadata["namespace"], metadata["name"]).replace('"', "");
+
+            let shared = find_shared(&[pod("n", "a", 0, &key), other_pod]);
+
+            assert_eq!(shared.keys().collect::<Vec<_>>(), expected, "{case}");
+            if !expected.is_empty() {
+                assert_eq!(shared["n/a"].pods, [other_name], "{case}");
+            }
         }
-        assert_eq!(
-            found(&[pod("n", "a", 0, "no key"), pod("n", "b", 0, "no key")]).len(),
-            0
-        );
-        let looks_like_one = "G".repeat(56);
-        let both = [pod("n", "a", 0, &looks_like_one), pod("n", "b", 0, &looks_like_one)];
-        assert_eq!(found(&both).len(), 0);
     }
 
     #[test]
-    fn a_message_names_a_few_of_many_pods() {
-        let many: Vec<Value> = (0..20).map(|number| pod("n", "a", number, &key(1))).collect();
-        let found = found(&many);
-        assert_eq!(found["n/a"].pods, ["n/a-1", "n/a-10", "n/a-11"]);
-        let finding = found["n/a"].finding();
-        assert!(
-            finding.warns && finding.message.contains("so does n/a-1, n/a-10, n/a-11"),
-            "{}",
-            finding.message
-        );
+    fn invalid_key_is_not_reported_as_shared() {
+        for (case, key) in [("text", "no key".to_owned()), ("wrong checksum", "G".repeat(56))] {
+            let shared = find_shared(&[pod("n", "a", 0, &key), pod("n", "b", 0, &key)]);
+            assert!(shared.is_empty(), "{case}");
+        }
+    }
+
+    #[test]
+    fn warning_names_only_three_of_many_pods_with_same_key() {
+        let pods: Vec<Value> = (0..20).map(|ordinal| pod("n", "a", ordinal, &public_key(1))).collect();
+
+        let shared = find_shared(&pods);
+
+        assert_eq!(shared["n/a"].pods, ["n/a-1", "n/a-10", "n/a-11"]);
+        let finding = shared["n/a"].finding();
+        assert!(finding.warns);
+        assert!(finding.message.contains("so does n/a-1, n/a-10, n/a-11"), "{finding:?}");
     }
 }

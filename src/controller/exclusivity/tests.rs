@@ -1,10 +1,14 @@
-//! Who of several validators with one seed or database is to run, by their specs.
+//! Tests which validator may start when several *rivals* are configured with the same seed or database.
+//!
+//! A *claim* is the operator's memory that it has started a validator with that seed or database.
 
 use kube::core::DeserializeGuard;
 use serde_json::{Value, json};
 
+use crate::controller::exclusivity::Exclusive::{Database, Seed};
 use crate::controller::exclusivity::*;
 
+/// A testnet validator that was created at this `second`, and reads its seed from the Secret `seed`.
 fn node(name: &str, second: u32, seed: &str) -> Value {
     json!({
         "apiVersion": "stellar.org/v1alpha1", "kind": "StellarNode",
@@ -19,175 +23,227 @@ fn node(name: &str, second: u32, seed: &str) -> Value {
     })
 }
 
-fn read(node: &Value) -> StellarNode {
+fn parse(node: &Value) -> StellarNode {
     serde_json::from_value(node.clone()).unwrap()
 }
 
-fn claim(claims: &Claims, what: Exclusive, node: &StellarNode) {
-    claims.start(node, &[what]).unwrap().claim(node);
+fn cached(node: &StellarNode) -> Arc<GuardedNode> {
+    Arc::new(DeserializeGuard(Ok(node.clone())))
 }
 
-/// What `node` would be told, as far as specs and claims say it.
-fn holder(claims: &Claims, what: Exclusive, node: &StellarNode, nodes: &[Arc<GuardedNode>]) -> Option<String> {
+fn claim(claims: &Claims, kind: Exclusive, node: &StellarNode) {
+    claims.start(node, &[kind]).unwrap().claim(node);
+}
+
+/// Returns the rival that `node` has to wait for, judging only by specs and claims.
+fn holder(claims: &Claims, kind: Exclusive, node: &StellarNode, nodes: &[Arc<GuardedNode>]) -> Option<String> {
     let contest = Contest {
-        kinds: vec![what],
+        kinds: vec![kind],
         nodes: nodes.to_vec(),
-        claimed: claims.start(node, &[what])?.claimed(),
+        claimed: claims.start(node, &[kind])?.claimed(),
         ..Contest::default()
     };
     Some(contest.in_use(node, None)?.holder.name().to_owned())
 }
 
-fn names(node: &Value, all: &[&Value]) -> (Vec<String>, Option<String>) {
-    let all: Vec<Arc<GuardedNode>> = all
-        .iter()
-        .map(|node| Arc::new(DeserializeGuard(Ok(read(node)))))
-        .collect();
-    let node = read(node);
-    let rivals = rivals(&node, Exclusive::Seed, &all);
-    let elder = elder(&node, Exclusive::Seed, None, &rivals).map(ResourceExt::name_any);
-    (rivals.iter().map(|rival| rival.name_any()).collect(), elder)
+/// Returns the name of the rival among `nodes` that has priority over `node` because it is older.
+fn older_rival(kind: Exclusive, node: &Value, nodes: &[&Value]) -> Option<String> {
+    let node = parse(node);
+    let nodes: Vec<_> = nodes.iter().map(|node| cached(&parse(node))).collect();
+    elder(&node, kind, None, &rivals(&node, kind, &nodes)).map(ResourceExt::name_any)
 }
 
-#[test]
-fn what_is_taken_into_use_and_who_has_it() {
-    let set = |replicas: i32, was_member: bool| {
-        let annotations = if was_member {
-            json!({ labels::MEMBER: "{}" })
-        } else {
-            json!({})
-        };
-        let spec = json!({ "replicas": replicas, "selector": {}, "serviceName": "a", "template": {} });
-        serde_json::from_value::<StatefulSet>(json!({ "metadata": { "annotations": annotations }, "spec": spec }))
-            .unwrap()
+/// `was_member` is whether the validator has ever joined its group.
+fn stateful_set(replicas: i32, was_member: bool) -> StatefulSet {
+    let annotations = if was_member {
+        json!({ labels::MEMBER: "{}" })
+    } else {
+        json!({})
     };
-    let (fresh, once) = (set(0, false), set(0, true));
-    let both = vec![Exclusive::Seed, Exclusive::Database];
-    for (is_to_run, stored, expected) in [
-        (true, None, both.clone()),
-        (false, None, vec![Exclusive::Database]),
-        (true, Some(&fresh), both),
-        (false, Some(&fresh), vec![]),
-        (true, Some(&once), vec![Exclusive::Seed]),
-        (true, Some(&set(1, false)), vec![]),
-    ] {
-        assert_eq!(taken_into_use(is_to_run, stored), expected, "{is_to_run} {stored:?}");
-    }
-    assert!(has_it(&set(1, false), Exclusive::Seed, None) && !has_it(&once, Exclusive::Seed, None));
-    assert!(has_it(&fresh, Exclusive::Database, None), "it may have made it");
-    assert!(has_it(&once, Exclusive::Database, Some(&fresh)) && !has_it(&fresh, Exclusive::Database, Some(&fresh)));
+    let spec = json!({ "replicas": replicas, "selector": {}, "serviceName": "a", "template": {} });
+    serde_json::from_value(json!({ "metadata": { "annotations": annotations }, "spec": spec })).unwrap()
 }
 
 #[test]
-fn a_database_is_the_elders_also_while_that_is_suspended_and_whatever_its_network() {
-    let with = |name: &str, second: u32, key: &str| {
+fn seed_is_checked_at_every_start_and_database_until_validator_has_joined() {
+    let never_started = stateful_set(0, false);
+    let stopped_member = stateful_set(0, true);
+    let running = stateful_set(1, false);
+
+    for (case, should_run, stored, expected) in [
+        ("created", true, None, vec![Seed, Database]),
+        ("created as suspended", false, None, vec![Database]),
+        ("first start", true, Some(&never_started), vec![Seed, Database]),
+        ("stays suspended", false, Some(&never_started), vec![]),
+        ("member is resumed", true, Some(&stopped_member), vec![Seed]),
+        ("already running", true, Some(&running), vec![]),
+    ] {
+        assert_eq!(taken_into_use(should_run, stored), expected, "{case}");
+    }
+}
+
+#[test]
+fn rival_holds_seed_while_running_and_database_even_while_stopped() {
+    let never_started = stateful_set(0, false);
+    let stopped_member = stateful_set(0, true);
+    let running = stateful_set(1, false);
+
+    for (case, rival, kind, contender, expected) in [
+        ("running", &running, Seed, None, true),
+        ("stopped", &stopped_member, Seed, None, false),
+        ("only the rival has a StatefulSet", &never_started, Database, None, true),
+        (
+            "rival was a member",
+            &stopped_member,
+            Database,
+            Some(&never_started),
+            true,
+        ),
+        (
+            "neither was a member",
+            &never_started,
+            Database,
+            Some(&never_started),
+            false,
+        ),
+    ] {
+        assert_eq!(has_it(rival, kind, contender), expected, "{case}");
+    }
+}
+
+#[test]
+fn older_rival_has_priority_for_database_even_if_suspended_or_on_other_network() {
+    let with_database = |name: &str, second: u32, key: &str| {
         let mut node = node(name, second, name);
-        let reference = json!({ "secretKeyRef": { "name": "postgres", "key": key } });
-        node["spec"]["validatorConfig"]["database"] = reference;
+        node["spec"]["validatorConfig"]["database"] = json!({ "secretKeyRef": { "name": "postgres", "key": key } });
         node
     };
-    let (mut elder, mut younger, other) = (with("elder", 1, "a"), with("younger", 2, "a"), with("other", 1, "b"));
-    elder["spec"]["suspended"] = json!(true);
+    let mut older = with_database("older", 1, "a");
+    older["spec"]["suspended"] = json!(true);
+    let mut younger = with_database("younger", 2, "a");
     younger["spec"]["network"] = json!("futurenet");
-    let guarded = |node: &Value| Arc::new(DeserializeGuard(Ok(read(node))));
-    let all = [&elder, &younger, &other, &node("without", 1, "seed")].map(guarded);
-    let before = |node: &Value| {
-        let node = read(node);
-        let rivals = rivals(&node, Exclusive::Database, &all);
-        let elder = super::elder(&node, Exclusive::Database, None, &rivals).map(ResourceExt::name_any);
+    let other_database = with_database("other", 1, "b");
+    let no_database = node("without", 1, "seed");
+    let nodes = [&older, &younger, &other_database, &no_database];
+    let cache = nodes.map(|node| cached(&parse(node)));
+
+    for (case, node, expected_older_rival, holder_once_rivals_started) in [
+        ("younger", &younger, Some("older"), Some("older")),
+        ("older", &older, None, Some("younger")),
+        ("other database", &other_database, None, None),
+        ("no database", &no_database, None, None),
+    ] {
+        assert_eq!(
+            older_rival(Database, node, &nodes).as_deref(),
+            expected_older_rival,
+            "{case}"
+        );
+
+        let node = parse(node);
         let claims = Claims::default();
-        rivals
-            .iter()
-            .for_each(|rival| claim(&claims, Exclusive::Database, rival));
-        (elder, holder(&claims, Exclusive::Database, &node, &all))
-    };
-    let name = |name: &str| Some(name.to_owned());
-    assert_eq!(before(&younger), (name("elder"), name("elder")));
-    assert_eq!(before(&elder), (None, name("younger")));
-    assert_eq!(before(&other), (None, None));
-    assert_eq!(before(&node("without", 1, "seed")), (None, None));
+        for rival in rivals(&node, Database, &cache) {
+            claim(&claims, Database, rival);
+        }
+        let found = holder(&claims, Database, &node, &cache);
+        assert_eq!(found.as_deref(), holder_once_rivals_started, "{case}");
+    }
 }
 
 #[test]
-fn the_elder_runs_and_at_one_time_the_uid_decides() {
-    let (a, b, c) = (node("a", 1, "seed"), node("b", 2, "seed"), node("c", 2, "seed"));
-    let all = [&a, &b, &c];
-    assert_eq!(names(&a, &all).1, None);
-    assert_eq!(names(&b, &all).1.as_deref(), Some("a"));
-    assert_eq!(names(&c, &[&b, &c]).1.as_deref(), Some("b"));
-    assert_eq!(names(&b, &[&b, &c]).1, None);
+fn older_rival_has_priority_for_seed_and_uid_breaks_ties() {
+    let a = node("a", 1, "seed");
+    let b = node("b", 2, "seed");
+    let c = node("c", 2, "seed");
+
+    assert_eq!(older_rival(Seed, &a, &[&a, &b, &c]), None);
+    assert_eq!(older_rival(Seed, &b, &[&a, &b, &c]).as_deref(), Some("a"));
+
+    // `b` and `c` were created in the same second.
+    assert_eq!(older_rival(Seed, &c, &[&b, &c]).as_deref(), Some("b"));
+    assert_eq!(older_rival(Seed, &b, &[&b, &c]), None);
 }
 
 #[test]
-fn only_one_seed_on_one_network_makes_rivals() {
-    let mine = node("mine", 5, "seed");
+fn rivals_are_validators_with_same_seed_namespace_and_network() {
+    let subject = node("subject", 5, "seed");
     let other_secret = node("other-secret", 1, "another");
     let mut other_network = node("other-network", 1, "seed");
     other_network["spec"]["network"] = json!("futurenet");
-    let mut elsewhere = node("elsewhere", 1, "seed");
-    elsewhere["metadata"]["namespace"] = json!("other");
+    let mut other_namespace = node("other-namespace", 1, "seed");
+    other_namespace["metadata"]["namespace"] = json!("other");
     let mut horizon = node("horizon", 1, "seed");
     horizon["spec"]["nodeType"] = json!("Horizon");
     let mut suspended = node("suspended", 1, "seed");
     suspended["spec"]["suspended"] = json!(true);
-    let mut spelled = node("spelled", 9, "seed");
-    spelled["spec"]["network"] = json!("Testnet");
-    let all = [
-        &mine,
+    let mut capitalized = node("capitalized", 9, "seed");
+    capitalized["spec"]["network"] = json!("Testnet");
+    let nodes = [
+        &subject,
         &other_secret,
         &other_network,
-        &elsewhere,
+        &other_namespace,
         &horizon,
         &suspended,
-        &spelled,
+        &capitalized,
     ];
-    let (rivals, elder) = names(&mine, &all);
-    assert_eq!(rivals, ["suspended", "spelled"]);
-    assert_eq!(elder, None, "a suspended one is not to run");
+    let cache = nodes.map(|node| cached(&parse(node)));
+
+    let found = rivals(&parse(&subject), Seed, &cache);
+
+    let names: Vec<_> = found.iter().map(|rival| rival.name_any()).collect();
+    assert_eq!(names, ["suspended", "capitalized"]);
+    assert_eq!(
+        older_rival(Seed, &subject, &nodes),
+        None,
+        "a suspended rival has no priority"
+    );
 }
 
 #[test]
-fn a_validator_keeps_its_claim_until_it_is_deleted_or_suspended() {
+fn started_validator_holds_seed_until_it_is_suspended_or_deleted() {
     let claims = Claims::default();
-    let (older, younger) = (read(&node("older", 1, "seed")), read(&node("younger", 2, "seed")));
-    let guarded = |node: &StellarNode| Arc::new(DeserializeGuard(Ok(node.clone())));
-    let both = [guarded(&older), guarded(&younger)];
-    // The younger one was seen first.
-    assert_eq!(holder(&claims, Exclusive::Seed, &younger, &[]), None);
-    claim(&claims, Exclusive::Seed, &younger);
+    let older = parse(&node("older", 1, "seed"));
+    let younger = parse(&node("younger", 2, "seed"));
+    let both = [cached(&older), cached(&younger)];
+
+    // The younger validator starts before the operator has seen the older.
+    assert_eq!(holder(&claims, Seed, &younger, &[]), None);
+    claim(&claims, Seed, &younger);
+    assert_eq!(holder(&claims, Seed, &older, &both).as_deref(), Some("younger"));
     assert_eq!(
-        holder(&claims, Exclusive::Seed, &older, &both).as_deref(),
-        Some("younger")
-    );
-    assert_eq!(
-        holder(&claims, Exclusive::Seed, &younger, &both).as_deref(),
+        holder(&claims, Seed, &younger, &both).as_deref(),
         Some("older"),
         "by age"
     );
+
+    // Once the younger validator is suspended, the older can start.
     let mut suspended = younger.clone();
     suspended.spec.suspended = true;
-    assert_eq!(holder(&claims, Exclusive::Seed, &older, &[guarded(&suspended)]), None);
-    claim(&claims, Exclusive::Seed, &older);
-    assert_eq!(
-        holder(&claims, Exclusive::Seed, &younger, &both).as_deref(),
-        Some("older")
-    );
-    assert_eq!(
-        holder(&claims, Exclusive::Seed, &younger, &[]),
-        None,
-        "the older one is gone"
-    );
+    assert_eq!(holder(&claims, Seed, &older, &[cached(&suspended)]), None);
+    claim(&claims, Seed, &older);
+    assert_eq!(holder(&claims, Seed, &younger, &both).as_deref(), Some("older"));
+
+    // The older validator is deleted.
+    assert_eq!(holder(&claims, Seed, &younger, &[]), None);
 }
 
 #[test]
-fn of_two_starts_with_one_seed_the_second_waits_until_the_first_is_written() {
+fn start_locks_out_rivals_until_its_guard_is_dropped() {
     let claims = Claims::default();
-    let [a, b, other] = [("a", "seed"), ("b", "seed"), ("c", "other")].map(|(name, seed)| read(&node(name, 1, seed)));
-    let kinds = [Exclusive::Seed, Exclusive::Database];
-    let first = claims.start(&a, &kinds);
-    assert!(first.is_some() && claims.start(&b, &kinds).is_none());
-    assert!(claims.start(&other, &kinds).is_some());
-    drop(first);
-    assert!(claims.start(&b, &kinds).is_some());
-    assert!(claims.start(&b, &kinds).is_some(), "what did not go on is forgotten");
+    let first = parse(&node("a", 1, "seed"));
+    let rival = parse(&node("b", 1, "seed"));
+    let unrelated = parse(&node("c", 1, "other"));
+    let kinds = [Seed, Database];
+
+    let guard = claims.start(&first, &kinds);
+    assert!(guard.is_some());
+    assert!(claims.start(&rival, &kinds).is_none());
+    assert!(claims.start(&unrelated, &kinds).is_some());
+
+    drop(guard);
+    assert!(claims.start(&rival, &kinds).is_some());
+    assert!(
+        claims.start(&rival, &kinds).is_some(),
+        "an abandoned start leaves no lock"
+    );
 }
