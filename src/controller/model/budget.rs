@@ -78,33 +78,32 @@ mod tests {
     use crate::controller::samples::{list_id, member, pod_mut, snapshot, workload_mut};
 
     #[test]
-    fn a_validator_counts_while_it_should_have_a_pod_that_the_budget_selects() {
+    fn expected_pods_count_validators_that_should_have_a_pod_in_the_group() {
         type Change = fn(&mut Validator);
         let cases: [(&str, Change, u32); 7] = [
-            ("it runs", |_| {}, 1),
-            ("its pod is refused", |validator| validator.pod = None, 1),
+            ("running", |_| {}, 1),
+            ("pod is missing", |validator| validator.pod = None, 1),
+            ("suspended but running", |validator| validator.suspended = true, 1),
+            ("scaled to 0", |validator| workload_mut(validator).replicas = 0, 0),
+            ("being deleted", |validator| validator.deleting = true, 0),
+            ("pod has no list label", |validator| pod_mut(validator).list = None, 0),
             (
-                "it is suspended and still runs",
-                |validator| validator.suspended = true,
-                1,
-            ),
-            ("it is scaled to 0", |validator| workload_mut(validator).replicas = 0, 0),
-            ("it is being deleted", |validator| validator.deleting = true, 0),
-            ("its pod has no label", |validator| pod_mut(validator).list = None, 0),
-            (
-                "its pod reads another list",
+                "pod reads another list",
                 |validator| pod_mut(validator).list = Some("other".to_owned()),
                 0,
             ),
         ];
-        for (what, change, expected) in cases {
+
+        for (case, change, expected) in cases {
             let mut validator = member("a", "10.0.0.1");
             pod_mut(&mut validator).list = Some(labels::DEFAULT_PEERS_CONFIG_MAP.to_owned());
             change(&mut validator);
             let snapshot = snapshot(vec![validator]);
-            let counted = ExpectedPods::new(&snapshot.validators);
-            assert_eq!(counted.count(&list_id("stellar")), expected, "{what}");
-            assert_eq!(counted.count(&list_id("tenant")), 0, "{what}");
+
+            let expected_pods = ExpectedPods::new(&snapshot.validators);
+
+            assert_eq!(expected_pods.count(&list_id("stellar")), expected, "{case}");
+            assert_eq!(expected_pods.count(&list_id("tenant")), 0, "{case}");
         }
     }
 }

@@ -143,9 +143,9 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_comes_before_its_consequence() {
+    fn diagnosis_prefers_a_cause_to_its_consequence() {
         let crash = "PodBlocked True CrashLoopBackOff";
-        for [winner, loser] in [
+        for [cause, consequence] in [
             ["SeedInUse True SeedInUse", "MachineReachable False MachineUnreachable"],
             ["MachineReachable False MachineUnreachable", crash],
             ["StorageHealthy False PvcDeleted", "CoreResponsive False CoreHung"],
@@ -161,30 +161,26 @@ mod tests {
             ["Ledger False Halted", "ProtocolSupported False PeersAreNewer"],
             ["Voting False LeftBehind", "RolloutStalled True DeadlineExceeded"],
         ] {
-            let node = node("Validator", &[loser, winner]);
+            let node = node("Validator", &[consequence, cause]);
             let conditions: Vec<_> = Condition::stored(&node).map(|(condition, _)| condition).collect();
-            assert_eq!(conditions.len(), 2, "{winner}, {loser}");
-            assert_eq!(diagnose(conditions).unwrap().message, winner);
+            assert_eq!(conditions.len(), 2, "{cause}, {consequence}");
+            assert_eq!(diagnose(conditions).unwrap().message, cause, "{consequence}");
         }
     }
 
     #[test]
-    fn the_ready_condition_refers_to_the_cause() {
+    fn not_ready_hint_names_the_condition_unless_it_is_part_of_a_normal_start() {
+        let failed_mount = Some("see the condition PodBlocked (FailedMount)");
+        let catching_up = Some("see the condition Ledger (CatchingUp)");
+
         for (node_type, condition, expected) in [
-            (
-                "Validator",
-                "PodBlocked True FailedMount",
-                Some("see the condition PodBlocked (FailedMount)"),
-            ),
+            ("Validator", "PodBlocked True FailedMount", failed_mount),
             ("Validator", "Ledger False Comparing", None),
             ("Validator", "Ledger True NewSeed", None),
-            (
-                "SorobanRpc",
-                "Ledger False CatchingUp",
-                Some("see the condition Ledger (CatchingUp)"),
-            ),
+            ("SorobanRpc", "Ledger False CatchingUp", catching_up),
         ] {
-            assert_eq!(not_ready_hint(&node(node_type, &[condition])).as_deref(), expected);
+            let hint = not_ready_hint(&node(node_type, &[condition]));
+            assert_eq!(hint.as_deref(), expected, "{condition}");
         }
     }
 }

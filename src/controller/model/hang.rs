@@ -89,7 +89,8 @@ mod tests {
 
     #[test]
     fn backoff_doubles_up_to_a_limit_and_starts_over_after_a_day() {
-        for (case, count, pod_uid, now, end, next_count) in [
+        // The last restart replaced the pod `old` at second 0.
+        for (case, past_restarts, pod_uid, now, backoff_end, next_count) in [
             ("second hang", 1, "new", 899, Some(900), 2),
             ("backoff has ended", 1, "new", 900, None, 2),
             ("fourth hang", 3, "new", 900, Some(3600), 4),
@@ -101,10 +102,11 @@ mod tests {
         ] {
             let record = HangRestart {
                 at: at(0),
-                count,
+                count: past_restarts,
                 pod_uid: "old".to_owned(),
             };
-            assert_eq!(record.backoff_end(pod_uid, at(now)), end.map(at), "{case}");
+
+            assert_eq!(record.backoff_end(pod_uid, at(now)), backoff_end.map(at), "{case}");
             assert_eq!(
                 HangRestart::next(Some(&record), pod_uid, at(now)).count,
                 next_count,

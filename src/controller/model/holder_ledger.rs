@@ -67,33 +67,27 @@ mod tests {
     use crate::controller::samples::at;
 
     #[test]
-    fn only_recent_increases_count() {
-        // The ledger numbers of polls that are 5 s apart, and whether the ledger is advancing and has advanced twice.
-        let cases: [(&[u32], bool, bool); 6] = [
-            (&[7], false, false),
-            (&[7, 9], true, false),
-            (&[7, 8, 9], true, true),
-            (&[7, 8, 8], true, false),
-            (&[7, 8, 9, 9, 9], false, true),
-            (&[7, 8, 9, 1], false, false),
-        ];
-
-        for (numbers, is_advancing, has_advanced_twice) in cases {
+    fn ledger_is_advancing_only_if_a_recent_poll_showed_a_higher_number() {
+        // The polls are 5 s apart.
+        for (case, polled_numbers, is_advancing, has_advanced_twice) in [
+            ("first poll", vec![7], false, false),
+            ("one increase", vec![7, 9], true, false),
+            ("two increases", vec![7, 8, 9], true, true),
+            ("last increase 5 s ago", vec![7, 8, 8], true, false),
+            ("last increase 10 s ago", vec![7, 8, 9, 9, 9], false, true),
+            ("decrease", vec![7, 8, 9, 1], false, false),
+        ] {
             let mut ledger = None;
             let mut now = 0;
-            for &number in numbers {
+            for number in polled_numbers {
                 now += 5;
                 ledger = Some(HolderLedger::after_poll(ledger, number, at(now)));
             }
 
             let ledger = ledger.unwrap();
-            assert_eq!(ledger.is_advancing(at(now)), is_advancing, "{numbers:?}");
-            assert_eq!(
-                ledger.has_advanced_twice_since(at(0)),
-                has_advanced_twice,
-                "{numbers:?}"
-            );
-            assert!(!ledger.has_advanced_twice_since(at(now)), "{numbers:?}");
+            assert_eq!(ledger.is_advancing(at(now)), is_advancing, "{case}");
+            assert_eq!(ledger.has_advanced_twice_since(at(0)), has_advanced_twice, "{case}");
+            assert!(!ledger.has_advanced_twice_since(at(now)), "{case}");
         }
     }
 }

@@ -241,14 +241,14 @@ mod tests {
     use clap::Parser;
 
     #[derive(Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         options: Options,
     }
 
     #[test]
-    fn the_command_line_and_the_default_say_the_same() {
-        let parsed = Line::parse_from(["test"]).options;
+    fn command_line_defaults_equal_options_default() {
+        let parsed = CommandLine::parse_from(["test"]).options;
         assert_eq!(format!("{parsed:?}"), format!("{:?}", Options::default()));
     }
 }

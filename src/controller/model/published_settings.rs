@@ -73,7 +73,7 @@ mod tests {
     use crate::controller::model::options::{AddressMode, RestartMode};
 
     #[test]
-    fn what_decides_is_read_as_it_was_written() {
+    fn largest_settings_round_trip_within_annotation_size_limit() {
         let options = Options {
             restart: RestartMode::Unlinked,
             address_mode: AddressMode::Dns,
@@ -86,44 +86,48 @@ mod tests {
             operator_namespace: "o".repeat(63),
             options,
         };
+
         let text = settings.to_annotation_with(Spacing { ledgers: u16::MAX });
+
         assert_eq!(parse_spacing(&text).ledgers, u16::MAX);
         assert_eq!(parse_spacing(&settings.to_annotation()), Spacing::NONE);
-        assert!(
-            text.contains(r#""restart":"unlinked""#) && text.contains(r#""quiet":"1s 500ms""#),
-            "{text}"
-        );
+        assert!(text.contains(r#""restart":"unlinked""#), "{text}");
+        assert!(text.contains(r#""quiet":"1s 500ms""#), "{text}");
         assert_eq!(PublishedSettings::parse(&text), Some(settings));
         assert!(text.len() <= MAX_ANNOTATION_BYTES, "{}", text.len());
     }
 
+    fn annotation(options: &str) -> String {
+        format!(r#"{{"operatorNamespace":"stellar","options":{options}}}"#)
+    }
+
     #[test]
-    fn what_no_operator_writes_is_ignored() {
-        let settings = |options: &str| format!(r#"{{"operatorNamespace":"stellar","options":{options}}}"#);
-        let parsed = |options: &str| PublishedSettings::parse(&settings(options));
-        assert_eq!(parsed("{}").unwrap().options, Options::default());
-        assert!(parsed(r#"{"a-later-one":1}"#).is_some());
-        let longest = parsed(r#"{"propagation":"9999999999999s"}"#)
-            .unwrap()
-            .options
-            .propagation;
-        assert!(longest.checked_mul(1000).is_some());
-        for wrong in [
-            r#"{"restart":"sometimes"}"#,
-            r#"{"max-unavailable":0}"#,
-            r#"{"quiet":"-1s"}"#,
-            r#"{"quiet":1}"#,
-            "1",
+    fn parse_accepts_missing_and_unknown_options() {
+        let missing = PublishedSettings::parse(&annotation("{}"));
+        assert_eq!(missing.unwrap().options, Options::default());
+
+        assert!(PublishedSettings::parse(&annotation(r#"{"a-later-one":1}"#)).is_some());
+    }
+
+    #[test]
+    fn huge_parsed_duration_can_be_multiplied_without_overflow() {
+        let settings = PublishedSettings::parse(&annotation(r#"{"propagation":"9999999999999s"}"#)).unwrap();
+
+        assert!(settings.options.propagation.checked_mul(1000).is_some());
+    }
+
+    #[test]
+    fn parse_rejects_invalid_or_oversized_settings() {
+        for (case, text) in [
+            ("unknown restart mode", annotation(r#"{"restart":"sometimes"}"#)),
+            ("no restart slots", annotation(r#"{"max-unavailable":0}"#)),
+            ("negative duration", annotation(r#"{"quiet":"-1s"}"#)),
+            ("duration without a unit", annotation(r#"{"quiet":1}"#)),
+            ("options are not an object", annotation("1")),
+            ("invalid namespace", annotation("{}").replace("stellar", "a/../b")),
+            ("oversized", annotation("{}") + &" ".repeat(MAX_ANNOTATION_BYTES)),
         ] {
-            assert_eq!(parsed(wrong), None, "{wrong}");
+            assert_eq!(PublishedSettings::parse(&text), None, "{case}");
         }
-        assert_eq!(
-            PublishedSettings::parse(&settings("{}").replace("stellar", "a/../b")),
-            None
-        );
-        assert_eq!(
-            PublishedSettings::parse(&(settings("{}") + &" ".repeat(MAX_ANNOTATION_BYTES))),
-            None
-        );
     }
 }

@@ -130,37 +130,48 @@ mod tests {
     use super::*;
     use crate::controller::samples::{at, public_key};
 
+    /// `set` is in stellar-core's format, where `t` is the threshold and `v` lists the validators and inner sets.
     fn report(set: &Value, missing: &[String]) -> Option<QuorumReport> {
         serde_json::from_value(json!({ "set": set, "missing": missing })).ok()
     }
 
     #[test]
-    fn silence_keeps_a_missed_key_and_an_answer_dates_its_return() {
-        let set = json!({ "t": 1, "v": [public_key(1), { "t": 1, "v": [public_key(2)] }] });
-        let missed = TrackedQuorumReport::after_poll(None, report(&set, &[public_key(2)]), at(0));
-        let silent = TrackedQuorumReport::after_poll(missed.as_ref(), None, at(1)).unwrap();
-        assert!(silent.stale_since.is_some() && silent.missing.contains(&public_key(2)));
-        let back = TrackedQuorumReport::after_poll(Some(&silent), report(&set, &[]), at(2)).unwrap();
-        assert_eq!((back.stale_since, back.returned_at[&public_key(2)]), (None, at(2)));
-        assert_eq!(TrackedQuorumReport::after_poll(Some(&back), None, at(3)), None);
+    fn report_outlives_failed_poll_only_while_votes_are_missing() {
+        let key = public_key(2);
+        let set = json!({ "t": 1, "v": [public_key(1), { "t": 1, "v": [key] }] });
+        let votes_missing = TrackedQuorumReport::after_poll(None, report(&set, &[public_key(2)]), at(0));
+
+        let unresponsive = TrackedQuorumReport::after_poll(votes_missing.as_ref(), None, at(1)).unwrap();
+        assert!(unresponsive.stale_since.is_some());
+        assert!(unresponsive.missing.contains(&key));
+
+        let votes_returned = TrackedQuorumReport::after_poll(Some(&unresponsive), report(&set, &[]), at(2)).unwrap();
+        assert_eq!(votes_returned.stale_since, None);
+        assert_eq!(votes_returned.returned_at[&key], at(2));
+
+        let unresponsive_again = TrackedQuorumReport::after_poll(Some(&votes_returned), None, at(3));
+        assert_eq!(unresponsive_again, None);
     }
 
     #[test]
-    fn a_report_that_no_stellar_core_gives_counts_as_none() {
-        let deep = (0..6).fold(json!(public_key(1)), |inner, _| json!({ "t": 1, "v": [inner] }));
-        for (set, missing) in [
-            (json!({ "t": 2, "v": [public_key(1)] }), public_key(1)),
-            (json!({ "t": 0, "v": [public_key(1)] }), public_key(1)),
-            (json!({ "t": 1, "v": [public_key(1), public_key(1)] }), public_key(1)),
-            (json!({ "t": 1, "v": [public_key(1)] }), public_key(2)),
-            (json!({ "t": 1, "v": ["run this"] }), "run this".to_owned()),
-            (deep, public_key(1)),
+    fn invalid_quorum_report_is_ignored() {
+        let key = || public_key(1);
+        let deeply_nested = (0..6).fold(json!(key()), |inner, _| json!({ "t": 1, "v": [inner] }));
+
+        for (case, set, missing) in [
+            ("threshold too high", json!({ "t": 2, "v": [key()] }), key()),
+            ("zero threshold", json!({ "t": 0, "v": [key()] }), key()),
+            ("duplicate key", json!({ "t": 1, "v": [key(), key()] }), key()),
+            (
+                "missing key is not in set",
+                json!({ "t": 1, "v": [key()] }),
+                public_key(2),
+            ),
+            ("not a key", json!({ "t": 1, "v": ["run this"] }), "run this".to_owned()),
+            ("too deeply nested", deeply_nested, key()),
         ] {
-            assert_eq!(
-                TrackedQuorumReport::after_poll(None, report(&set, &[missing]), at(0)),
-                None,
-                "{set}"
-            );
+            let tracked = TrackedQuorumReport::after_poll(None, report(&set, &[missing]), at(0));
+            assert_eq!(tracked, None, "{case}");
         }
     }
 }

@@ -238,6 +238,7 @@ mod tests {
 
     use super::*;
 
+    /// Each letter in `names` is a validator.
     fn set(threshold_percent: u8, names: &str) -> CaptiveQuorumSet {
         CaptiveQuorumSet {
             threshold_percent,
@@ -246,36 +247,46 @@ mod tests {
     }
 
     #[test]
-    fn which_sets_serve_as_a_newer_one() {
-        for (old, new, expected, why) in [
+    fn old_quorum_set_can_stand_in_only_after_small_membership_change() {
+        for (old, new, expected, case) in [
             ("abcd", "abcde", true, "four of five include three of the four"),
             ("abcd", "abc", true, "all three are three of the four"),
             ("abcde", "abcd", false, "three of four are not four of five"),
             ("abcd", "abce", false, "a, b and e are only two of the four"),
             ("abcd", "abcdef", false, "three are no majority of six"),
             ("a", "abc", false, "one is no majority of three"),
-            ("aabc", "abc", false, "stellar-core refuses a key that stands twice"),
+            ("aabc", "abc", false, "stellar-core refuses a duplicate key"),
         ] {
-            assert_eq!(set(67, old).can_stand_in_for(&set(67, new)), expected, "{why}");
+            assert_eq!(set(67, old).can_stand_in_for(&set(67, new)), expected, "{case}");
         }
+    }
+
+    /// Returns the validators `a` to `g` whose bits are set in `mask`.
+    fn names(mask: u8) -> String {
+        let selected = ('a'..='g').zip(0..).filter(|(_, bit)| mask >> bit & 1 == 1);
+        selected.map(|(name, _)| name).collect()
     }
 
     proptest! {
         #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(2026), ..ProptestConfig::default() })]
 
         #[test]
-        fn a_set_that_serves_is_met_by_each_quorum_and_by_no_minority(
+        fn old_set_can_stand_in_iff_met_by_every_new_quorum_and_no_minority(
             old in 1..128_u8, new in 1..128_u8, percents in (51..=100_u8, 51..=100_u8),
         ) {
-            let names = |bits: u8| ('a'..='g').zip(0..).filter(|(_, bit)| bits >> bit & 1 == 1).map(|(name, _)| name).collect::<String>();
-            let (older, newer) = (set(percents.0, &names(old)), set(percents.1, &names(new)));
-            let count = |bits: u8| bits.count_ones() as usize;
-            let is_right = (0..128_u8).all(|agreeing| {
-                let is_met = count(agreeing & old) >= older.threshold();
-                let of_newer = count(agreeing & new);
-                if is_met { 2 * of_newer > count(new) } else { of_newer < newer.threshold() }
+            let old_set = set(percents.0, &names(old));
+            let new_set = set(percents.1, &names(new));
+            let count = |mask: u8| mask.count_ones() as usize;
+
+            // Try every combination of validators that could agree on a ledger.
+            let expected = (0..128_u8).all(|agreeing| {
+                let meets_old_set = count(agreeing & old) >= old_set.threshold();
+                let meets_new_set = count(agreeing & new) >= new_set.threshold();
+                let is_new_majority = 2 * count(agreeing & new) > count(new);
+                if meets_old_set { is_new_majority } else { !meets_new_set }
             });
-            prop_assert_eq!(older.can_stand_in_for(&newer), is_right);
+
+            prop_assert_eq!(old_set.can_stand_in_for(&new_set), expected);
         }
     }
 }

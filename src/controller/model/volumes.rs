@@ -150,46 +150,59 @@ mod tests {
         keys
     }
 
-    fn claim(quorum: &Value) -> ObjectMeta {
+    /// The PVC of validator `a-1`, with a valid ledger record whose quorum set is then patched with `quorum`.
+    fn pvc(quorum: &Value) -> ObjectMeta {
         let mut record = json!({
             "network": "0123456789abcdef", "list": "l".repeat(253), "publicKey": keys(1)[0],
             "quorum": { "since": "2026-01-01T00:00:00Z", "thresholdPercent": 67, "validators": keys(4) },
         });
         json_patch::merge(&mut record["quorum"], quorum);
-        let claim = json!({ "name": "data-a-1-0", "annotations": { labels::LEDGER: record.to_string() } });
-        serde_json::from_value(claim).unwrap()
+        let pvc = json!({ "name": "data-a-1-0", "annotations": { labels::LEDGER: record.to_string() } });
+        serde_json::from_value(pvc).unwrap()
     }
 
     #[test]
-    fn only_a_record_that_the_operator_can_have_written_is_believed() {
-        for (quorum, is_believed) in [
-            (json!({}), true),
-            (json!({ "validators": keys(100) }), true),
-            (json!({ "validators": keys(101) }), false),
-            (json!({ "validators": [] }), false),
-            (json!({ "validators": [keys(1)[0], keys(1)[0]] }), false),
-            (json!({ "validators": ["\"]\nNODE_SEED=\"S"] }), false),
-            (json!({ "thresholdPercent": 50 }), false),
-            (json!({ "since": null }), false),
-            (json!({ "padding": "x".repeat(MAX_RECORD_BYTES) }), false),
+    fn ledger_record_on_pvc_is_ignored_if_its_quorum_set_is_invalid() {
+        for (case, quorum, is_accepted) in [
+            ("valid", json!({}), true),
+            ("100 validators", json!({ "validators": keys(100) }), true),
+            ("101 validators", json!({ "validators": keys(101) }), false),
+            ("no validators", json!({ "validators": [] }), false),
+            (
+                "duplicate key",
+                json!({ "validators": [keys(1)[0], keys(1)[0]] }),
+                false,
+            ),
+            (
+                "injected setting",
+                json!({ "validators": ["\"]\nNODE_SEED=\"S"] }),
+                false,
+            ),
+            ("no majority", json!({ "thresholdPercent": 50 }), false),
+            ("no time", json!({ "since": null }), false),
+            ("oversized", json!({ "padding": "x".repeat(MAX_RECORD_BYTES) }), false),
         ] {
-            let volume = Volume::from_pvc(&claim(&quorum)).unwrap();
-            assert_eq!(
-                (volume.node.as_str(), volume.record.is_some()),
-                ("a-1", is_believed),
-                "{quorum}"
-            );
+            let volume = Volume::from_pvc(&pvc(&quorum)).unwrap();
+
+            assert_eq!(volume.node, "a-1", "{case}");
+            assert_eq!(volume.record.is_some(), is_accepted, "{case}");
         }
     }
 
     #[test]
-    fn a_claim_of_another_name_or_on_its_way_out_is_no_volume() {
-        for claim in [
-            json!({ "name": "rpc-data" }),
-            json!({ "name": "data-a-1" }),
-            json!({ "name": "data-a-0", "deletionTimestamp": "2026-01-01T00:00:00Z" }),
+    fn unrelated_or_terminating_pvc_is_not_a_validator_volume() {
+        let terminating = json!({ "name": "data-a-0", "deletionTimestamp": "2026-01-01T00:00:00Z" });
+
+        for (case, metadata) in [
+            ("PVC of an RPC node", json!({ "name": "rpc-data" })),
+            ("PVC of a second pod", json!({ "name": "data-a-1" })),
+            ("terminating", terminating),
         ] {
-            assert_eq!(Volume::from_pvc(&serde_json::from_value(claim).unwrap()), None);
+            assert_eq!(
+                Volume::from_pvc(&serde_json::from_value(metadata).unwrap()),
+                None,
+                "{case}"
+            );
         }
     }
 }
