@@ -1,4 +1,4 @@
-//! A vote for a newer protocol waits until the new release has been seen to work.
+//! Tests that the vote for a newer protocol waits until all nodes are Ready with a release that supports it.
 
 use serde_json::{Value, json};
 
@@ -15,6 +15,7 @@ use crate::pod_messages::start::{Role, StartPermit};
 use crate::pod_messages::upgrade::Parameters;
 use crate::pod_messages::{Ledger, from_text};
 
+/// The index of the RPC node. The validators `a` and `b` have the indices 0 and 1.
 const RPC: usize = 2;
 
 /// Two voting validators and an RPC, all with release 28. The RPC is not Ready, and no ledger is known.
@@ -29,6 +30,7 @@ fn ledger(number: u32) -> Ledger {
 }
 
 impl Cluster {
+    /// `protocol` is the `upgrades.protocolVersion` in both validators' specs.
     fn new(protocol: impl Into<Value>) -> Self {
         let network = Network::parse("Orchard ; 2026");
         let upgrades = json!({ "protocolVersion": protocol.into() });
@@ -60,7 +62,7 @@ impl Cluster {
         self.roster.get_mut(&self.versions[index].node)
     }
 
-    fn report(&mut self, index: usize, protocol: u32) {
+    fn report_protocol(&mut self, index: usize, protocol: u32) {
         self.details(index).polled.ledger_report = Some(Report {
             ledger: ledger(9),
             protocol,
@@ -87,7 +89,8 @@ impl Cluster {
         self.versions[index].lacks_ready_pods = true;
     }
 
-    fn hold_slot(&mut self, namespace: &str) {
+    /// Gives the network's restart slot to a validator `b` in this namespace.
+    fn restart_in(&mut self, namespace: &str) {
         let holder = &self.snapshot.validators[1];
         let lease = self
             .snapshot
@@ -131,53 +134,59 @@ impl Cluster {
 }
 
 #[test]
-fn a_newer_protocol_waits_for_each_node_and_for_the_last_restart() {
-    for (desired, meanwhile) in [(json!(28), None), (json!("Newest"), Some(27))] {
-        let mut cluster = Cluster::new(desired);
-        cluster.report(0, 27);
-        assert_eq!(cluster.vote(), meanwhile);
+fn vote_for_newer_protocol_waits_until_all_nodes_are_ready_and_restarted() {
+    for (desired, vote_while_waiting) in [(json!(28), None), (json!("Newest"), Some(27))] {
+        let mut cluster = Cluster::new(desired.clone());
+        cluster.report_protocol(0, 27);
+        assert_eq!(cluster.vote(), vote_while_waiting, "{desired}");
+        let message = cluster.message();
         assert!(
-            cluster
-                .message()
-                .contains("stellar/rpc, which is not Ready: repair or suspend")
+            message.contains("stellar/rpc, which is not Ready: repair or suspend"),
+            "{desired}: {message}"
         );
 
         cluster.versions[RPC].lacks_ready_pods = false;
-        cluster.hold_slot("stellar");
-        assert_eq!(cluster.vote(), meanwhile);
-        assert!(cluster.message().contains("stellar/b, which is still restarting"));
+        cluster.restart_in("stellar");
+        assert_eq!(cluster.vote(), vote_while_waiting, "{desired}");
+        let message = cluster.message();
+        assert!(
+            message.contains("stellar/b, which is still restarting"),
+            "{desired}: {message}"
+        );
 
-        cluster.hold_slot("another-tenant");
-        assert_eq!(cluster.vote(), Some(28));
+        cluster.restart_in("another-tenant");
+        assert_eq!(cluster.vote(), Some(28), "{desired}");
 
+        // A vote that has not passed yet is withdrawn.
         cluster.versions[RPC].lacks_ready_pods = true;
-        assert_eq!(cluster.vote(), meanwhile, "a vote that has not passed is withdrawn");
+        assert_eq!(cluster.vote(), vote_while_waiting, "{desired}");
     }
 }
 
 #[test]
-fn an_ordinary_restart_changes_neither_vote_nor_status() {
+fn restart_after_upgrade_changes_neither_vote_nor_status() {
     for desired in [json!(28), json!("Newest")] {
         for is_port_blocked in [false, true] {
+            let case = format!("{desired}, sidecar port blocked: {is_port_blocked}");
             let mut cluster = Cluster::new(desired.clone());
             cluster.versions[RPC].lacks_ready_pods = false;
             if !is_port_blocked {
-                cluster.report(0, 28);
+                cluster.report_protocol(0, 28);
             }
-            assert_eq!(cluster.vote(), Some(28));
+            assert_eq!(cluster.vote(), Some(28), "{case}");
             let before = cluster.plan();
 
-            cluster.hold_slot("stellar");
+            cluster.restart_in("stellar");
             cluster.versions[1].lacks_ready_pods = true;
-            assert_eq!(cluster.plan(), before);
+            assert_eq!(cluster.plan(), before, "{case}");
         }
     }
 }
 
 #[test]
-fn a_new_network_does_not_wait_for_rpc() {
+fn new_network_votes_for_newest_protocol_without_waiting_for_rpc() {
     let mut reporting = Cluster::new("Newest");
-    reporting.report(0, 0);
+    reporting.report_protocol(0, 0);
     assert_eq!(reporting.vote(), Some(28));
 
     let mut port_blocked = Cluster::new("Newest");
@@ -187,10 +196,10 @@ fn a_new_network_does_not_wait_for_rpc() {
 }
 
 #[test]
-fn a_wiped_volume_is_not_a_new_network() {
+fn validator_with_wiped_volume_is_not_mistaken_for_new_network() {
     let mut cluster = Cluster::new("Newest");
     cluster.start_with_empty_volume(0, Role::Start);
-    cluster.report(0, 0);
+    cluster.report_protocol(0, 0);
     assert_eq!(cluster.vote(), None);
 
     cluster.details(1).upgrades.stored_status.ledger = Some(LedgerStatus {
@@ -201,17 +210,17 @@ fn a_wiped_volume_is_not_a_new_network() {
 }
 
 #[test]
-fn a_restore_is_not_a_new_network() {
+fn restore_from_backup_is_not_mistaken_for_new_network() {
     let mut cluster = Cluster::new("Newest");
     for index in [0, 1] {
         cluster.start_with_empty_volume(index, Role::Restore(ledger(639)));
-        cluster.report(index, 0);
+        cluster.report_protocol(index, 0);
     }
     assert_eq!(cluster.vote(), None);
 }
 
 #[test]
-fn with_a_blocked_port_the_vote_waits_only_until_all_nodes_are_ready() {
+fn vote_needs_only_ready_nodes_when_sidecars_are_unreachable() {
     let mut cluster = Cluster::new("Newest");
     assert_eq!(cluster.vote(), None);
     assert!(cluster.message().contains("stellar/rpc, which is not Ready"));
@@ -221,23 +230,18 @@ fn with_a_blocked_port_the_vote_waits_only_until_all_nodes_are_ready() {
 }
 
 #[test]
-fn a_pending_change_or_an_unreadable_lease_blocks_the_vote() {
+fn outdated_pod_or_unreadable_lease_blocks_the_vote() {
     let mut cluster = Cluster::new(28);
     cluster.versions[RPC].lacks_ready_pods = false;
-    cluster.report(0, 27);
-    cluster
-        .details(0)
-        .polled
-        .ledger_report
-        .as_mut()
-        .unwrap()
-        .upgrades
-        .supported = Some(28);
+    cluster.report_protocol(0, 27);
+    let report = cluster.details(0).polled.ledger_report.as_mut().unwrap();
+    report.upgrades.supported = Some(28);
+
     cluster.versions[0].has_outdated_pod = true;
     assert_eq!(cluster.vote(), None);
 
     cluster.versions[0].has_outdated_pod = false;
-    cluster.hold_slot("another-tenant");
+    cluster.restart_in("another-tenant");
     assert_eq!(cluster.vote(), Some(28));
 
     cluster.snapshot.slots.values_mut().next().unwrap().readable = false;
@@ -245,8 +249,11 @@ fn a_pending_change_or_an_unreadable_lease_blocks_the_vote() {
 }
 
 #[test]
-fn missing_reports_do_not_keep_a_vote_that_has_not_passed() {
-    for (stored_protocol, time) in [(Some(27), 0), (None, i64::MAX)] {
+fn pending_vote_is_withdrawn_for_unready_node_even_without_reports() {
+    for (case, stored_protocol, time) in [
+        ("status shows an older protocol", Some(27), 0),
+        ("vote is scheduled for later", None, i64::MAX),
+    ] {
         let mut cluster = Cluster::new(28);
         let state = &mut cluster.details(0).upgrades;
         state.parameters = Some(json!({ "protocolVersion": 28, "time": time }).to_string());
@@ -255,18 +262,18 @@ fn missing_reports_do_not_keep_a_vote_that_has_not_passed() {
             armed: None,
         });
 
-        assert_eq!(cluster.vote(), None, "{stored_protocol:?}");
+        assert_eq!(cluster.vote(), None, "{case}");
     }
 }
 
 #[test]
-fn with_a_blocked_port_the_reason_outlasts_the_last_annotated_pod() {
+fn reason_stays_not_reported_during_restart_when_sidecars_are_unreachable() {
     let mut cluster = Cluster::new(28);
     let id = cluster.versions[0].node.clone();
     cluster.versions[RPC].lacks_ready_pods = false;
     cluster.details(0).upgrades.stored_status = cluster.plan().statuses[&id].clone();
 
-    cluster.hold_slot("stellar");
+    cluster.restart_in("stellar");
     assert_eq!(cluster.vote(), None);
     let condition = cluster.plan().statuses[&id].condition.clone().unwrap();
     assert_eq!(condition.reason, UpgradedReason::NotReported);

@@ -1,3 +1,5 @@
+//! Tests which upgrades a validator is told to vote for, and what its `Upgraded` condition says.
+
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -9,6 +11,9 @@ use crate::crd::Network;
 use crate::pod_messages::from_text;
 use crate::pod_messages::live::{Report, UpgradeReport};
 use crate::pod_messages::upgrade::{EXPIRED_MESSAGE, Parameters, Progress, Vote};
+
+/// The passphrase of a private network.
+const PRIVATE: &str = "Orchard ; 2026";
 
 /// One validator of release 27, whose pod can vote.
 struct World {
@@ -33,17 +38,17 @@ impl World {
             versions: Vec::new(),
         };
         if network == PRIVATE {
-            world.with("a", "27.1.0")
+            world.with_node("a", "27.1.0")
         } else {
             world
         }
     }
 
-    fn with(mut self, name: &str, version: &str) -> Self {
-        let own = &self.snapshot.validators[0];
+    fn with_node(mut self, name: &str, version: &str) -> Self {
+        let validator = &self.snapshot.validators[0];
         self.versions.push(NodeVersion {
-            node: NodeId::new(&own.id.namespace, name),
-            network: own.network.clone(),
+            node: NodeId::new(&validator.id.namespace, name),
+            network: validator.network.clone(),
             version: version.to_owned(),
             has_outdated_pod: false,
             lacks_ready_pods: false,
@@ -51,10 +56,10 @@ impl World {
         self
     }
 
-    /// The pod says that its ledger has this protocol, and how far it is with its annotation.
-    fn reports(&mut self, protocol: u32, progress: Option<Progress>) {
+    /// Makes the sidecar report its ledger's protocol, and its progress with the vote that the operator has planned.
+    fn report(&mut self, protocol: u32, progress: Option<Progress>) {
         self.settle();
-        let parameters = self.parameters().map(|all| all.digest());
+        let parameters = self.parameters().map(|parameters| parameters.digest());
         let vote = parameters.zip(progress).map(|(parameters, progress)| Vote {
             parameters,
             progress,
@@ -79,7 +84,7 @@ impl World {
         plan(&self.snapshot, &roster, &self.versions)
     }
 
-    /// Makes the writes of a plan, after which the next one has none. Returns reason and message.
+    /// Applies the plan and checks that the next plan changes nothing. Returns the condition's reason and message.
     fn settle(&mut self) -> Option<(UpgradedReason, String)> {
         let first = self.plan();
         for (_, text) in first.parameters {
@@ -87,10 +92,9 @@ impl World {
         }
         self.details.upgrades.stored_status = first.statuses.values().next().cloned().unwrap_or_default();
         let second = self.plan();
-        assert!(
-            second.parameters.is_empty() && second.statuses == first.statuses,
-            "{second:?}"
-        );
+        assert!(second.parameters.is_empty(), "{second:?}");
+        assert_eq!(second.statuses, first.statuses);
+
         let condition = self.details.upgrades.stored_status.condition.clone()?;
         Some((condition.reason, condition.message))
     }
@@ -99,17 +103,20 @@ impl World {
         from_text(self.details.upgrades.parameters.as_deref()?)
     }
 
-    fn protocol(&mut self) -> Option<u32> {
+    fn settled_reason(&mut self) -> UpgradedReason {
+        let (reason, _) = self.settle().unwrap();
+        reason
+    }
+
+    fn voted_protocol(&mut self) -> Option<u32> {
         self.settle();
         self.parameters()?.protocol_version
     }
 }
 
-const PRIVATE: &str = "Orchard ; 2026";
-
 #[test]
-fn a_protocol_waits_for_each_node_that_is_too_old_and_names_it() {
-    for (desired, rpc, protocol, words) in [
+fn protocol_vote_waits_for_node_that_is_too_old_and_names_it() {
+    for (desired, rpc_version, expected_vote, expected_text) in [
         (json!(27), "27.0.0", Some(27), ""),
         (json!(27), "v28.0.0@sha256:ab", Some(27), ""),
         (json!(27), "26.0.1", None, "/rpc, which supports only protocol 26"),
@@ -119,171 +126,208 @@ fn a_protocol_waits_for_each_node_that_is_too_old_and_names_it() {
         (json!("Newest"), "26.0.1", Some(26), ""),
         (json!("Newest"), "2.32.0", None, "names no release"),
     ] {
-        let mut world = World::new(PRIVATE, &json!({ "protocolVersion": desired, "baseFee": 200 })).with("rpc", rpc);
-        assert_eq!(world.protocol(), protocol, "{desired} {rpc}");
-        assert_eq!(world.parameters().unwrap().base_fee, Some(200));
+        let case = format!("protocol {desired} with RPC {rpc_version}");
+        let upgrades = json!({ "protocolVersion": desired, "baseFee": 200 });
+        let mut world = World::new(PRIVATE, &upgrades).with_node("rpc", rpc_version);
+
+        assert_eq!(world.voted_protocol(), expected_vote, "{case}");
+        assert_eq!(world.parameters().unwrap().base_fee, Some(200), "{case}");
+
         let (reason, message) = world.settle().unwrap();
-        assert_eq!(reason == UpgradedReason::Waiting, protocol.is_none(), "{message}");
-        assert!(message.contains(words), "{message}");
+        assert_eq!(
+            reason == UpgradedReason::Waiting,
+            expected_vote.is_none(),
+            "{case}: {message}"
+        );
+        assert!(message.contains(expected_text), "{case}: {message}");
     }
 }
 
 #[test]
-fn a_new_version_counts_once_its_old_pods_are_gone_and_only_in_the_own_namespace() {
-    let mut world = World::new(PRIVATE, &json!({ "protocolVersion": 27 })).with("rpc", "27.0.0");
+fn outdated_pod_blocks_protocol_vote_only_in_same_namespace() {
+    let mut world = World::new(PRIVATE, &json!({ "protocolVersion": 27 })).with_node("rpc", "27.0.0");
     world.versions[1].has_outdated_pod = true;
-    assert_eq!(world.protocol(), None);
-    world.versions[1].node.namespace = "of-a-stranger".to_owned();
-    assert_eq!(world.protocol(), Some(27));
+    assert_eq!(world.voted_protocol(), None);
+
+    world.versions[1].node.namespace = "another-tenant".to_owned();
+    assert_eq!(world.voted_protocol(), Some(27));
 }
 
 #[test]
-fn the_condition_follows_the_reports_and_outlives_a_restart() {
+fn upgraded_condition_follows_sidecar_reports_and_survives_restart() {
     let mut world = World::new(PRIVATE, &json!({ "protocolVersion": "Newest" }));
-    assert_eq!(world.settle().unwrap().0, UpgradedReason::NotReported);
-    world.reports(0, None);
+    assert_eq!(world.settled_reason(), UpgradedReason::NotReported);
+
+    // The sidecar responds, but has not read the vote yet.
+    world.report(0, None);
     assert_eq!(world.plan().reminders.len(), 1);
+
     for (protocol, progress, reason) in [
         (0, Progress::Refused("no".to_owned()), UpgradedReason::Refused),
         (0, Progress::Armed, UpgradedReason::Armed),
         (27, Progress::Applied, UpgradedReason::Applied),
     ] {
-        world.reports(protocol, Some(progress));
-        assert_eq!(world.settle().unwrap().0, reason);
+        world.report(protocol, Some(progress));
+        assert_eq!(world.settled_reason(), reason);
     }
     assert_eq!(world.plan().reminders, []);
+
     world.details.polled.ledger_report = None;
-    assert_eq!(world.settle().unwrap().0, UpgradedReason::Applied);
+    assert_eq!(world.settled_reason(), UpgradedReason::Applied, "the pod restarts");
+
     world.snapshot.validators[0].verdict.generation = Some(99);
-    assert_eq!(world.settle().unwrap().0, UpgradedReason::NotReported);
+    assert_eq!(world.settled_reason(), UpgradedReason::NotReported, "the spec changes");
+
     world.details.upgrades.desired = None;
-    assert_eq!((world.settle(), world.parameters()), (None, None));
+    assert_eq!(world.settle(), None, "the upgrades are removed from the spec");
+    assert_eq!(world.parameters(), None);
 }
 
 #[test]
-fn without_the_field_no_pod_is_written_and_protocol_zero_names_the_line() {
+fn spec_without_upgrades_gets_no_vote_and_only_a_hint_at_protocol_zero() {
     let mut world = World::new(PRIVATE, &Value::Null);
     assert_eq!(world.plan(), UpgradePlan::default());
-    world.reports(0, None);
+
+    world.report(0, None);
     let (reason, message) = world.settle().unwrap();
-    assert!(reason == UpgradedReason::ProtocolZero && message.contains("protocolVersion: Newest"));
-    world.reports(27, None);
-    assert_eq!((world.settle(), world.parameters()), (None, None));
+    assert_eq!(reason, UpgradedReason::ProtocolZero);
+    assert!(message.contains("protocolVersion: Newest"), "{message}");
+
+    world.report(27, None);
+    assert_eq!(world.settle(), None);
+    assert_eq!(world.parameters(), None);
 }
 
 #[test]
-fn a_public_network_needs_a_number_and_a_time() {
+fn vote_on_public_network_needs_a_protocol_number_and_a_time() {
     let time = "2999-01-20T17:00:00Z";
-    for (upgrades, protocol) in [
-        (json!({ "protocolVersion": 28, "time": time }), Some(28)),
-        (json!({ "protocolVersion": 28 }), None),
-        (json!({ "protocolVersion": "Newest", "time": time }), None),
-        (json!({ "protocolVersion": "next", "time": time }), None),
+
+    for (case, upgrades, expected_vote) in [
+        (
+            "number and time",
+            json!({ "protocolVersion": 28, "time": time }),
+            Some(28),
+        ),
+        ("no time", json!({ "protocolVersion": 28 }), None),
+        ("Newest", json!({ "protocolVersion": "Newest", "time": time }), None),
+        ("unknown word", json!({ "protocolVersion": "next", "time": time }), None),
     ] {
         let mut world = World::new("mainnet", &upgrades);
-        assert_eq!(world.protocol(), protocol, "{upgrades}");
-        assert_eq!(world.settle().unwrap().0 == UpgradedReason::Refused, protocol.is_none());
+
+        assert_eq!(world.voted_protocol(), expected_vote, "{case}");
+        let is_refused = world.settled_reason() == UpgradedReason::Refused;
+        assert_eq!(is_refused, expected_vote.is_none(), "{case}");
     }
 }
 
 #[test]
-fn an_expired_vote_is_taken_off_the_pod_and_an_applied_one_stays_applied() {
+fn public_vote_is_removed_after_15_minutes_and_ends_as_applied_or_expired() {
     use UpgradedReason::{Applied, Expired};
-    let time = "2030-01-20T17:00:00Z";
-    for (mut upgrades, progress, reason) in [
-        (json!({ "baseFee": 200 }), Progress::Armed, Expired),
-        (json!({ "baseFee": 200 }), Progress::Applied, Applied),
-        (json!({ "protocolVersion": 28 }), Progress::Armed, Expired),
-        (json!({ "protocolVersion": 26 }), Progress::Armed, Applied),
-        (
-            json!({ "protocolVersion": 27, "baseFee": 200 }),
-            Progress::Armed,
-            Expired,
-        ),
+
+    let fee = json!({ "baseFee": 200 });
+    let protocol = |number: u32| json!({ "protocolVersion": number });
+    let fee_and_protocol = json!({ "protocolVersion": 27, "baseFee": 200 });
+
+    for (case, mut upgrades, progress, reason) in [
+        ("fee was armed", fee.clone(), Progress::Armed, Expired),
+        ("fee was applied", fee, Progress::Applied, Applied),
+        ("protocol was not reached", protocol(28), Progress::Armed, Expired),
+        ("protocol was reached", protocol(26), Progress::Armed, Applied),
+        ("fee is unconfirmed", fee_and_protocol, Progress::Armed, Expired),
     ] {
-        upgrades["time"] = json!(time);
+        upgrades["time"] = json!("2030-01-20T17:00:00Z");
         let mut world = World::new("mainnet", &upgrades);
         world.snapshot.now = "2030-01-20T17:14:59Z".parse().unwrap();
-        world.reports(27, Some(progress));
+        world.report(27, Some(progress));
         world.settle();
-        assert!(world.parameters().is_some(), "{upgrades}");
+        assert!(world.parameters().is_some(), "{case}");
+
         world.snapshot.now = "2030-01-20T17:15:00Z".parse().unwrap();
-        assert_eq!(
-            (world.settle().unwrap().0, world.parameters()),
-            (reason, None),
-            "{upgrades}"
-        );
-        world.reports(27, None);
-        assert_eq!(world.settle().unwrap().0, reason, "{upgrades}");
-        assert!(world.plan().reminders.is_empty());
-        assert!(!world.details.upgrades.is_pending());
+        assert_eq!(world.settled_reason(), reason, "{case}");
+        assert_eq!(world.parameters(), None, "{case}");
+
+        // The outcome stays when the sidecar no longer reports on the vote.
+        world.report(27, None);
+        assert_eq!(world.settled_reason(), reason, "{case}");
+        assert!(world.plan().reminders.is_empty(), "{case}");
+        assert!(!world.details.upgrades.is_pending(), "{case}");
     }
-    let mut private = World::new(PRIVATE, &json!({ "protocolVersion": 27, "time": time }));
-    private.snapshot.now = "2031-01-01T00:00:00Z".parse().unwrap();
-    assert_eq!(private.protocol(), Some(27));
 }
 
 #[test]
-fn a_pod_whose_clock_is_ahead_reports_the_expiry_first() {
+fn vote_on_private_network_does_not_expire() {
+    let mut world = World::new(
+        PRIVATE,
+        &json!({ "protocolVersion": 27, "time": "2030-01-20T17:00:00Z" }),
+    );
+    world.snapshot.now = "2031-01-01T00:00:00Z".parse().unwrap();
+
+    assert_eq!(world.voted_protocol(), Some(27));
+}
+
+#[test]
+fn vote_is_expired_when_sidecar_reports_expiry_before_the_operator() {
     let mut world = World::new("mainnet", &json!({ "baseFee": 200, "time": "2999-01-20T17:00:00Z" }));
-    world.reports(27, Some(Progress::Refused(EXPIRED_MESSAGE.to_owned())));
-    world
-        .details
-        .polled
-        .ledger_report
-        .as_mut()
-        .unwrap()
-        .upgrades
-        .vote
-        .as_mut()
-        .unwrap()
-        .expired = true;
-    assert_eq!(world.settle().unwrap().0, UpgradedReason::Expired);
+    world.report(27, Some(Progress::Refused(EXPIRED_MESSAGE.to_owned())));
+    let report = world.details.polled.ledger_report.as_mut().unwrap();
+    report.upgrades.vote.as_mut().unwrap().expired = true;
+
+    assert_eq!(world.settled_reason(), UpgradedReason::Expired);
 }
 
 #[test]
-fn a_downgrade_is_refused() {
+fn protocol_downgrade_is_refused() {
     let mut world = World::new(PRIVATE, &json!({ "protocolVersion": 26 }));
-    world.reports(27, Some(Progress::Applied));
-    assert_eq!(world.settle().unwrap().0, UpgradedReason::Refused);
+    world.report(27, Some(Progress::Applied));
+    assert_eq!(world.settled_reason(), UpgradedReason::Refused);
 }
 
 proptest! {
     #[test]
-    fn no_vote_exceeds_a_node(desired in prop::option::of(19..32_u32), others in prop::collection::vec(19..32_u32, 0..5)) {
+    fn protocol_vote_never_exceeds_oldest_node_version(
+        desired in prop::option::of(19..32_u32),
+        releases in prop::collection::vec(19..32_u32, 0..5),
+    ) {
         let desired = desired.map_or(json!("Newest"), Value::from);
         let mut world = World::new(PRIVATE, &json!({ "protocolVersion": desired }));
-        for (place, release) in others.iter().enumerate() {
-            world = world.with(&format!("node-{place}"), &format!("{release}.0.0"));
+        for (index, release) in releases.iter().enumerate() {
+            world = world.with_node(&format!("node-{index}"), &format!("{release}.0.0"));
         }
-        prop_assert!(world.protocol() <= others.into_iter().chain([27]).min());
+
+        let oldest_release = releases.into_iter().chain([27]).min();
+        prop_assert!(world.voted_protocol() <= oldest_release);
     }
 }
 
 #[test]
-fn the_status_offers_a_newer_protocol_that_all_nodes_support() {
-    for (desired, rpc, is_offered) in [
+fn status_offers_newer_protocol_only_if_all_nodes_support_it() {
+    for (desired, rpc_version, is_offered) in [
         (json!(26), "27.0.0", true),
         (json!(26), "28.0.0", true),
         (json!(26), "26.0.1", false),
         (json!(27), "28.0.0", false),
         (json!("Newest"), "27.0.0", false),
     ] {
-        let mut world = World::new(PRIVATE, &json!({ "protocolVersion": desired })).with("rpc", rpc);
-        let protocol = world.protocol();
-        world.reports(protocol.unwrap(), Some(Progress::Applied));
+        let case = format!("protocol {desired} with RPC {rpc_version}");
+        let mut world = World::new(PRIVATE, &json!({ "protocolVersion": desired })).with_node("rpc", rpc_version);
+        let protocol = world.voted_protocol();
+        world.report(protocol.unwrap(), Some(Progress::Applied));
 
         let (reason, message) = world.settle().unwrap();
-        assert_eq!(reason, UpgradedReason::Applied);
+        assert_eq!(reason, UpgradedReason::Applied, "{case}");
         assert_eq!(
             message.contains("all nodes support protocol 27"),
             is_offered,
-            "{message}"
+            "{case}: {message}"
         );
-        assert_eq!(world.protocol(), protocol, "an offer starts no vote");
+        assert_eq!(world.voted_protocol(), protocol, "{case}: an offer starts no vote");
 
         world.details.polled.ledger_report = None;
         world.versions[0].lacks_ready_pods = true;
-        assert_eq!(world.settle(), Some((reason, message)), "a restart changes nothing");
+        assert_eq!(
+            world.settle(),
+            Some((reason, message)),
+            "{case}: a restart changes nothing"
+        );
     }
 }
