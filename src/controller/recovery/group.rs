@@ -383,7 +383,7 @@ mod tests {
     use crate::controller::samples::{member, public_key};
 
     #[test]
-    fn a_remote_validator_without_a_key_is_relevant_until_every_key_is_found() {
+    fn keyless_remote_validator_is_relevant_until_all_trusted_keys_are_found() {
         let with_key = |number: Option<u8>| Validator {
             public_key: number.map(public_key),
             ..member("validator", "10.0.0.1")
@@ -395,11 +395,15 @@ mod tests {
             inner: Vec::new(),
         }));
 
-        for (second_key, expected) in [(3, false), (9, true), (2, true)] {
+        for (case, second_key, expected) in [
+            ("all keys found", 3, false),
+            ("untrusted key", 9, true),
+            ("duplicate key", 2, true),
+        ] {
             let remote = [Some(2), Some(second_key), None].map(with_key);
             let relevant = relevant_remote_validators(&[&local], &remote.each_ref());
             let has_unidentified = relevant.iter().any(|validator| validator.public_key.is_none());
-            assert_eq!(has_unidentified, expected, "{second_key}");
+            assert_eq!(has_unidentified, expected, "{case}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Tests: what counts as a hang, and each guard against its restart.
+//! Tests when an unresponsive stellar-core counts as hung, and what keeps the operator from restarting it.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ impl Cluster {
             recovery: Recovery::default(),
             needs: BTreeMap::new(),
         };
-        cluster.report(Some(300));
+        cluster.report_hang(Some(300));
         edit(&mut cluster);
         cluster
     }
@@ -49,7 +49,7 @@ impl Cluster {
         self.observed.roster.get_mut(&id(name))
     }
 
-    fn report(&mut self, hung_seconds: Option<u64>) {
+    fn report_hang(&mut self, hung_seconds: Option<u64>) {
         let diagnostics = Diagnostics {
             hung_seconds,
             ..Diagnostics::default()
@@ -125,7 +125,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_confirmed_hang_restarts_the_validator() {
+fn confirmed_hang_restarts_the_validator() {
     #[rustfmt::skip]
     let cases: &[(&str, Edit)] = &[
         ("five minutes", |_| {}),
@@ -150,8 +150,8 @@ fn a_confirmed_hang_restarts_the_validator() {
 fn other_failures_are_not_hangs() {
     #[rustfmt::skip]
     let cases: &[(&str, Edit)] = &[
-        ("a halt, a start, a catch-up or an old sidecar", |cluster| cluster.report(None)),
-        ("a short pause", |cluster| cluster.report(Some(59))),
+        ("a halt, a start, a catch-up or an old sidecar", |cluster| cluster.report_hang(None)),
+        ("a short pause", |cluster| cluster.report_hang(Some(59))),
         ("not polled yet", |cluster| cluster.observed.diagnostics.clear()),
         ("unreachable sidecar", |cluster| _ = cluster.observed.diagnostics.insert("hung-pod".to_owned(), None)),
         ("report of an earlier pod", |cluster| pod_mut(cluster.hung()).uid = "new".to_owned()),
@@ -167,11 +167,12 @@ fn other_failures_are_not_hangs() {
 }
 
 #[test]
-fn each_guard_blocks_the_restart_and_explains_itself() {
+fn blocked_restart_of_hung_validator_is_explained_in_its_message() {
+    // Each case is named by the text that the message must contain.
     #[rustfmt::skip]
     let cases: &[(&str, Edit)] = &[
-        ("after five minutes", |cluster| cluster.report(Some(60))),
-        ("after five minutes", |cluster| cluster.report(Some(299))),
+        ("after five minutes", |cluster| cluster.report_hang(Some(60))),
+        ("after five minutes", |cluster| cluster.report_hang(Some(299))),
         ("has forked", |cluster| cluster.set_ledger_condition(LedgerReason::Forked)),
         ("would delete this validator's ledger", |cluster| cluster.details("hung").volume.is_ephemeral = true),
         ("recovery: see the Ledger condition of stellar/a", |cluster| _ = cluster.recovery.replaced_directly.insert(id("a"))),
@@ -190,20 +191,19 @@ fn each_guard_blocks_the_restart_and_explains_itself() {
     for &(expected, edit) in cases {
         let (hang, causes) = Cluster::new(edit).plan();
         let Hang { message, restart } = hang.unwrap();
-        assert!(
-            message.starts_with(CAUSE) && message.contains(expected),
-            "{expected}: {message}"
-        );
+        assert!(message.starts_with(CAUSE), "{expected}: {message}");
+        assert!(message.contains(expected), "{expected}: {message}");
         assert_eq!((restart, causes), (None, Vec::new()), "{expected}");
     }
 }
 
 #[test]
-fn during_a_rollout_only_a_new_template_replaces_a_hung_pod() {
+fn hung_pod_with_pending_restarts_is_replaced_only_for_its_spec_change() {
     let cluster = Cluster::new(|cluster| {
         for cause in Cause::ALL {
             cluster.add_need("hung", cause);
         }
     });
-    assert_eq!(cluster.plan().1, [Cause::SpecChanged]);
+    let (_, causes) = cluster.plan();
+    assert_eq!(causes, [Cause::SpecChanged]);
 }

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_chain_of_trust_does_not_hide_a_split() {
+    fn separate_quorum_is_found_despite_long_chain_of_trust() {
         for length in [1, MAX_ROUNDS, 2 * MAX_ROUNDS] {
             // The last link trusts a validator that is not a candidate, so each round drops a single link.
             let mut sets = BTreeMap::from([("alone".to_owned(), trusting("alone"))]);

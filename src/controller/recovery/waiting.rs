@@ -285,13 +285,21 @@ mod tests {
     use crate::controller::samples;
 
     #[test]
-    fn a_short_quiet_time_still_waits_for_the_stateful_set_of_a_new_validator() {
-        let (snapshot, roster) = (samples::snapshot(Vec::new()), Roster::default());
-        for (quiet, age, is_awaited) in [(1, 3, true), (1, 15, false), (30, 15, true)] {
+    fn new_validator_counts_as_starting_for_ten_seconds_or_the_quiet_period() {
+        let snapshot = samples::snapshot(Vec::new());
+        let roster = Roster::default();
+
+        for (case, quiet_seconds, age_seconds, expected) in [
+            ("within the minimum", 1, 3, true),
+            ("past both limits", 1, 15, false),
+            ("within the quiet period", 30, 15, true),
+        ] {
             let mut new = samples::member("a", "10.0.0.1");
-            (new.workload, new.pod, new.created) = (None, None, snapshot.now - Duration::from_secs(age));
+            new.workload = None;
+            new.pod = None;
+            new.created = snapshot.now - Duration::from_secs(age_seconds);
             let options = Options {
-                quiet: Duration::from_secs(quiet),
+                quiet: Duration::from_secs(quiet_seconds),
                 ..Options::default()
             };
             let input = Input {
@@ -302,10 +310,11 @@ mod tests {
                 options: &options,
             };
             let group = RecoveryGroup::new(input, &new.list, &new.network, &[], &[], &[]);
+
             assert_eq!(
                 is_starting(&group, &Participant::new(&new, &roster)),
-                is_awaited,
-                "{quiet} {age}"
+                expected,
+                "{case}"
             );
         }
     }

@@ -1,13 +1,15 @@
-//! Tests: random histories, longer than those of the search and of larger groups, in which writes fail. `HISTORIES=N` sets
-//! their number, and draws new ones.
+//! Runs random sequences of disturbances (*histories*) against the simulated network, while some of the operator's
+//! writes fail. They are longer than the sequences of the exhaustive search, and use larger networks.
+//!
+//! `HISTORIES=N` runs N histories with a random seed, instead of a few with a fixed seed.
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::disturbance::Disturbance::{self, *};
 use super::disturbance::Who;
+use super::fixtures::{COMMON, UNCOMMON};
 use super::search::{Progress, Trace, Violation};
-use super::search_tests::{CORE, OTHERS};
 use super::world::{Sets, World};
 
 fn disturbance() -> impl Strategy<Value = Disturbance> {
@@ -29,13 +31,15 @@ fn disturbance() -> impl Strategy<Value = Disturbance> {
         RollBackAndRecover,
         Partition,
     ];
+
+    // The mask selects either a single validator or any subset.
     let mask = prop_oneof![(0..7_u64).prop_map(|index| 1 << index), 0..128_u64];
-    let of_some = (prop::sample::select(kinds), mask).prop_map(|(kind, mask)| kind(Who::These(mask)));
-    prop_oneof![of_some, prop::sample::select([CORE, OTHERS].concat())]
+    let on_random_validators = (prop::sample::select(kinds), mask).prop_map(|(kind, mask)| kind(Who::These(mask)));
+    prop_oneof![on_random_validators, prop::sample::select([COMMON, UNCOMMON].concat())]
 }
 
-/// Each disturbance comes with the number of steps until the next.
-fn live_through(world: World, history: &[(Disturbance, usize)]) -> Result<(), Box<Violation>> {
+/// Applies each disturbance and runs its number of steps. Then writes stop failing, and the network must recover.
+fn run_history(world: World, history: &[(Disturbance, usize)]) -> Result<(), Box<Violation>> {
     let mut trace = Trace::new(world);
     for (disturbance, steps) in history {
         trace.disturb(*disturbance);
@@ -47,16 +51,25 @@ fn live_through(world: World, history: &[(Disturbance, usize)]) -> Result<(), Bo
             }
         }
     }
+
     trace.world.faults.fails_every = None;
     trace.finish().map(drop)
 }
 
 #[test]
-fn a_set_shrinks_although_writes_fail() {
-    for (every, steps) in (3..9).flat_map(|every| [(every, 4), (every, 8), (every, 12)]) {
-        let mut world = World::applied(3, Sets::Generated).started();
-        world.faults.fails_every = Some(every);
-        live_through(world, &[(ReplaceClaims(Who::Half), steps)]).unwrap();
+fn network_recovers_from_restoring_half_its_pvcs_while_writes_fail() {
+    for fails_every in 3..9 {
+        for steps in [4, 8, 12] {
+            let mut world = World::applied(3, Sets::Generated).started();
+            world.faults.fails_every = Some(fails_every);
+
+            let result = run_history(world, &[(ReplaceClaims(Who::Half), steps)]);
+
+            assert!(
+                result.is_ok(),
+                "1 in {fails_every} writes fails for {steps} steps: {result:?}"
+            );
+        }
     }
 }
 
@@ -70,7 +83,7 @@ proptest! {
     })]
 
     #[test]
-    fn one_ledger_and_no_halt_without_a_way_out(
+    fn random_disturbances_cause_no_fork_and_no_unrecoverable_halt(
         count in 3..=7_usize,
         sets in prop::sample::select(vec![Sets::Generated, Sets::Written]),
         fails_every in prop::option::of(3..9_usize),
@@ -78,6 +91,6 @@ proptest! {
     ) {
         let mut world = World::applied(count, sets).started();
         world.faults.fails_every = fails_every;
-        live_through(world, &history).map_err(|violation| TestCaseError::fail(format!("\n{violation}")))?;
+        run_history(world, &history).map_err(|violation| TestCaseError::fail(format!("\n{violation}")))?;
     }
 }

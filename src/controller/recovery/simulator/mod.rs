@@ -18,6 +18,7 @@
 //! | `user` | does what the status tells the user to do |
 //! | `fingerprint` | decides which states are equivalent |
 //! | `search` | tries every sequence of disturbances up to a bound |
+//! | `fixtures` | defines the networks and sets of disturbances that the tests share |
 #![allow(clippy::unwrap_used)]
 
 mod backup;
@@ -25,6 +26,7 @@ mod cluster;
 mod consensus;
 mod disturbance;
 mod fingerprint;
+mod fixtures;
 mod history_tests;
 mod keys;
 mod leader;

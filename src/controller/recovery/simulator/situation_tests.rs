@@ -1,27 +1,36 @@
-//! Tests: named situations, each with what a person has to do. The search checks only that they end well.
+//! Tests specific failures of a simulated private network, and exactly which *remedies* the user needs to recover.
+//!
+//! A test picks a starting [`Network`](super::fixtures::Network), applies [`Disturbance`]s with `after`, and checks the
+//! result. `Generated` and `Written` are the two kinds of quorum set. Each validator has a volume snapshot from shortly
+//! after its first start, and the last validator's snapshot is the newest. `oracle.head` is the newest closed ledger.
 
 use super::disturbance::Disturbance::{self, *};
+use super::disturbance::EARLIER_LENGTH;
 use super::disturbance::Who::{All, AllButLast, First, Half, Last, These};
+use super::fixtures::Network::{BackedUp, Growing, Joined, New, Publishing, Running, WithCopy, WithRpc, WithTenant};
 use super::keys::KeySet;
 use super::oracle::{Fork, GENESIS, LedgerId, Unseen};
 use super::search::Trace;
-use super::search_tests::Network::{
-    BackedUp, Growing, Joined, New, Publishing, Running, WithCopy, WithRpc, WithTenant,
-};
 use super::user::Remedy::{
     self, BringBack, EditSets, GiveUpAHistory, MoveArchives, ReadArchivesAgain, Repair, SuspendFollowers,
 };
 use super::world::Sets::{Generated, Written};
 use super::world::World;
 use crate::controller::model::ledger_condition::LedgerReason;
-use crate::crd::{RecoveryPhase, RecoveryPlan};
+use crate::crd::{RecoveryPhase, RecoveryPlan, RecoveryStatus};
 
+/// Runs `stellar-operator recover`, which shows a plan and asks the user to confirm it.
 const RECOVER: Remedy = Remedy::Recover;
-const LOSSLESS: Remedy = Remedy::Confirm { lossless: true };
-const LOSSY: Remedy = Remedy::Confirm { lossless: false };
+const CONFIRM_LOSSLESS: Remedy = Remedy::Confirm { lossless: true };
+const CONFIRM_LOSSY: Remedy = Remedy::Confirm { lossless: false };
+
+/// Prints the parameters of a case. The output of a failed test then ends with the case that failed.
+fn print_case(case: impl std::fmt::Debug) {
+    println!("case: {case:?}");
+}
 
 impl World {
-    /// The world at rest after these disturbances, which come together.
+    /// Applies the disturbances together, runs until nothing changes, and checks that the network has not forked.
     #[track_caller]
     fn after(mut self, disturbances: &[Disturbance]) -> Self {
         disturbances.iter().for_each(|disturbance| self.disturb(*disturbance));
@@ -30,19 +39,47 @@ impl World {
         self
     }
 
-    /// Asserts that all vote after exactly these remedies.
+    /// Follows the status until all validators vote, and checks that this takes exactly these remedies.
     #[track_caller]
-    fn needs(self, remedies: &[Remedy]) -> Self {
-        let (before, mut trace) = (self.describe(), Trace::new(self));
-        let taken = trace.finish().map_err(|violation| violation.to_string());
-        assert_eq!(taken, Ok(Some(remedies.to_vec())), "\n{before}");
+    fn assert_recovers_with(self, remedies: &[Remedy]) -> Self {
+        let before = self.describe();
+        let mut trace = Trace::new(self);
+        let applied = trace.finish().map_err(|violation| violation.to_string());
+        assert_eq!(applied, Ok(Some(remedies.to_vec())), "\n{before}");
         trace.world
     }
 
+    /// Like [`Self::assert_recovers_with`], but accepts any remedies.
     #[track_caller]
-    fn keeps(self, ledger: LedgerId) -> Self {
+    fn assert_recovers(self) -> Self {
+        let mut trace = Trace::new(self);
+        assert!(trace.finish().unwrap().is_some(), "the network has forked");
+        trace.world
+    }
+
+    /// Checks that the network's current history includes `ledger`.
+    #[track_caller]
+    fn assert_keeps(self, ledger: LedgerId) -> Self {
         assert!(self.oracle.is_canonical(ledger), "{}", self.describe());
         self
+    }
+
+    fn snapshot_ledger(&self, index: usize) -> LedgerId {
+        self.instances[index].snapshot.as_ref().unwrap().data.tip
+    }
+
+    fn ledger_message(&self, index: usize) -> &str {
+        &self.instances[index]
+            .active_node()
+            .unwrap()
+            .condition
+            .as_ref()
+            .unwrap()
+            .message
+    }
+
+    fn recovery_status_mut(&mut self, index: usize) -> &mut RecoveryStatus {
+        self.instances[index].node.as_mut().unwrap().recovery.as_mut().unwrap()
     }
 
     fn shown_plan(&self) -> &RecoveryPlan {
@@ -61,15 +98,15 @@ impl World {
             .unwrap()
     }
 
-    fn cores(&self) -> usize {
+    fn running_cores(&self) -> usize {
         self.instances
             .iter()
             .filter_map(|instance| instance.pod()?.core)
             .count()
     }
 
-    /// The reasons of the condition `Ledger` during so many steps.
-    fn reasons(&mut self, ticks: usize) -> Vec<LedgerReason> {
+    /// Runs for `ticks`, and returns the reason of each validator's `Ledger` condition after each tick.
+    fn reasons_during(&mut self, ticks: usize) -> Vec<LedgerReason> {
         let mut reasons = Vec::new();
         for _ in 0..ticks {
             self.tick();
@@ -82,91 +119,116 @@ impl World {
     }
 }
 
+/// Four validators. The first three were restored without the operator noticing, and have forked from the last.
+fn forked_network() -> World {
+    let mut world = Running(4, Generated).world();
+    world.disturb(SwapClaims(AllButLast));
+    world.settle();
+    world
+}
+
 #[test]
-fn a_new_network_starts_without_a_word() {
+fn new_network_starts_without_any_ledger_condition() {
     for sets in [Generated, Written] {
+        print_case(sets);
         let mut world = New(4, sets).world();
-        assert_eq!(world.reasons(15), []);
+        assert_eq!(world.reasons_during(15), []);
         assert!(world.all_vote());
     }
 }
 
 #[test]
-fn a_first_start_survives_the_collection_of_dead_containers_at_any_step() {
+fn new_network_starts_even_if_kubelet_loses_volume_reports() {
     for ticks in 0..10 {
+        print_case(ticks);
         let mut world = New(4, Generated).world();
         world.run(ticks);
-        world.after(&[LoseReports]).needs(&[]);
+        world.after(&[LoseReports]).assert_recovers_with(&[]);
     }
 }
 
 #[test]
-fn a_power_cut_needs_no_operator() {
-    for cut in [LosePods(All), PowerCutInALedger(Last)] {
-        assert!(Running(4, Written).world().after(&[StopOperator, cut]).all_vote());
+fn network_resumes_after_power_cut_while_operator_is_down() {
+    for power_cut in [LosePods(All), PowerCutInALedger(Last)] {
+        print_case(power_cut);
+        let world = Running(4, Written).world().after(&[StopOperator, power_cut]);
+        assert!(world.all_vote());
     }
 }
 
 #[test]
-fn a_suspension_needs_no_person_and_changes_no_set() {
+fn suspended_network_resumes_by_itself_with_same_quorum_set() {
     for (count, sets) in [(1, Generated), (1, Written), (4, Generated), (4, Written)] {
-        for first in [LoseReports, BlockReportPort, PowerCutInALedger(Last)] {
-            let world = Running(count, sets).world().after(&[first, Suspend(All)]);
+        for fault in [LoseReports, BlockReportPort, PowerCutInALedger(Last)] {
+            print_case((count, sets, fault));
+            let world = Running(count, sets).world().after(&[fault, Suspend(All)]);
             let head = world.oracle.head;
-            let world = world.after(&[Resume(All)]).needs(&[]).keeps(head);
+
+            let world = world.after(&[Resume(All)]).assert_recovers_with(&[]).assert_keeps(head);
             assert_eq!(world.generated_set(), KeySet::first(count));
         }
     }
 }
 
 #[test]
-fn a_suspension_that_halts_the_others_needs_no_person() {
-    for (count, away) in [(2, First), (3, First), (4, Half), (4, AllButLast)] {
-        for first in [LoseReports, BlockReportPort, PowerCutInALedger(Last)] {
-            let world = Running(count, Written).world().after(&[first, Suspend(away)]);
+fn network_halted_by_partial_suspension_resumes_by_itself() {
+    for (count, suspended) in [(2, First), (3, First), (4, Half), (4, AllButLast)] {
+        for fault in [LoseReports, BlockReportPort, PowerCutInALedger(Last)] {
+            print_case((count, suspended, fault));
+            let world = Running(count, Written).world().after(&[fault, Suspend(suspended)]);
             let head = world.oracle.head;
-            world.after(&[Resume(All)]).needs(&[]).keeps(head);
+
+            world.after(&[Resume(All)]).assert_recovers_with(&[]).assert_keeps(head);
         }
     }
 }
 
 #[test]
-fn written_sets_are_not_stopped_for_a_comparison_that_needs_a_person() {
-    let suspended = |away| Running(4, Written).world().after(&[Suspend(away)]);
-    for (world, running) in [
-        (suspended(Half).after(&[Wipe(First), Resume(All)]), 2),
-        (suspended(Half).after(&[PauseRestarts, Resume(All)]), 2),
-        (suspended(These(0b1110)).after(&[Resume(Last)]), 1),
+fn validators_with_written_sets_keep_running_when_comparison_needs_the_user() {
+    for (case, suspended, disturbances, still_running) in [
+        ("a volume is lost", Half, vec![Wipe(First), Resume(All)], 2),
+        ("restarts are paused", Half, vec![PauseRestarts, Resume(All)], 2),
+        ("too few are resumed", These(0b1110), vec![Resume(Last)], 1),
     ] {
-        assert_eq!(world.cores(), running, "{}", world.describe());
+        print_case(case);
+        let world = Running(4, Written).world().after(&[Suspend(suspended)]);
+
+        let world = world.after(&disturbances);
+
+        assert_eq!(world.running_cores(), still_running, "{}", world.describe());
     }
 }
 
 #[test]
-fn validators_that_are_suspended_one_by_one_keep_their_set() {
+fn generated_quorum_set_is_kept_when_all_validators_are_suspended_in_turn() {
     let mut world = Running(4, Generated).world();
     world.options.change_window *= 2;
+
     for index in 0..4 {
         world.suspend(index);
         world.tick();
     }
     let world = world.after(&[]);
-    assert!(
-        world
-            .instances
-            .iter()
-            .all(|instance| instance.desired_set() == Some(KeySet::first(4)))
-    );
+
+    for instance in &world.instances {
+        assert_eq!(instance.desired_set(), Some(KeySet::first(4)));
+    }
 }
 
 #[test]
-fn one_volume_of_four_continues_its_ledger_once_a_person_agrees() {
+fn network_resumes_from_only_surviving_volume_once_user_confirms() {
     for sets in [Generated, Written] {
+        print_case(sets);
         let world = Running(4, sets).world();
-        let snapshot = world.instances[3].snapshot.as_ref().unwrap().data.tip;
+        let snapshot = world.snapshot_ledger(3);
+
         let world = world.after(&[Restore(All), Wipe(AllButLast)]);
-        assert_eq!((world.cores(), world.shown_plan().source.as_str()), (0, "stellar/v3"));
-        world.needs(&[RECOVER, LOSSY]).keeps(snapshot);
+
+        assert_eq!(world.running_cores(), 0);
+        assert_eq!(world.shown_plan().source, "stellar/v3");
+        world
+            .assert_recovers_with(&[RECOVER, CONFIRM_LOSSY])
+            .assert_keeps(snapshot);
     }
 }
 
@@ -185,329 +247,373 @@ fn comparison_does_not_stop_a_validator_whose_pvc_is_being_deleted() {
 }
 
 #[test]
-fn uneven_snapshots_go_on_from_the_newest_with_eight_pods_and_name_what_is_lost() {
+fn restore_resumes_from_newest_snapshot_and_plan_names_lost_ledgers() {
     for sets in [Generated, Written] {
+        print_case(sets);
         let world = Running(4, sets).world();
-        let (snapshot, pods) = (
-            world.instances[3].snapshot.as_ref().unwrap().data.tip,
-            world.pods_created,
-        );
+        let newest_snapshot = world.snapshot_ledger(3);
+        let pods_before = world.pods_created;
+
         let world = world.after(&[ReplaceClaims(All)]);
-        let (plan, number) = (world.shown_plan(), |id| world.oracle.number(id));
-        assert_eq!(
-            (plan.ledger, plan.lost_up_to),
-            (number(snapshot), Some(number(world.oracle.head)))
-        );
-        let world = world.needs(&[RECOVER, LOSSY]).keeps(snapshot);
-        assert!(world.pods_created - pods <= 8, "{}", world.pods_created - pods);
+
+        let plan = world.shown_plan();
+        assert_eq!(plan.ledger, world.oracle.number(newest_snapshot));
+        assert_eq!(plan.lost_up_to, Some(world.oracle.number(world.oracle.head)));
+
+        let world = world
+            .assert_recovers_with(&[RECOVER, CONFIRM_LOSSY])
+            .assert_keeps(newest_snapshot);
+        let new_pods = world.pods_created - pods_before;
+        assert!(new_pods <= 8, "{new_pods} pods were created for four validators");
     }
 }
 
 #[test]
-fn a_declined_or_interrupted_prompt_starts_nothing() {
+fn declined_or_interrupted_recover_starts_no_validator() {
     for sets in [Generated, Written] {
-        for answer in [Decline, Interrupt] {
-            let world = Running(4, sets)
-                .world()
-                .after(&[BlockReportPort, RollBackAndRecover(AllButLast)]);
-            let world = world.after(&[answer]).after(&[StopOperator, LosePods(All)]);
+        for response in [Decline, Interrupt] {
+            print_case((sets, response));
+            let world = Running(4, sets).world();
+            let at_prompt = world.after(&[BlockReportPort, RollBackAndRecover(AllButLast)]);
+
+            let world = at_prompt.after(&[response]).after(&[StopOperator, LosePods(All)]);
+
             let head = world.oracle.head;
-            assert_eq!(world.cores(), 0);
-            world.needs(&[Repair, RECOVER, LOSSY]).keeps(head);
+            assert_eq!(world.running_cores(), 0);
+            world
+                .assert_recovers_with(&[Repair, RECOVER, CONFIRM_LOSSY])
+                .assert_keeps(head);
         }
     }
 }
 
 #[test]
-fn a_withdrawn_request_ends_no_doubt() {
+fn resumed_validators_still_wait_after_recover_is_declined() {
     let world = Running(4, Written).world().after(&[Suspend(Half)]).after(&[Recover]);
     assert_eq!(world.shown_plan().lacks, ["stellar/v0", "stellar/v1"]);
+
     let world = world.after(&[Decline]).after(&[Resume(All)]);
-    assert_eq!(world.cores(), 0);
-    world.needs(&[RECOVER, LOSSY]);
+
+    assert_eq!(world.running_cores(), 0);
+    world.assert_recovers_with(&[RECOVER, CONFIRM_LOSSY]);
 }
 
 #[test]
-fn a_plan_says_that_no_ledger_is_lost_if_all_volumes_are_intact() {
+fn plan_is_lossless_when_all_volumes_are_intact() {
     let world = Running(4, Written).world().after(&[Partition(Half)]).after(&[Recover]);
-    world.needs(&[LOSSLESS, Repair]);
+    world.assert_recovers_with(&[CONFIRM_LOSSLESS, Repair]);
 }
 
 #[test]
-fn a_rollback_of_suspended_validators_shows_by_their_last_ledgers() {
+fn rollback_in_place_is_detected_and_needs_confirmation() {
     for count in [1, 4] {
+        print_case(count);
         let world = Running(count, Generated).world().after(&[RollBack(All)]);
         assert!(world.shown_plan().lost_up_to.is_some());
-        world.needs(&[RECOVER, LOSSY]);
+        world.assert_recovers_with(&[RECOVER, CONFIRM_LOSSY]);
     }
 }
 
 #[test]
-fn the_oldest_volume_that_comes_back_first_waits_for_the_others() {
+fn validator_with_oldest_volume_waits_when_it_is_recreated_first() {
     for sets in [Generated, Written] {
+        print_case(sets);
         let world = Running(4, sets).world().after(&[Delete(First)]);
         let head = world.oracle.head;
+
         let world = world.after(&[Delete(All), Create(First)]);
-        assert_eq!(world.cores(), 0);
-        let mut trace = Trace::new(world.after(&[Create(All)]));
-        assert!(trace.finish().unwrap().is_some());
-        trace.world.keeps(head);
+
+        assert_eq!(world.running_cores(), 0);
+        world.after(&[Create(All)]).assert_recovers().assert_keeps(head);
     }
 }
 
 #[test]
-fn lost_volumes_follow_a_survivor_if_each_quorum_has_one() {
+fn wiped_validators_recover_by_themselves_if_each_quorum_has_a_survivor() {
     for (count, lost) in [(3, First), (3, AllButLast), (4, Half), (5, Half)] {
+        print_case((count, lost));
         let world = Running(count, Generated).world();
         let head = world.oracle.head;
-        world.after(&[Wipe(lost)]).needs(&[]).keeps(head);
+        world.after(&[Wipe(lost)]).assert_recovers_with(&[]).assert_keeps(head);
     }
 }
 
 #[test]
-fn a_ledger_that_only_a_lost_volume_held_is_closed_again_from_the_saved_votes() {
+fn ledger_only_on_a_wiped_volume_is_closed_again_from_saved_votes() {
     for count in [3, 4] {
+        print_case(count);
         let world = Running(count, Generated).world();
-        world.after(&[PowerCutInALedger(First), Wipe(Half)]).needs(&[]);
+        world
+            .after(&[PowerCutInALedger(First), Wipe(Half)])
+            .assert_recovers_with(&[]);
     }
 }
 
 #[test]
-fn a_lost_volume_among_four_stops_nobody() {
-    for port in [LoseReports, BlockReportPort] {
-        let mut world = Running(4, Written).world().after(&[port]);
+fn three_validators_keep_voting_while_fourth_recovers_from_wipe() {
+    for fault in [LoseReports, BlockReportPort] {
+        print_case(fault);
+        let mut world = Running(4, Written).world().after(&[fault]);
+
         world.wipe(0);
+
         for _ in 0..8 {
             world.tick();
-            assert!(
-                world
-                    .active_nodes()
-                    .filter(|node| world.is_closing_ledgers(node))
-                    .count()
-                    >= 3
-            );
+            let voting = world.active_nodes().filter(|node| world.is_closing_ledgers(node));
+            assert!(voting.count() >= 3, "{}", world.describe());
         }
         assert!(world.all_vote());
     }
 }
 
 #[test]
-fn no_stale_ready_clock_or_tenant_releases_empty_volumes() {
-    for (network, cause) in [
-        (Running(4, Generated), LoseMachines(Last)),
-        (Running(4, Written), SkewClock),
-        (WithTenant(Written), AddTenant),
+fn empty_volumes_do_not_start_despite_misleading_signs_of_a_voter() {
+    for (case, network, fault) in [
+        (
+            "pod on a lost machine stays Ready",
+            Running(4, Generated),
+            LoseMachines(Last),
+        ),
+        ("operator's clock is ahead", Running(4, Written), SkewClock),
+        ("hostile tenant votes", WithTenant(Written), AddTenant),
     ] {
-        let world = network.world().after(&[cause]).after(&[Wipe(All), cause]);
+        print_case(case);
+        let world = network.world().after(&[fault]).after(&[Wipe(All), fault]);
         assert!(world.active_nodes().all(|node| !world.is_closing_ledgers(node)));
-        let world = Running(4, Generated).world().after(&[cause]).after(&[Wipe(AllButLast)]);
+
+        let world = Running(4, Generated).world().after(&[fault]).after(&[Wipe(AllButLast)]);
         assert!(world.instances[..3].iter().all(|instance| instance.tip() == GENESIS));
     }
 }
 
 #[test]
-fn three_newcomers_with_their_final_set_join_the_history_of_the_first() {
+fn network_keeps_its_history_when_growing_from_one_validator_to_four() {
     for (sets, growth) in [(Written, GrowAndEditSets), (Generated, Grow)] {
+        print_case(sets);
         let world = Growing(sets).world();
         let head = world.oracle.head;
-        world.after(&[growth]).needs(&[]).keeps(head);
+        world.after(&[growth]).assert_recovers_with(&[]).assert_keeps(head);
     }
 }
 
 #[test]
-fn newcomers_that_do_not_need_the_first_follow_it_until_it_needs_them() {
+fn new_validators_follow_the_first_until_its_quorum_set_names_them() {
     let world = Growing(Written).world();
     let head = world.oracle.head;
+
     let mut world = world.after(&[Grow]);
     for index in 1..4 {
         world = world.after(&[LosePods(These(1 << index))]);
     }
+
     assert!(world.active_nodes().all(|node| world.is_closing_ledgers(node)));
-    let world = world.needs(&[EditSets]).keeps(head);
+    let world = world.assert_recovers_with(&[EditSets]).assert_keeps(head);
     assert_eq!(world.oracle.fork, None);
 }
 
 #[test]
-fn no_plan_starts_written_sets_that_split_the_network() {
+fn validators_do_not_resume_while_written_sets_could_split_the_network() {
     let world = Growing(Written).world().after(&[Grow]);
     let head = world.oracle.head;
+
     let world = world.after(&[Suspend(All)]).after(&[Resume(All)]);
-    assert_eq!((world.cores(), world.remedy()), (0, Some(EditSets)));
-    let mut trace = Trace::new(world);
-    assert!(trace.finish().unwrap().is_some());
-    trace.world.keeps(head);
+
+    assert_eq!(world.running_cores(), 0);
+    assert_eq!(world.remedy(), Some(EditSets));
+    world.assert_recovers().assert_keeps(head);
 }
 
 #[test]
-fn followers_of_a_voter_are_not_restarted_while_their_set_lacks_a_validator() {
+fn followers_are_not_restarted_while_a_validator_of_their_set_is_cut_off() {
     let world = Growing(Written).world();
-    let (pods, world) = (world.pods_created, world.after(&[Grow, Partition(Last)]));
-    assert_eq!(world.pods_created - pods, 3);
-    world.needs(&[Repair, EditSets]);
+    let pods_before = world.pods_created;
+
+    let world = world.after(&[Grow, Partition(Last)]);
+
+    assert_eq!(world.pods_created - pods_before, 3, "one pod for each new validator");
+    world.assert_recovers_with(&[Repair, EditSets]);
 }
 
 #[test]
-fn a_validator_that_trusts_only_itself_is_told_to_name_those_that_went_on() {
+fn wiped_validator_that_trusts_only_itself_is_told_to_add_the_voters() {
     let mut world = Growing(Written).world().after(&[GrowAndEditSets]);
     world.instances[0].written_set = Some(KeySet::first(1));
+
     let world = world.after(&[Wipe(First)]);
-    let condition = world.instances[0].active_node().unwrap().condition.clone().unwrap();
+
+    let message = world.ledger_message(0);
     assert!(
-        condition
-            .message
-            .ends_with("Add the voting validators to spec.validatorConfig.quorumSet")
+        message.ends_with("Add the voting validators to spec.validatorConfig.quorumSet"),
+        "{message}"
     );
-    world.needs(&[EditSets]);
+    world.assert_recovers_with(&[EditSets]);
 }
 
 #[test]
-fn a_group_in_two_namespaces_is_recovered_in_each() {
+fn group_in_two_namespaces_needs_a_confirmation_in_each() {
     let world = Joined.world().after(&[Restore(All)]);
-    world.needs(&[RECOVER, LOSSY, LOSSY]);
+    world.assert_recovers_with(&[RECOVER, CONFIRM_LOSSY, CONFIRM_LOSSY]);
 }
 
 #[test]
-fn a_copy_waits_and_stops_no_pod_of_the_original() {
+fn restored_copy_waits_and_leaves_original_network_running() {
+    let pod_uids =
+        |world: &World| -> Vec<String> { world.active_nodes().map(|node| node.pod.clone().unwrap().uid).collect() };
+
     for sets in [Generated, Written] {
+        print_case(sets);
         let world = WithCopy(3, sets).world();
-        let pods =
-            |world: &World| -> Vec<String> { world.active_nodes().map(|it| it.pod.clone().unwrap().uid).collect() };
-        let (before, world) = (pods(&world), world.after(&[RestoreACopy]));
-        let status = world.instances[3].node.as_ref().unwrap().recovery.clone().unwrap();
-        assert!(status.plan.unwrap().original_runs && world.all_vote());
-        assert_eq!((pods(&world), world.cores()), (before, 3));
+        let original_pods = pod_uids(&world);
+
+        let world = world.after(&[RestoreACopy]);
+
+        let status_of_copy = world.instances[3].node.as_ref().unwrap().recovery.clone().unwrap();
+        assert!(status_of_copy.plan.unwrap().original_runs);
+        assert!(world.all_vote());
+        assert_eq!(pod_uids(&world), original_pods);
+        assert_eq!(world.running_cores(), 3);
     }
 }
 
 #[test]
-fn after_the_deletion_of_one_of_three_the_named_command_ends_the_halt() {
-    let world = Running(3, Generated).world().after(&[Delete(Last)]);
-    assert_eq!(world.needs(&[RECOVER, LOSSY]).generated_set(), KeySet::first(2));
-    let world = Running(3, Written).world().after(&[Delete(Last)]);
-    world.needs(&[RECOVER, EditSets, RECOVER, LOSSY]);
+fn recover_ends_halt_after_one_of_three_validators_is_deleted() {
+    let generated = Running(3, Generated).world().after(&[Delete(Last)]);
+    let recovered = generated.assert_recovers_with(&[RECOVER, CONFIRM_LOSSY]);
+    assert_eq!(recovered.generated_set(), KeySet::first(2));
+
+    let written = Running(3, Written).world().after(&[Delete(Last)]);
+    written.assert_recovers_with(&[RECOVER, EditSets, RECOVER, CONFIRM_LOSSY]);
 }
 
 #[test]
-fn a_missing_member_is_named() {
+fn plan_lists_key_of_missing_member_as_not_compared() {
     let world = Running(4, Generated).world().after(&[Delete(All), Restore(AllButLast)]);
     assert_eq!(world.shown_plan().not_compared[0], "K03");
-    world.needs(&[RECOVER, LOSSY]);
+    world.assert_recovers_with(&[RECOVER, CONFIRM_LOSSY]);
 }
 
 #[test]
-fn a_network_begins_again_only_when_a_person_says_so() {
+fn wiped_network_starts_from_genesis_only_after_user_confirms() {
     let world = Running(4, Generated).world().after(&[BlockReportPort, StopOperator]);
     let world = world.after(&[Wipe(All), Suspend(All)]);
-    world.needs(&[Repair, BringBack, RECOVER, LOSSY]);
+    world.assert_recovers_with(&[Repair, BringBack, RECOVER, CONFIRM_LOSSY]);
 }
 
 #[test]
-fn empty_volumes_without_a_quorum_go_on_by_the_named_command() {
+fn wiped_network_without_a_quorum_ends_without_violation() {
     let mut world = Running(3, Generated).world();
-    [Delete(All), Create(All), Delete(First)]
-        .into_iter()
-        .for_each(|it| world.disturb(it));
+    for disturbance in [Delete(All), Create(All), Delete(First)] {
+        world.disturb(disturbance);
+    }
     world.run(2);
-    assert!(Trace::new(world.after(&[Wipe(All)])).finish().is_ok());
+
+    let world = world.after(&[Wipe(All)]);
+
+    assert!(Trace::new(world).finish().is_ok());
 }
 
 #[test]
-fn new_seeds_end_by_themselves_and_are_told() {
-    for (count, changed) in [(4, First), (4, Half), (4, All), (3, First), (3, All), (1, All)] {
+fn seed_rotation_is_reported_and_updates_generated_set_by_itself() {
+    for (count, rotated) in [(4, First), (4, Half), (4, All), (3, First), (3, All), (1, All)] {
+        print_case((count, rotated));
         let mut world = Running(count, Generated).world();
         let head = world.oracle.head;
-        world.disturb(NewSeeds(changed));
-        assert!(world.reasons(30).contains(&LedgerReason::NewSeed), "{count} {changed}");
-        let world = world.needs(&[]).keeps(head);
-        assert_eq!(
-            world.generated_set(),
-            world.instances.iter().map(|instance| instance.key).collect()
-        );
+
+        world.disturb(NewSeeds(rotated));
+
+        assert!(world.reasons_during(30).contains(&LedgerReason::NewSeed));
+        let world = world.assert_recovers_with(&[]).assert_keeps(head);
+        let current_keys: KeySet = world.instances.iter().map(|instance| instance.key).collect();
+        assert_eq!(world.generated_set(), current_keys);
     }
 }
 
-/// Three validators fork from the last. Its history is the one that counts.
 #[test]
-fn a_fork_is_named_and_ends_with_the_history_of_the_minority() {
+fn fork_is_reported_and_user_can_keep_the_history_of_the_minority() {
     for sets in [Generated, Written] {
+        print_case(sets);
         let mut world = Running(4, sets).world();
-        let minority = world.oracle.head;
+        let minority_head = world.oracle.head;
+
+        // Three validators are restored without the operator noticing, and fork from the last.
         world.disturb(SwapClaims(AllButLast));
         world.settle();
+
         assert_eq!(world.oracle.fork.take(), Some(Fork::Unseen(Unseen::TemplateKept)));
-        let is_named = |status: &crate::crd::RecoveryStatus| status.phase == Some(RecoveryPhase::Forked);
-        assert!(
-            world
-                .active_nodes()
-                .all(|node| node.recovery.as_ref().is_some_and(is_named))
-        );
+        for node in world.active_nodes() {
+            assert_eq!(node.recovery.as_ref().unwrap().phase, Some(RecoveryPhase::Forked));
+        }
         assert_eq!(world.remedy(), Some(RECOVER));
+
         world.apply_remedy(RECOVER);
         world.settle();
         world.oracle.fork = None;
-        world.needs(&[GiveUpAHistory, RECOVER, LOSSY]).keeps(minority);
+        world
+            .assert_recovers_with(&[GiveUpAHistory, RECOVER, CONFIRM_LOSSY])
+            .assert_keeps(minority_head);
     }
 }
 
-/// A sidecar misses ledgers that close between two of its looks. A person who wipes by the shown sides would leave such a
-/// volume, and the network would go on from it.
+/// A sidecar can miss ledgers. A user who wipes one side of the fork, as the statuses show it, would then overlook that
+/// validator's volume, and the network could resume from it.
 #[test]
-fn a_validator_that_shares_a_later_ledger_gets_the_same_side_of_a_fork() {
+fn validator_that_missed_the_fork_ledger_gets_its_side_from_a_peer() {
     let sides = |world: &World| -> Vec<_> {
         let statuses = world.active_nodes().map(|node| node.recovery.as_ref());
         statuses.map(|status| status?.fork.clone()).collect()
     };
-    for is_stopped in [false, true] {
-        let mut world = Running(4, Generated).world();
-        world.disturb(SwapClaims(AllButLast));
-        world.settle();
+
+    for (case, is_stopped) in [("running", false), ("stopped by recover", true)] {
+        print_case(case);
+        let mut world = forked_network();
         if is_stopped {
             world.apply_remedy(RECOVER);
             world.settle();
         }
-        let known = sides(&world);
-        assert!(known.iter().all(Option::is_some) && known[0] != known[3]);
-        for instance in &mut world.instances[..2] {
-            instance.node.as_mut().unwrap().recovery.as_mut().unwrap().fork = None;
-            if let Some(core) = &mut instance.pod_mut().unwrap().core {
+        let expected = sides(&world);
+        assert!(expected.iter().all(Option::is_some));
+        assert_ne!(expected[0], expected[3]);
+
+        // Two validators lose their side, and their sidecars forget all earlier ledgers.
+        for index in 0..2 {
+            world.recovery_status_mut(index).fork = None;
+            if let Some(core) = &mut world.instances[index].pod_mut().unwrap().core {
                 core.first = u32::MAX;
             }
         }
         world.run(2);
-        assert_eq!(sides(&world), known, "{}", world.describe());
+
+        assert_eq!(sides(&world), expected, "{}", world.describe());
     }
 }
 
 #[test]
-fn a_validator_that_sees_a_fork_only_at_a_later_ledger_names_it_too() {
-    let side = |world: &World| world.active_nodes().next()?.recovery.as_ref()?.fork.clone();
-    let mut world = Running(4, Generated).world();
-    world.disturb(SwapClaims(AllButLast));
-    world.settle();
-    let known = side(&world).unwrap();
+fn validator_reports_same_side_of_fork_when_seen_at_a_later_ledger() {
+    let first_side = |world: &World| world.active_nodes().next()?.recovery.as_ref()?.fork.clone();
+    let mut world = forked_network();
+    let expected = first_side(&world).unwrap();
+
+    // The minority advances by one ledger, and then the first validator loses its side.
     world.instances[3].pvc.as_mut().unwrap().data.tip = world.oracle.add(world.instances[3].tip(), 1);
     world.run(2);
-    world.instances[0]
-        .node
-        .as_mut()
-        .unwrap()
-        .recovery
-        .as_mut()
-        .unwrap()
-        .fork = None;
+    world.recovery_status_mut(0).fork = None;
     world.run(2);
-    assert_eq!(side(&world), Some(known), "{}", world.describe());
+
+    assert_eq!(first_side(&world), Some(expected), "{}", world.describe());
 }
 
 #[test]
-fn each_restore_on_the_named_list_can_fork() {
-    // The first keeps a set of itself alone, and the others go on without it.
+fn each_documented_undetectable_restore_can_cause_a_fork() {
+    // The first validator trusts only itself. It is deleted, and the others recover without it.
     let grown = Growing(Written).world().after(&[Grow]).after(&[Delete(First)]);
-    let mut left_out = grown.after(&[RollBackAndRecover(These(0b1110))]).needs(&[LOSSY]);
+    let mut left_out = grown
+        .after(&[RollBackAndRecover(These(0b1110))])
+        .assert_recovers_with(&[CONFIRM_LOSSY]);
     left_out.disturb(Delete(All));
-    let blocked = Running(4, Generated).world().after(&[BlockReportPort]);
+    let port_blocked = Running(4, Generated).world().after(&[BlockReportPort]);
+
     for (mut world, restore, unseen) in [
-        (blocked, RollBack(All), Unseen::RolledBack),
+        (port_blocked, RollBack(All), Unseen::RolledBack),
         (Running(4, Generated).world(), SwapClaims(All), Unseen::TemplateKept),
         (left_out, Create(First), Unseen::LeftOut),
         (Running(4, Generated).world(), Replace(All), Unseen::AllGone),
@@ -519,251 +625,289 @@ fn each_restore_on_the_named_list_can_fork() {
 }
 
 #[test]
-fn ephemeral_data_is_not_deleted_while_the_network_needs_it() {
+fn ephemeral_validators_are_not_restarted_while_network_needs_their_ledger() {
     let mut world = New(3, Generated).world();
     world.is_ephemeral = true;
-    let world = world.after(&[]).after(&[Restart]);
-    let waits = world
-        .plan()
-        .slots
-        .into_values()
-        .flat_map(|slots| slots.waiting.into_values());
-    assert_eq!(
-        waits
-            .filter(|wait| wait.starts_with("a restart would delete the validator's ledger"))
-            .count(),
-        3
-    );
+    let started = world.after(&[]);
+
+    let world = started.after(&[Restart]);
+
+    let slots = world.plan().slots.into_values();
+    let blocked_restarts = slots
+        .flat_map(|slots| slots.waiting.into_values())
+        .filter(|wait| wait.starts_with("a restart would delete the validator's ledger"));
+    assert_eq!(blocked_restarts.count(), 3);
     assert!(world.all_vote());
 
+    // A validator that loses its data anyway catches up from the others.
     let head = world.oracle.head;
-    let world = world.after(&[Wipe(First)]).keeps(head);
-    assert!(
-        world.active_nodes().all(|node| world.is_closing_ledgers(node)),
-        "{}",
-        world.describe()
-    );
+    let world = world.after(&[Wipe(First)]).assert_keeps(head);
+    let all_close_ledgers = world.active_nodes().all(|node| world.is_closing_ledgers(node));
+    assert!(all_close_ledgers, "{}", world.describe());
 }
 
 #[test]
-fn a_recovery_does_not_wait_for_suspended_validators_to_get_the_new_set() {
+fn seed_rotation_does_not_wait_for_suspended_validators() {
     let world = Running(5, Generated).world();
-    let world = world.after(&[NewSeeds(First), Suspend(These(0b10010))]).needs(&[]);
-    assert_eq!(world.cores(), 3);
+    let world = world
+        .after(&[NewSeeds(First), Suspend(These(0b10010))])
+        .assert_recovers_with(&[]);
+    assert_eq!(world.running_cores(), 3);
 }
 
 #[test]
-fn suspended_validators_that_a_recovery_left_out_stop_and_hold_no_follower() {
+fn suspended_validators_stop_and_do_not_block_recovery_of_the_others() {
     let mut world = Running(5, Generated).world();
     let head = world.oracle.head;
     world.disturb(Suspend(These(0b00101)));
     world.tick();
-    let mut trace = Trace::new(world.after(&[Wipe(These(0b01001))]));
-    assert!(trace.finish().unwrap().is_some());
-    assert_eq!(trace.world.keeps(head).cores(), 3);
+
+    let world = world.after(&[Wipe(These(0b01001))]);
+
+    let world = world.assert_recovers().assert_keeps(head);
+    assert_eq!(world.running_cores(), 3);
 }
 
 #[test]
-fn followers_that_cannot_catch_up_are_named_and_join_again_later() {
+fn follower_that_cannot_catch_up_is_named_and_rejoins_after_recovery() {
     let world = Running(3, Generated).world().after(&[LoseSavedMessages, Wipe(First)]);
-    let (head, condition) = (
-        world.oracle.head,
-        world.instances[1].active_node().unwrap().condition.clone().unwrap(),
-    );
-    assert!(
-        condition.message.contains("have not caught up: stellar/v0."),
-        "{}",
-        condition.message
-    );
-    let world = world.needs(&[SuspendFollowers, LOSSY]).keeps(head);
+    let head = world.oracle.head;
+
+    let message = world.ledger_message(1);
+    assert!(message.contains("have not caught up: stellar/v0."), "{message}");
+
+    let world = world
+        .assert_recovers_with(&[SuspendFollowers, CONFIRM_LOSSY])
+        .assert_keeps(head);
     assert_eq!(world.generated_set(), KeySet::first(3));
 }
 
 #[test]
-fn a_pod_is_not_replaced_while_its_containers_start() {
+fn pod_is_not_replaced_for_inspection_while_it_is_still_starting() {
     let mut world = Running(3, Generated).world();
-    [LosePods(All), Wipe(First)]
-        .into_iter()
-        .for_each(|it| world.disturb(it));
-    let mut recalls = 0;
+    world.disturb(LosePods(All));
+    world.disturb(Wipe(First));
+
+    // The operator inspects a pod by changing the volume name in its template.
+    let mut inspections = 0;
     for _ in 0..60 {
-        let before = world.instances[2].desired_template().volume;
+        let volume_name = world.instances[2].desired_template().volume;
         world.tick();
         let instance = &world.instances[2];
-        let is_recalled = instance.desired_template().volume != before;
-        assert!(!is_recalled || instance.pod().unwrap().is_serving(world.now));
-        recalls += usize::from(is_recalled);
+        if instance.desired_template().volume != volume_name {
+            assert!(instance.pod().unwrap().is_serving(world.now));
+            inspections += 1;
+        }
     }
-    assert!(recalls > 0 && world.all_vote());
+
+    assert!(inspections > 0);
+    assert!(world.all_vote());
 }
 
-/// A validator of the other history can be Ready, and one that looks unready can still be needed.
+/// A validator of the other history can be Ready, and a validator that looks unready can still be needed.
 #[test]
-fn nobody_is_restarted_during_a_fork() {
-    let pods = |world: &World| -> Vec<String> {
+fn spec_change_restarts_no_validator_during_a_fork() {
+    let pod_uids = |world: &World| -> Vec<String> {
         let pods = world.instances.iter().filter_map(|instance| instance.pod());
         pods.map(|pod| pod.uid.clone()).collect()
     };
-    for last_is_ready in [true, false] {
-        let mut world = Running(4, Generated).world();
-        world.disturb(SwapClaims(AllButLast));
-        world.settle();
+
+    for (case, is_minority_ready) in [("minority is Ready", true), ("minority is not Ready", false)] {
+        print_case(case);
+        let mut world = forked_network();
         world.oracle.fork = None;
-        if last_is_ready {
+        if is_minority_ready {
+            // Losing the machine freezes the pod's status as Ready.
             let voting_since = world.instances[0].pod().unwrap().voting_since;
-            let last = world.instances[3].node.as_mut().unwrap();
-            last.pod.as_mut().unwrap().voting_since = voting_since;
+            world.instances[3].pod_mut().unwrap().voting_since = voting_since;
             world.disturb(LoseMachines(Last));
         }
-        let before = pods(&world);
+        let pods_before = pod_uids(&world);
+
         world.disturb(Restart);
         world.settle();
-        assert_eq!(pods(&world), before, "{}", world.describe());
+
+        assert_eq!(pod_uids(&world), pods_before, "{}", world.describe());
     }
 }
 
 #[test]
-fn a_lost_cluster_does_not_begin_again_while_one_archive_has_a_checkpoint_or_may_have() {
+fn recreated_network_does_not_start_while_its_archive_is_unreadable() {
     for sets in [Generated, Written] {
+        print_case(sets);
         let world = Publishing(1, sets).world().after(&[StopStore, Replace(All)]);
-        assert_eq!(world.cores(), 0);
-        world.needs(&[Repair, RECOVER, LOSSY]);
+        assert_eq!(world.running_cores(), 0);
+        world.assert_recovers_with(&[Repair, RECOVER, CONFIRM_LOSSY]);
     }
 }
 
 #[test]
-fn no_plan_offers_an_archive_that_no_volume_is_shown_to_lead_to() {
+fn network_does_not_resume_when_an_unrelated_archive_is_ahead() {
     let stopped = Publishing(1, Written).world().after(&[Suspend(All)]);
+
     let mut world = stopped.after(&[ReuseArchives(Last), Resume(All)]);
-    assert_eq!(
-        (world.reasons(1).last(), world.cores()),
-        (Some(&LedgerReason::ArchiveAhead), 0)
-    );
+
+    assert_eq!(world.reasons_during(1).last(), Some(&LedgerReason::ArchiveAhead));
+    assert_eq!(world.running_cores(), 0);
 }
 
 #[test]
-fn the_old_archive_refuses_nothing_once_a_validator_has_a_new_path() {
+fn archive_ahead_is_cleared_once_spec_has_a_new_archive_path() {
     let mut world = Publishing(1, Generated).world().after(&[LoseHeaders, Replace(All)]);
-    assert_eq!(world.reasons(1).last(), Some(&LedgerReason::ArchiveAhead));
+    assert_eq!(world.reasons_during(1).last(), Some(&LedgerReason::ArchiveAhead));
+
+    // The old pod, which reported the old archive, is not replaced yet.
     world.faults.is_controller_late = true;
     world.apply_remedy(MoveArchives);
     world.run(3);
-    assert_eq!(world.reasons(1).last(), Some(&LedgerReason::Comparing));
+
+    assert_eq!(world.reasons_during(1).last(), Some(&LedgerReason::Comparing));
 }
 
 #[test]
-fn a_store_that_is_down_holds_only_a_plan_that_may_lose_ledgers() {
+fn unreadable_archive_blocks_only_a_plan_that_may_lose_ledgers() {
     let world = Publishing(4, Generated).world().after(&[StopStore]);
+
     assert!(world.clone().after(&[LosePods(All)]).all_vote());
-    for who in [Last, All] {
-        assert!(world.clone().after(&[Suspend(who)]).after(&[Resume(who)]).all_vote());
+    for suspended in [Last, All] {
+        let resumed = world.clone().after(&[Suspend(suspended)]).after(&[Resume(suspended)]);
+        assert!(resumed.all_vote(), "{suspended:?}");
     }
+
+    let restored = world.after(&[Restore(All)]);
+    restored.assert_recovers_with(&[Repair, ReadArchivesAgain, RECOVER, CONFIRM_LOSSY]);
+}
+
+#[test]
+fn wiped_validator_rejoins_with_its_archive_but_not_with_a_foreign_archive() {
+    let world = Publishing(4, Generated)
+        .world()
+        .after(&[Wipe(Last)])
+        .assert_recovers_with(&[]);
     world
-        .after(&[Restore(All)])
-        .needs(&[Repair, ReadArchivesAgain, RECOVER, LOSSY]);
-}
+        .clone()
+        .after(&[BlockReportPort, Wipe(Last)])
+        .assert_recovers_with(&[]);
 
-#[test]
-fn an_empty_validator_joins_with_its_own_archive_and_never_with_one_that_was_ahead() {
-    let world = Publishing(4, Generated).world().after(&[Wipe(Last)]).needs(&[]);
-    world.clone().after(&[BlockReportPort, Wipe(Last)]).needs(&[]);
+    // The foreign archive stays refused even after the network has grown past its last ledger.
     let mut world = world.after(&[ReuseArchives(Last)]);
-    let reasons = world.reasons(super::disturbance::EARLIER_LENGTH as usize);
-    assert_eq!(
-        (world.cores(), reasons.last()),
-        (3, Some(&LedgerReason::ForeignArchive))
-    );
-    world.needs(&[MoveArchives]);
+    let reasons = world.reasons_during(EARLIER_LENGTH as usize);
+
+    assert_eq!(reasons.last(), Some(&LedgerReason::ForeignArchive));
+    assert_eq!(world.running_cores(), 3);
+    world.assert_recovers_with(&[MoveArchives]);
 }
 
 #[test]
-fn a_corrected_spec_reaches_a_blocked_pod_during_a_comparison() {
+fn corrected_spec_replaces_blocked_pod_during_a_comparison() {
     for sets in [Generated, Written] {
+        print_case(sets);
         let mut world = Running(4, sets).world().after(&[Suspend(All)]);
         world.instances[3].node.as_mut().unwrap().bad_version = Some(0);
         let world = world.after(&[Resume(All)]);
-        assert_eq!(world.cores(), 0);
-        world.after(&[Restart]).needs(&[]);
+        assert_eq!(world.running_cores(), 0);
+
+        // `Restart` changes the spec, which replaces the bad version.
+        world.after(&[Restart]).assert_recovers_with(&[]);
     }
 }
 
 #[test]
-fn one_confirmation_brings_a_network_back_with_all_that_its_backup_holds() {
+fn lost_network_resumes_from_newest_backup_after_one_confirmation() {
     for network in [BackedUp(4, Generated), BackedUp(4, Written), BackedUp(1, Generated)] {
         for loss in [Replace(All), Restore(All), LoseSightOfCluster] {
+            print_case((network, loss));
             let world = network.world().after(&[loss]);
-            let saved = world.backup.newest;
-            assert_eq!(world.cores(), 0);
-            assert!(world.needs(&[RECOVER, LOSSY]).oracle.is_canonical(saved));
+            let backed_up = world.backup.newest;
+
+            assert_eq!(world.running_cores(), 0);
+            world
+                .assert_recovers_with(&[RECOVER, CONFIRM_LOSSY])
+                .assert_keeps(backed_up);
         }
     }
 }
 
 #[test]
-fn a_backup_that_does_not_reach_back_to_a_volume_waits_until_that_is_suspended_or_wiped() {
+fn volume_older_than_whole_backup_blocks_restore_until_suspended_or_wiped() {
     let mut world = BackedUp(4, Generated).world().after(&[TakeSnapshots(All)]);
     world.run(5);
-    let saved = world.backup.newest;
-    world.backup.first = world.oracle.number(saved);
+    let backed_up = world.backup.newest;
+    world.backup.first = world.oracle.number(backed_up);
+
     let mut world = world.after(&[Restore(All)]).after(&[Wipe(AllButLast)]);
-    assert_eq!(
-        (world.reasons(1), world.cores()),
-        (vec![LedgerReason::ArchiveAhead; 4], 0)
-    );
-    assert!(world.clone().after(&[Suspend(Last)]).shown_plan().from_backup);
-    world.after(&[Wipe(Last)]).needs(&[RECOVER, LOSSY]).keeps(saved);
+    assert_eq!(world.reasons_during(1), [LedgerReason::ArchiveAhead; 4]);
+    assert_eq!(world.running_cores(), 0);
+
+    let suspended = world.clone().after(&[Suspend(Last)]);
+    assert!(suspended.shown_plan().from_backup);
+
+    let wiped = world.after(&[Wipe(Last)]);
+    wiped
+        .assert_recovers_with(&[RECOVER, CONFIRM_LOSSY])
+        .assert_keeps(backed_up);
 }
 
 #[test]
-fn a_foreign_backup_does_not_mark_a_healthy_external_archive_as_foreign() {
+fn foreign_backup_does_not_mark_healthy_external_archive_as_foreign() {
     // The first validator has a backup, and the last has an external archive.
     let mut world = World::applied(4, Written).with_archives(1);
     world.instances[0].has_backup = true;
     let mut world = world.started().after(&[Suspend(All)]);
     let head = world.oracle.head;
 
-    world.backup.newest = world.oracle.add(GENESIS, super::disturbance::EARLIER_LENGTH);
+    world.backup.newest = world.oracle.add(GENESIS, EARLIER_LENGTH);
     let mut world = world.after(&[Recover, Resume(All)]);
-    let reasons_while_blocked = world.reasons(1);
-    assert_eq!(world.cores(), 0, "the foreign backup blocks the plan");
+    let reasons_while_blocked = world.reasons_during(1);
+    assert_eq!(world.running_cores(), 0, "the foreign backup blocks the plan");
 
     // Giving the backup a new path is enough. The external archive does not have to move.
     world.backup.newest = GENESIS;
     world.restart(0);
-    world.after(&[]).needs(&[LOSSY]).keeps(head);
+    world
+        .after(&[])
+        .assert_recovers_with(&[CONFIRM_LOSSY])
+        .assert_keeps(head);
 
     assert_eq!(reasons_while_blocked[..3], [LedgerReason::ForeignArchive; 3]);
     assert_eq!(reasons_while_blocked[3], LedgerReason::ArchiveAhead);
 }
 
 #[test]
-fn a_backup_that_is_down_holds_no_join_and_no_restart() {
+fn unreadable_backup_blocks_a_restore_but_no_join_or_restart() {
     let world = BackedUp(4, Generated).world().after(&[StopStore]);
+
     assert!(world.clone().after(&[Wipe(Last)]).all_vote());
     assert!(world.clone().after(&[LosePods(All)]).all_vote());
     assert!(world.clone().after(&[Suspend(All)]).after(&[Resume(All)]).all_vote());
-    world
-        .after(&[Replace(All)])
-        .needs(&[Repair, ReadArchivesAgain, RECOVER, LOSSY]);
+
+    let recreated = world.after(&[Replace(All)]);
+    recreated.assert_recovers_with(&[Repair, ReadArchivesAgain, RECOVER, CONFIRM_LOSSY]);
 }
 
 #[test]
-fn an_rpc_needs_a_reset_unless_it_is_known_to_stand_at_the_ledger_of_the_plan() {
+fn rpc_needs_reset_unless_it_is_known_to_be_at_the_ledger_of_the_plan() {
     let world = || WithRpc(Written).world();
-    world().after(&[Restore(All)]).needs(&[RECOVER, LOSSY, Remedy::Reset]);
-    world().after(&[Wipe(AllButLast)]).needs(&[RECOVER, LOSSY]);
-    world()
-        .after(&[BlockReportPort, Wipe(AllButLast)])
-        .needs(&[RECOVER, LOSSY, Remedy::Reset]);
-    world().after(&[Suspend(All)]).after(&[Resume(All)]).needs(&[]);
+
+    let rpc_is_ahead = world().after(&[Restore(All)]);
+    rpc_is_ahead.assert_recovers_with(&[RECOVER, CONFIRM_LOSSY, Remedy::Reset]);
+
+    let rpc_is_level = world().after(&[Wipe(AllButLast)]);
+    rpc_is_level.assert_recovers_with(&[RECOVER, CONFIRM_LOSSY]);
+
+    let rpc_ledger_is_unknown = world().after(&[BlockReportPort, Wipe(AllButLast)]);
+    rpc_ledger_is_unknown.assert_recovers_with(&[RECOVER, CONFIRM_LOSSY, Remedy::Reset]);
+
+    let nothing_is_lost = world().after(&[Suspend(All)]).after(&[Resume(All)]);
+    nothing_is_lost.assert_recovers_with(&[]);
 }
 
 #[test]
-fn a_recovery_names_the_rpc_whose_pod_does_not_terminate() {
+fn recovery_names_the_rpc_whose_pod_does_not_terminate() {
     let mut world = WithRpc(Written).world().after(&[Restore(All)]);
     world.apply_remedy(RECOVER);
     world.settle();
-    world.apply_remedy(LOSSY);
+    world.apply_remedy(CONFIRM_LOSSY);
 
     // Only the operator acts, so the pod keeps running.
     world.operate();
@@ -777,22 +921,25 @@ fn a_recovery_names_the_rpc_whose_pod_does_not_terminate() {
 }
 
 #[test]
-fn a_validator_that_crawls_after_an_absence_is_restarted_once() {
-    for (before, restarts, returns) in [
-        (&[][..], 1, true),
-        (&[LoseSavedMessages], 1, false),
-        (&[PauseRestarts], 0, false),
+fn lagging_validator_is_restarted_once_unless_restarts_are_paused() {
+    for (case, faults, expected_restarts, votes_again) in [
+        ("restart helps", vec![], 1, true),
+        ("restart does not help", vec![LoseSavedMessages], 1, false),
+        ("restarts are paused", vec![PauseRestarts], 0, false),
     ] {
-        let mut world = Running(4, Generated).world().after(before);
-        let pods = world.pods_created;
+        print_case(case);
+        let mut world = Running(4, Generated).world().after(&faults);
+        let pods_before = world.pods_created;
         world.instances[3].is_lagging = true;
+
         world.run(80);
-        assert_eq!(world.pods_created, pods, "its peers still have its next ledger");
-        world.run(120);
         assert_eq!(
-            (world.pods_created - pods, world.all_vote()),
-            (restarts, returns),
-            "{before:?}"
+            world.pods_created, pods_before,
+            "the peers still have the validator's next ledger"
         );
+
+        world.run(120);
+        assert_eq!(world.pods_created - pods_before, expected_restarts);
+        assert_eq!(world.all_vote(), votes_again);
     }
 }

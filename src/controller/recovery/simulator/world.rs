@@ -494,6 +494,9 @@ impl World {
     /// Runs until the world is at rest.
     pub(super) fn settle(&mut self) {
         let changes = std::iter::successors(Some(self.fingerprint()), |last| self.run_until_change(*last));
-        assert!(changes.take(500).count() < 500, "it never rests: {self:#?}");
+        assert!(
+            changes.take(500).count() < 500,
+            "the world never comes to rest: {self:#?}"
+        );
     }
 }

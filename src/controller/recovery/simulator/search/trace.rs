@@ -60,7 +60,7 @@ impl fmt::Display for Violation {
         }
 
         let failure = match self.failure {
-            Failure::Fork => "a ledger number is used twice, and no person has confirmed that (R13)",
+            Failure::Fork => "a ledger number is used twice, and the user has not confirmed that (R13)",
             Failure::Overwritten => "a checkpoint of an archive is overwritten, or one of the backup is given up (R16)",
             Failure::NoRemedy => "not all validators vote, and the status names no remedy (R14)",
             Failure::RemediesFail => "the remedies that the status names do not help (R14)",
