@@ -1,4 +1,5 @@
-//! A test kit: each test gets its own operator in a real cluster, with one namespace, the shipped manifests and rights.
+//! Helpers for tests on a real control plane. [`TestEnv`] gives each test a namespace and an operator process, which
+//! are installed from the shipped manifests and have the shipped RBAC rights.
 //!
 //! Only `STELLAR_TEST_KUBECONFIG` names the cluster; `make test` creates a cluster and sets the variable.
 

@@ -14,7 +14,7 @@ use crate::{Cluster, Validators};
 /// The number of concurrent creates.
 const TASKS: usize = 3;
 
-/// Creates StellarNodes until [`Load::end`].
+/// Creates StellarNodes until [`Load::stop`].
 #[derive(Debug)]
 pub struct Load {
     done: Arc<AtomicBool>,
@@ -33,14 +33,14 @@ pub struct Counts {
 impl Load {
     /// Starts the load in this namespace.
     ///
-    /// It creates a validator as a dry run, which calls the same webhooks, and expects the default port in the answer:
-    /// the API server ignores a mutating webhook that does not answer. It also stores a Horizon server, on a network
-    /// without defaults, so that nothing is started for it.
+    /// Each round creates a validator as a dry run, which calls the same webhooks, and expects the default port in the
+    /// response: the API server ignores a mutating webhook that does not respond. The round also stores a Horizon
+    /// server, whose network has no defaults, so that no pod is started.
     pub async fn start(cluster: &Cluster, namespace: &str) -> Self {
         let api: Api<StellarNode> = Api::namespaced(cluster.client().await, namespace);
         let done = Arc::new(AtomicBool::new(false));
         let tasks = (0..TASKS)
-            .map(|task| tokio::spawn(create(api.clone(), task, Arc::clone(&done))))
+            .map(|task| tokio::spawn(create_until_done(api.clone(), task, Arc::clone(&done))))
             .collect();
         Self { done, tasks }
     }
@@ -55,42 +55,47 @@ impl Load {
         self.done.store(true, Ordering::Relaxed);
         let mut counts = Counts::default();
         for task in self.tasks {
-            let one = task.await.expect("the load ends");
-            counts.admitted += one.admitted;
-            counts.failed.extend(one.failed);
+            let task_counts = task.await.expect("the load ends");
+            counts.admitted += task_counts.admitted;
+            counts.failed.extend(task_counts.failed);
         }
         counts
     }
 }
 
-async fn create(api: Api<StellarNode>, task: usize, done: Arc<AtomicBool>) -> Counts {
+async fn create_until_done(api: Api<StellarNode>, task: usize, done: Arc<AtomicBool>) -> Counts {
     let mut counts = Counts::default();
     let mut validator = Validators::new(1).node(1);
     let dry_run = PostParams {
         dry_run: true,
         ..PostParams::default()
     };
+
     for round in 0.. {
         if done.load(Ordering::Relaxed) {
             break;
         }
+
         validator["metadata"]["name"] = json!(format!("load-{task}-{round}"));
-        let result = match api.create(&dry_run, &read(&validator)).await {
+        let result = match api.create(&dry_run, &parse_node(&validator)).await {
             Ok(node) => match node.spec.validator_config.and_then(|config| config.peer_port) {
                 Some(11625) => Ok(()),
                 port => Err(format!("admitted with peerPort {port:?}")),
             },
             Err(error) => Err(error.to_string()),
         };
-        counts.count(result);
-        let created = api.create(&PostParams::default(), &read(&horizon(task, round))).await;
-        counts.count(created.map(|_| ()).map_err(|error| error.to_string()));
+        counts.record(result);
+
+        let created = api
+            .create(&PostParams::default(), &parse_node(&horizon(task, round)))
+            .await;
+        counts.record(created.map(|_| ()).map_err(|error| error.to_string()));
     }
     counts
 }
 
 impl Counts {
-    fn count(&mut self, result: Result<(), String>) {
+    fn record(&mut self, result: Result<(), String>) {
         match result {
             Ok(()) => self.admitted += 1,
             Err(error) => self.failed.push(error),
@@ -98,7 +103,7 @@ impl Counts {
     }
 }
 
-fn read(node: &Value) -> StellarNode {
+fn parse_node(node: &Value) -> StellarNode {
     serde_json::from_value(node.clone()).expect("a StellarNode")
 }
 

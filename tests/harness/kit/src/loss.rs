@@ -7,24 +7,24 @@ use serde_json::json;
 
 use crate::{Options, SIX, TestEnv, Validators, wait_for};
 
-/// The lost pods and the time limits.
+/// A scenario in which pods of a group of six validators are deleted at once.
 #[derive(Debug)]
 pub struct PodLoss {
     /// How many of the six validators lose their pods.
     pub lost: usize,
-    /// Whether their pods dial the members of their list while they run. Those of earlier versions do not.
+    /// Whether their pods dial the members of their list while they run. Pods of earlier releases do not.
     pub dials_peers: bool,
     /// The delay in seconds with which kubelets read ConfigMaps.
     pub read_late: Option<&'static str>,
-    /// Longer than every wait of the operator, the fuse included: the fuse prevents a restart of validators that were
-    /// restarted when the network was new.
+    /// How long to wait to be sure that no restart follows. It must exceed every wait of the operator, including
+    /// `--restart-fuse`, which delays the restart of validators that were restarted when the network was new.
     pub calm: Duration,
     /// Time limit for six validators to be connected.
     pub patience: Duration,
 }
 
 impl PodLoss {
-    /// Deletes the pods and counts the operator's restarts until the group is connected again and at rest.
+    /// Deletes the pods, and checks how many restarts the operator needs until the group is connected and idle again.
     pub async fn assert_restart_count(&self, name: &str, options: Options, allowed: RangeInclusive<usize>) {
         let env = TestEnv::start(name, options).await;
         env.apply(&self.manifests());
@@ -39,33 +39,38 @@ impl PodLoss {
         // Wait until the restarts for the first lists are done, so that only those for the loss count.
         tokio::time::sleep(self.calm).await;
         env.wait_for_free_slots_within(self.patience).await;
+
         // Count by the operator's log: Kubernetes itself may replace a pod more than once after such a loss.
-        let restarts_of_ours = || env.log().matches("reason=\"Restarting\"").count();
-        let before = restarts_of_ours();
-        let addresses = env.addresses(&SIX).expect("six addresses");
+        let operator_restarts = || env.log().matches("reason=\"Restarting\"").count();
+        let restarts_before = operator_restarts();
+        let old_addresses = env.addresses(&SIX).expect("six addresses");
 
         let pods: Vec<String> = SIX[..self.lost].iter().map(|name| format!("pod/{name}-0")).collect();
         let mut delete = vec!["delete", "--wait=false"];
         delete.extend(pods.iter().map(String::as_str));
         env.kubectl(&delete).expect_success("delete");
         wait_for("new addresses", Duration::from_secs(60), async || {
-            let now = env.peers();
-            (now.len() == 6 && now.intersection(&addresses).count() == 6 - self.lost).then_some(())
+            let peers = env.peers();
+            (peers.len() == 6 && peers.intersection(&old_addresses).count() == 6 - self.lost).then_some(())
         })
         .await;
         wait_for("the group to be connected again", self.patience, connected).await;
         env.wait_for_free_slots_within(self.patience).await;
-        let lives = env.recorder().history().pod_counts();
+        let pod_counts = env.recorder().history().pod_counts();
         env.observe_idle_operator(self.calm).await;
 
         let history = env.recorder().history();
-        assert_eq!(history.pod_counts(), lives, "there was no restart at rest:\n{history}");
-        assert!(connected().await.is_some(), "the group stays connected");
-        let restarts = restarts_of_ours() - before;
+        assert_eq!(
+            history.pod_counts(),
+            pod_counts,
+            "a pod was replaced in the idle group:\n{history}"
+        );
+        assert!(connected().await.is_some(), "the group did not stay connected");
+        let restarts = operator_restarts() - restarts_before;
         println!("{name}: {} of six lost, {restarts} restarts", self.lost);
         assert!(
             allowed.contains(&restarts),
-            "{restarts} restarts, not {allowed:?}:\n{history}"
+            "{restarts} restarts, expected {allowed:?}:\n{history}"
         );
     }
 

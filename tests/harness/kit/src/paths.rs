@@ -5,27 +5,27 @@ use std::path::{Path, PathBuf};
 /// The root of the project.
 pub fn root() -> &'static Path {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3);
-    root.expect("the kit lies in tests/harness/kit")
+    root.expect("the kit is in tests/harness/kit")
 }
 
 /// The operator's binary: `STELLAR_OPERATOR_BIN`, or the one that cargo built with the running test. `CARGO_BIN_EXE_…`
 /// exists only in the operator's own package.
 pub fn operator_binary() -> PathBuf {
-    std::env::var_os("STELLAR_OPERATOR_BIN").map_or_else(|| profile().join("stellar-operator"), PathBuf::from)
+    std::env::var_os("STELLAR_OPERATOR_BIN").map_or_else(|| profile_directory().join("stellar-operator"), PathBuf::from)
 }
 
 /// A directory in which tests may write.
-pub(crate) fn scratch() -> PathBuf {
-    let target = profile()
+pub(crate) fn scratch_directory() -> PathBuf {
+    let target = profile_directory()
         .parent()
-        .expect("a profile lies in the target directory")
+        .expect("a profile is in the target directory")
         .to_owned();
     target.join("tmp")
 }
 
 /// The directory of cargo's profile, such as `target/debug`: the running test is in its `deps`.
-fn profile() -> PathBuf {
-    let test = std::env::current_exe().expect("the test's own path");
+fn profile_directory() -> PathBuf {
+    let test = std::env::current_exe().expect("the path of the test binary");
     let profile = test.ancestors().nth(2);
-    profile.expect("the test lies in target/PROFILE/deps").to_owned()
+    profile.expect("the test is in target/PROFILE/deps").to_owned()
 }

@@ -30,8 +30,8 @@ impl Random {
 
     /// A random number in this range.
     pub fn within(&mut self, range: RangeInclusive<usize>) -> usize {
-        let count = u64::try_from(range.end() - range.start() + 1).expect("a number");
-        range.start() + usize::try_from(self.next() % count).expect("it is smaller")
+        let count = u64::try_from(range.end() - range.start() + 1).expect("the count fits in u64");
+        range.start() + usize::try_from(self.next() % count).expect("the remainder fits in usize")
     }
 
     /// A random item; `None` if there are none.

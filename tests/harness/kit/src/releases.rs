@@ -1,7 +1,7 @@
 //! A user's StatefulSet with a seed for each pod, as manifests or as a Helm release.
 //!
-//! `HELM` names another program than the `helm` in `PATH`. `SDF_CHART` names a directory with SDF's chart `core`, which then
-//! replaces a chart of its shape.
+//! Set `HELM` to use another program than the `helm` in `PATH`. Set `SDF_CHART` to the directory of SDF's chart `core`
+//! to install that chart instead of our imitation.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,18 @@ use serde_json::{Value, json};
 
 use crate::{Output, UserManagedNodes};
 
+/// The settings of a user-managed StatefulSet.
 #[derive(Clone, Debug)]
 pub struct Release {
     pub name: String,
-    /// The numbers of the seeds of the pods that it can have.
+    /// The number of each pod's seed, by ordinal. There may be more seeds than replicas.
     pub seeds: Vec<usize>,
     pub replicas: usize,
-    /// Whether its pod template has the label and the annotations.
+    /// Whether the pod template has `stellar.org/join` and the annotations for protection.
     pub is_protected: bool,
-    /// The keys that replace those of a validator's config. A change of them changes the template.
+    /// Overrides of the default validator config. Changing them changes the pod template.
     pub config: Value,
-    /// The `updateStrategy` in its manifest, or null.
+    /// The `updateStrategy` in the manifest, or null.
     pub strategy: Value,
 }
 
@@ -36,19 +37,19 @@ impl Release {
         }
     }
 
-    /// The same with this key in its config.
+    /// A copy with this key in its config.
     pub fn with_config(&self, key: &str, value: impl Into<Value>) -> Self {
         let mut changed = self.clone();
         changed.config[key] = value.into();
         changed
     }
 
-    /// The same with a config that cannot vote, although stellar-core says `Synced!`.
+    /// A copy whose pods cannot vote, although stellar-core reports `Synced!`.
     pub fn broken(&self) -> Self {
         self.with_config("PREFERRED_PEERS_ONLY", true)
     }
 
-    /// The same without the label and the annotations.
+    /// A copy without the join label and the annotations for protection.
     pub fn without_join_label(&self) -> Self {
         Self {
             is_protected: false,
@@ -56,7 +57,7 @@ impl Release {
         }
     }
 
-    fn metadata(&self) -> Value {
+    fn pod_metadata(&self) -> Value {
         let mut metadata = json!({ "labels": {}, "annotations": { "config": self.config.to_string() } });
         if self.is_protected {
             metadata["labels"]["stellar.org/join"] = json!("stellar-peers");
@@ -67,32 +68,38 @@ impl Release {
     }
 
     /// The config of each pod, by the name of its file.
-    fn configs(&self, guests: &UserManagedNodes) -> BTreeMap<String, String> {
+    fn configs(&self, nodes: &UserManagedNodes) -> BTreeMap<String, String> {
         let config = |(ordinal, seed): (usize, &usize)| {
             (
                 format!("{}-{ordinal}.cfg", self.name),
-                guests.config(*seed, &self.config),
+                nodes.config(*seed, &self.config),
             )
         };
         self.seeds.iter().enumerate().map(config).collect()
     }
 
-    pub fn manifests(&self, guests: &UserManagedNodes) -> String {
-        let (name, shape) = (&self.name, UserManagedNodes::stateful_set(0).to_string());
-        let shape = shape.replace("core-0", name).replace("stellar-core.cfg", "$(POD).cfg");
-        let mut set: Value = serde_json::from_str(&shape).expect("JSON");
+    /// The ConfigMap, the Service and the StatefulSet, as YAML documents.
+    pub fn manifests(&self, nodes: &UserManagedNodes) -> String {
+        let name = &self.name;
+        let text = UserManagedNodes::stateful_set(0).to_string();
+        let text = text.replace("core-0", name).replace("stellar-core.cfg", "$(POD).cfg");
+        let mut set: Value = serde_json::from_str(&text).expect("JSON");
         set["spec"]["replicas"] = json!(self.replicas);
         if !self.strategy.is_null() {
             set["spec"]["updateStrategy"] = self.strategy.clone();
         }
+
         let template = &mut set["spec"]["template"];
-        template["metadata"] = self.metadata();
+        template["metadata"] = self.pod_metadata();
         template["metadata"]["labels"]["app"] = json!(name);
         for list in ["initContainers", "containers"] {
             template["spec"][list][0]["env"] =
                 json!([{ "name": "POD", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } }]);
         }
-        let config = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name }, "data": self.configs(guests) });
+
+        let config = json!({
+            "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name }, "data": self.configs(nodes),
+        });
         let service = json!({
             "apiVersion": "v1", "kind": "Service", "metadata": { "name": name },
             "spec": { "clusterIP": "None", "publishNotReadyAddresses": true, "selector": { "app": name } },
@@ -100,9 +107,9 @@ impl Release {
         format!("---\n{config}\n---\n{service}\n---\n{set}\n")
     }
 
-    /// The same with the ledger on an `emptyDir`.
-    pub fn manifests_without_pvc(&self, guests: &UserManagedNodes) -> String {
-        let manifests = self.manifests(guests);
+    /// Like [`Self::manifests`], with the ledger on an `emptyDir`.
+    pub fn manifests_without_pvc(&self, nodes: &UserManagedNodes) -> String {
+        let manifests = self.manifests(nodes);
         let (others, set) = manifests.rsplit_once("---").expect("documents");
         let mut set: Value = serde_json::from_str(set).expect("JSON");
         set["spec"]["volumeClaimTemplates"] = json!([]);
@@ -114,10 +121,10 @@ impl Release {
     }
 
     /// The values of SDF's chart: its init script writes the config of its pod.
-    fn values(&self, guests: &UserManagedNodes) -> Value {
+    fn values(&self, nodes: &UserManagedNodes) -> Value {
         let image = &UserManagedNodes::stateful_set(0)["spec"]["template"]["spec"]["containers"][0]["image"];
         let files = self
-            .configs(guests)
+            .configs(nodes)
             .into_iter()
             .map(|(file, text)| format!("cat >/rendered/{file} <<'END'\n{text}END\n"));
         let script = format!(
@@ -125,10 +132,12 @@ impl Release {
              test -e /var/lib/stellar/stellar.db || stellar-core new-db --conf /rendered/own.cfg\n",
             files.collect::<String>()
         );
+
+        let tag = image.as_str().expect("an image").split(':').nth(1);
         json!({
-            "global": { "image": { "core": { "tag": image.as_str().expect("an image").split(':').nth(1), "pullPolicy": "Never" } } },
+            "global": { "image": { "core": { "tag": tag, "pullPolicy": "Never" } } },
             "core": {
-                "labels": self.metadata()["labels"], "annotations": self.metadata()["annotations"],
+                "labels": self.pod_metadata()["labels"], "annotations": self.pod_metadata()["annotations"],
                 "replicaCount": self.replicas, "initScript": script, "args": ["run", "--conf", "/rendered/own.cfg", "--console"],
                 "extraVolumes": [{ "name": "rendered", "emptyDir": {} }],
                 "extraVolumeMounts": [{ "name": "rendered", "mountPath": "/rendered" }],
@@ -138,51 +147,53 @@ impl Release {
         })
     }
 
-    /// `helm upgrade --install`.
-    pub fn upgrade(&self, guests: &UserManagedNodes) -> Output {
+    /// Runs `helm upgrade --install`.
+    pub fn upgrade(&self, nodes: &UserManagedNodes) -> Output {
         let directory = tempfile::tempdir().expect("a directory");
         let write = |file: &str, text: &str| std::fs::write(directory.path().join(file), text).expect("a file");
         let path = directory.path().display();
+
         let chart = if let Ok(chart) = std::env::var("SDF_CHART") {
-            write("values.json", &self.values(guests).to_string());
+            write("values.json", &self.values(nodes).to_string());
             format!("{chart} --values {path}/values.json")
         } else {
             std::fs::create_dir(directory.path().join("templates")).expect("a directory");
             write("Chart.yaml", "{ apiVersion: v2, name: core, version: 1.0.0 }");
-            write("templates/all.yaml", &self.manifests(guests));
+            write("templates/all.yaml", &self.manifests(nodes));
             path.to_string()
         };
-        guests.helm(&format!("upgrade --install {} {chart}", self.name))
+        nodes.helm(&format!("upgrade --install {} {chart}", self.name))
     }
 }
 
 impl UserManagedNodes {
+    /// Runs helm in their namespace.
     pub fn helm(&self, command: &str) -> Output {
         self.call(std::env::var_os("HELM").unwrap_or_else(|| "helm".into()), command)
     }
 
-    /// The uid of each pod of a StatefulSet that is not terminating, by its name.
+    /// The UID of each StatefulSet pod that is not terminating, by pod name.
     pub fn pods(&self) -> BTreeMap<String, String> {
         let listed = self
             .kubectl("get pods -l apps.kubernetes.io/pod-index -o json", "")
             .expect_success("the pods");
         let listed: Value = serde_json::from_str(&listed).expect("JSON");
-        let all = listed["items"]
+        let metadata = listed["items"]
             .as_array()
             .expect("pods")
             .iter()
             .map(|pod| &pod["metadata"]);
-        let pairs = all.filter(|pod| pod["deletionTimestamp"].is_null());
-        pairs
+        metadata
+            .filter(|pod| pod["deletionTimestamp"].is_null())
             .map(|pod| {
                 ["name", "uid"]
-                    .map(|field| pod[field].as_str().expect("a text").to_owned())
+                    .map(|field| pod[field].as_str().expect("a string").to_owned())
                     .into()
             })
             .collect()
     }
 
-    /// The names of those of `before` that are gone.
+    /// The names of the pods in `before` that have been replaced or deleted.
     pub fn replaced(&self, before: &BTreeMap<String, String>) -> Vec<String> {
         let now = self.pods();
         before

@@ -1,4 +1,4 @@
-//! Users' own StatefulSets, seen as their user sees them.
+//! Creates user-managed nodes, and observes them as a user does: with kubectl and `stellar-operator peers`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 use crate::{Cluster, DEFAULT_TIMEOUT, Output, Validators, operator_binary, wait_for};
 
-const OF_THE_CHARTS_SHAPE: &str = include_str!("../../../data/own-statefulset.yaml");
+/// A StatefulSet modelled on SDF's Helm chart, with the placeholder `NAME`.
+const STATEFUL_SET_TEMPLATE: &str = include_str!("../../../data/own-statefulset.yaml");
 
 /// The StatefulSets `core-1`, `core-2`, … of one namespace.
 #[derive(Debug)]
@@ -20,7 +21,7 @@ pub struct UserManagedNodes {
 }
 
 impl UserManagedNodes {
-    /// Lets the namespace take pods like those of SDF's chart, which run as root.
+    /// Generates `count` seeds, and lets the namespace admit pods that run as root, as those of SDF's chart do.
     pub fn new(cluster: &Cluster, namespace: &str, count: usize) -> Self {
         let unlabel = ["label", "namespace", namespace, "pod-security.kubernetes.io/enforce-"];
         cluster.kubectl(&unlabel, "").expect_success("the namespace");
@@ -31,7 +32,7 @@ impl UserManagedNodes {
         }
     }
 
-    /// Runs kubectl in their namespace. `command` has no blank within a word.
+    /// Runs kubectl in their namespace. `command` is split at spaces.
     pub fn kubectl(&self, command: &str, stdin: &str) -> Output {
         let words: Vec<&str> = ["--namespace", &self.namespace]
             .into_iter()
@@ -40,7 +41,7 @@ impl UserManagedNodes {
         self.cluster.kubectl(&words, stdin)
     }
 
-    /// What a command of the program prints.
+    /// Runs a subcommand of `stellar-operator`, which must succeed, and returns its output.
     pub fn run(&self, command: &str) -> String {
         self.call(operator_binary(), command).expect_success(command)
     }
@@ -52,7 +53,7 @@ impl UserManagedNodes {
             .args(command.split(' '))
             .args(["--namespace", &self.namespace])
             .env("KUBECONFIG", self.cluster.kubeconfig());
-        let output = program.output().expect("it runs");
+        let output = program.output().expect("the program runs");
         let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("UTF-8"));
         Output {
             success: output.status.success(),
@@ -61,31 +62,31 @@ impl UserManagedNodes {
         }
     }
 
-    /// A StatefulSet of the shape of SDF's chart.
+    /// The StatefulSet `core-NUMBER`.
     pub fn stateful_set(number: usize) -> Value {
-        serde_saphyr::from_str(&OF_THE_CHARTS_SHAPE.replace("NAME", &format!("core-{number}"))).expect("YAML")
+        serde_saphyr::from_str(&STATEFUL_SET_TEMPLATE.replace("NAME", &format!("core-{number}"))).expect("YAML")
     }
 
-    /// The config of one of them, with these keys in place of those of a validator's.
-    pub(crate) fn config(&self, number: usize, changes: &Value) -> String {
-        let trusted: Vec<&str> = (1..=4).map(|one| self.keys.public_key(one)).collect();
+    /// The stellar-core config of a validator. The keys in `overrides` replace the defaults.
+    pub(crate) fn config(&self, number: usize, overrides: &Value) -> String {
+        let trusted: Vec<&str> = (1..=4).map(|trusted| self.keys.public_key(trusted)).collect();
         let mut config = json!({
             "NETWORK_PASSPHRASE": self.keys.passphrase(), "NODE_SEED": self.keys.seed(number), "NODE_IS_VALIDATOR": true,
             "DATABASE": "sqlite3:///var/lib/stellar/stellar.db", "BUCKET_DIR_PATH": "/var/lib/stellar/buckets",
             "QUORUM_SET": { "THRESHOLD_PERCENT": 67, "VALIDATORS": trusted },
             "HISTORY": { "none": { "get": "cp /no-archive/{0} {1}" } },
         });
-        for (key, value) in changes.as_object().expect("keys") {
+        for (key, value) in overrides.as_object().expect("keys") {
             config[key] = value.clone();
         }
         toml::to_string(&config).expect("TOML")
     }
 
-    /// Applies one of them, with these changes of its config.
-    pub fn apply(&self, number: usize, changes: &Value) {
+    /// Applies the StatefulSet `core-NUMBER` and its ConfigMap, with these overrides of the config.
+    pub fn apply(&self, number: usize, overrides: &Value) {
         let config = json!({
             "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": format!("core-{number}") },
-            "data": { "stellar-core.cfg": self.config(number, changes) },
+            "data": { "stellar-core.cfg": self.config(number, overrides) },
         });
         self.kubectl("apply -f -", &format!("{config}\n{}", Self::stateful_set(number)))
             .expect_success("a StatefulSet");
@@ -99,7 +100,7 @@ impl UserManagedNodes {
             .collect()
     }
 
-    /// Waits until `peers` shows this status for each of these, and no longer expects it to pass.
+    /// Waits until `peers` shows this status for each of these nodes, and no longer reports it as temporary.
     pub async fn wait_for_status(&self, status: &str, numbers: &[usize]) {
         let mut shown = BTreeMap::new();
         wait_for(&format!("{numbers:?} to be {status}"), DEFAULT_TIMEOUT, async || {
@@ -108,30 +109,32 @@ impl UserManagedNodes {
                 println!("{name}: {} {}", row["status"], row["why"]);
             }
             shown = rows;
-            let has_it = |row: &Value| row["status"] == status && row["health"] != "waits";
-            let all = numbers
+
+            let has_status = |row: &Value| row["status"] == status && row["health"] != "waits";
+            let is_done = numbers
                 .iter()
-                .all(|number| shown.get(&format!("core-{number}")).is_some_and(has_it));
-            if !all {
-                // Each look starts a process that lists ten kinds.
+                .all(|number| shown.get(&format!("core-{number}")).is_some_and(has_status));
+            if !is_done {
+                // Each poll starts a process that lists ten kinds.
                 tokio::time::sleep(std::time::Duration::from_millis(500)).await;
             }
-            all.then_some(())
+            is_done.then_some(())
         })
         .await;
     }
 
-    /// Waits until `peers` says this of a validator, and returns the arguments of the `kubectl` command that it names.
-    pub async fn wait_for_suggested_command(&self, name: &str, words: &str) -> String {
+    /// Waits until the message of `peers` for a validator contains `text`. Returns the arguments of the `kubectl`
+    /// command that follows in the message.
+    pub async fn wait_for_suggested_command(&self, name: &str, text: &str) -> String {
         let mut shown = Value::Null;
-        wait_for(&format!("{name} to say {words}"), DEFAULT_TIMEOUT * 2, async || {
+        wait_for(&format!("{name} to report {text}"), DEFAULT_TIMEOUT * 2, async || {
             tokio::time::sleep(std::time::Duration::from_millis(500)).await;
-            let why = self.rows().get_mut(name)?["why"].take();
-            if why != shown {
-                println!("{name}: {why}");
-                shown = why;
+            let message = self.rows().get_mut(name)?["why"].take();
+            if message != shown {
+                println!("{name}: {message}");
+                shown = message;
             }
-            let (_, rest) = shown.as_str()?.split_once(words)?;
+            let (_, rest) = shown.as_str()?.split_once(text)?;
             Some(rest.split_once("kubectl ")?.1.split(';').next()?.to_owned())
         })
         .await
@@ -146,7 +149,7 @@ impl UserManagedNodes {
             .collect()
     }
 
-    /// Waits until the list has the present addresses of exactly these.
+    /// Waits until the list has the current addresses of exactly these nodes.
     pub async fn wait_for_list(&self, numbers: &[usize]) {
         wait_for(&format!("the list to have {numbers:?}"), DEFAULT_TIMEOUT, async || {
             let list = self
@@ -155,32 +158,33 @@ impl UserManagedNodes {
                     "",
                 )
                 .expect_success("the list");
-            let wanted: BTreeSet<String> = self
+            let expected: BTreeSet<String> = self
                 .pod_fields(".status.podIP", numbers)
                 .iter()
                 .map(|ip| format!("{ip}:11625"))
                 .collect();
-            (wanted == list.lines().map(str::to_owned).collect()).then_some(())
+            (expected == list.lines().map(str::to_owned).collect()).then_some(())
         })
         .await;
     }
 
-    /// Asks for a restart of all, and waits until each of these votes in a new pod. Fails if two were down at once.
+    /// Runs `restart --all`, and waits until each of these nodes votes in a new pod. Fails if two were down at once.
     pub async fn restart_all(&self, numbers: &[usize]) {
-        let before = self.pod_fields(".metadata.uid", numbers);
+        let old_uids = self.pod_fields(".metadata.uid", numbers);
         self.run("restart --all");
-        wait_for("each to vote in a new pod", DEFAULT_TIMEOUT * 2, async || {
-            let is_done = self
+
+        wait_for("each node to vote in a new pod", DEFAULT_TIMEOUT * 2, async || {
+            let all_replaced = self
                 .pod_fields(".metadata.uid", numbers)
                 .iter()
-                .all(|uid| !before.contains(uid));
+                .all(|uid| !old_uids.contains(uid));
             let rows = self.rows();
             let down = numbers
                 .iter()
                 .filter(|number| rows[&format!("core-{number}")]["ready"] != true)
                 .count();
-            assert!(down <= 1, "{rows:#?}");
-            (is_done && down == 0).then_some(())
+            assert!(down <= 1, "several nodes are down at once: {rows:#?}");
+            (all_replaced && down == 0).then_some(())
         })
         .await;
     }

@@ -7,18 +7,18 @@ use stellar_k8s::labels;
 use stellar_strkey::ed25519::{PrivateKey, PublicKey};
 
 /// Fewer validators tolerate no failure, which stellar-core considers unsafe.
-const FEWEST: usize = 4;
+const MIN_VALIDATORS: usize = 4;
 
 /// The names of the first two validators.
-pub const TWO: [&str; 2] = first();
+pub const TWO: [&str; 2] = first_names();
 /// The names of the first three validators.
-pub const THREE: [&str; 3] = first();
+pub const THREE: [&str; 3] = first_names();
 /// The names of the first four validators.
-pub const FOUR: [&str; 4] = first();
+pub const FOUR: [&str; 4] = first_names();
 /// The names of the first five validators.
-pub const FIVE: [&str; 5] = first();
+pub const FIVE: [&str; 5] = first_names();
 /// The names of the first six validators.
-pub const SIX: [&str; 6] = first();
+pub const SIX: [&str; 6] = first_names();
 /// The names of the first eight validators.
 pub const EIGHT: [&str; 8] = [
     "validator-1",
@@ -31,12 +31,12 @@ pub const EIGHT: [&str; 8] = [
     "validator-8",
 ];
 
-const fn first<const N: usize>() -> [&'static str; N] {
+const fn first_names<const N: usize>() -> [&'static str; N] {
     let mut names = [""; N];
-    let mut place = 0;
-    while place < N {
-        names[place] = EIGHT[place];
-        place += 1;
+    let mut index = 0;
+    while index < N {
+        names[index] = EIGHT[index];
+        index += 1;
     }
     names
 }
@@ -55,7 +55,7 @@ struct Seed {
 }
 
 impl Seed {
-    fn make() -> Self {
+    fn random() -> Self {
         let mut bytes = [0; 32];
         SystemRandom::new().fill(&mut bytes).expect("random bytes");
         let pair = Ed25519KeyPair::from_seed_unchecked(&bytes).expect("any 32 bytes are a seed");
@@ -68,9 +68,9 @@ impl Seed {
 }
 
 impl Validators {
-    /// `n` validators, at least four.
-    pub fn new(n: usize) -> Self {
-        let seeds: Vec<Seed> = (0..n.max(FEWEST)).map(|_| Seed::make()).collect();
+    /// Generates seeds for `count` validators, but for at least four.
+    pub fn new(count: usize) -> Self {
+        let seeds: Vec<Seed> = (0..count.max(MIN_VALIDATORS)).map(|_| Seed::random()).collect();
         Self {
             // Each test has its own network.
             passphrase: format!("Private test network of {}", seeds[0].public),
@@ -95,7 +95,7 @@ impl Validators {
 
     /// Whether a config's `NODE_SEED` belongs to this validator.
     pub fn is_seed_of(&self, number: usize, seed: &str) -> bool {
-        // A config may have the node's name behind the seed.
+        // A config may have the node's name after the seed.
         seed.split(' ').next() == Some(self.seeds[number - 1].secret.as_str())
     }
 

@@ -8,35 +8,42 @@ pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(90);
 /// Each wait may take this many times as long, so that a busy machine fails no test.
 pub const TIMEOUT_FACTOR: u32 = 3;
 /// How often a condition is checked.
-const POLL: Duration = Duration::from_millis(200);
-/// The same on real nodes, where most checks start kubectl and the pods need the processors.
-const POLL_ON_NODES: Duration = Duration::from_secs(1);
-/// How often a long wait says what it waits for. `tests/harness/run` ends a step that is silent for 600 s, and the test could
-/// then print neither its reason nor the operator's log.
-const REMINDER: Duration = Duration::from_secs(240);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Longer on real nodes, where most checks start kubectl and the pods need the CPU.
+const POLL_INTERVAL_ON_NODES: Duration = Duration::from_secs(1);
+/// How often a long wait prints what it waits for. `tests/harness/run` kills a step that prints nothing for 600 s, and
+/// the test could then print neither its failure nor the operator's log.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(240);
 
-/// Waits until `probe` returns a value, and returns it. Fails the test if that takes far longer than `timeout`.
+/// Polls `probe` until it returns a value. Fails the test after `timeout` times [`TIMEOUT_FACTOR`].
+///
+/// `what` completes the sentence "waiting for …".
 pub async fn wait_for<T>(what: &str, timeout: Duration, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let (start, timeout) = (Instant::now(), timeout * TIMEOUT_FACTOR);
-    let mut next_reminder = REMINDER;
-    let pause = std::env::var_os("STELLAR_NODE_DIR").map_or(POLL, |_| POLL_ON_NODES);
+    let start = Instant::now();
+    let timeout = timeout * TIMEOUT_FACTOR;
+    let mut next_reminder = REMINDER_INTERVAL;
+    let interval = std::env::var_os("STELLAR_NODE_DIR").map_or(POLL_INTERVAL, |_| POLL_INTERVAL_ON_NODES);
+
     loop {
-        // A request without an answer must not hang the test.
-        let left = timeout.saturating_sub(start.elapsed()).max(POLL);
-        if let Ok(Some(found)) = tokio::time::timeout(left, probe()).await {
+        // A request without a response must not hang the test.
+        let remaining = timeout.saturating_sub(start.elapsed()).max(POLL_INTERVAL);
+        if let Ok(Some(found)) = tokio::time::timeout(remaining, probe()).await {
             return found;
         }
-        assert!(start.elapsed() < timeout, "waited {timeout:?} in vain for {what}");
+        assert!(
+            start.elapsed() < timeout,
+            "timed out after {timeout:?} waiting for {what}"
+        );
         if start.elapsed() >= next_reminder {
             // The harness would hold back what `eprintln!` writes until the test ends.
             let _ = writeln!(std::io::stderr(), "still waiting for {what}, after {next_reminder:?}");
-            next_reminder += REMINDER;
+            next_reminder += REMINDER_INTERVAL;
         }
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(interval).await;
     }
 }
 
-/// Waits for the answer to a request in a function that is not async.
-pub(crate) fn at_once<T>(answer: impl Future<Output = T>) -> T {
-    tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(answer))
+/// Runs a future to completion from synchronous code inside the runtime.
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
+    tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(future))
 }

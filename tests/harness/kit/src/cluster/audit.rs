@@ -16,7 +16,7 @@ pub struct Audit {
     user: String,
 }
 
-/// Calls by verb and resource.
+/// The number of calls by verb and resource, with keys such as `get statefulsets`.
 #[derive(Clone, Debug, Default)]
 pub struct Calls(BTreeMap<String, usize>);
 
@@ -32,7 +32,7 @@ impl Audit {
         }
     }
 
-    /// All answered calls so far, except watches that are still open.
+    /// All completed calls so far, except watches that are still open.
     pub fn calls(&self) -> Calls {
         let text = std::fs::read_to_string(&self.log).expect("the audit log");
         let mut calls = Calls::default();
@@ -43,13 +43,14 @@ impl Audit {
             if event["user"]["username"] != self.user || event["stage"] == "ResponseStarted" {
                 continue;
             }
-            let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+
+            let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
             let object = &event["objectRef"];
-            let mut what = format!("{} {}", word(&event["verb"]), word(&object["resource"]));
+            let mut key = format!("{} {}", string(&event["verb"]), string(&object["resource"]));
             if object["name"] == labels::LEADER_LEASE {
-                what.push_str(" (leader)");
+                key.push_str(" (leader)");
             }
-            *calls.0.entry(what).or_default() += 1;
+            *calls.0.entry(key).or_default() += 1;
         }
         calls
     }
@@ -63,19 +64,19 @@ impl Audit {
 impl Calls {
     /// The calls since `before`.
     pub fn since(&self, before: &Self) -> Self {
-        let added = self.0.iter().filter_map(|(what, count)| {
-            let added = count - before.0.get(what).unwrap_or(&0);
-            (added > 0).then(|| (what.clone(), added))
+        let added = self.0.iter().filter_map(|(key, count)| {
+            let added = count - before.0.get(key).unwrap_or(&0);
+            (added > 0).then(|| (key.clone(), added))
         });
         Self(added.collect())
     }
 
     /// Calls with this verb.
     pub fn count(&self, verb: &str) -> usize {
-        let of_verb = |what: &str| what.split(' ').next() == Some(verb);
+        let has_verb = |key: &str| key.split(' ').next() == Some(verb);
         self.0
             .iter()
-            .filter(|(what, _)| of_verb(what))
+            .filter(|(key, _)| has_verb(key))
             .map(|(_, count)| count)
             .sum()
     }
@@ -85,18 +86,18 @@ impl Calls {
         self.0.values().sum()
     }
 
-    /// Calls of one verb for one resource.
-    pub fn count_matching(&self, what: &str) -> usize {
-        self.0.get(what).copied().unwrap_or_default()
+    /// Calls of one verb for one resource, such as `list events`.
+    pub fn count_matching(&self, key: &str) -> usize {
+        self.0.get(key).copied().unwrap_or_default()
     }
 
     /// Calls that change an object, except the leader's Lease.
     pub fn writes(&self) -> usize {
         let reads = ["get", "list", "watch"];
-        let is_write = |what: &str| !reads.iter().any(|verb| what.starts_with(verb)) && !what.ends_with("(leader)");
+        let is_write = |key: &str| !reads.iter().any(|verb| key.starts_with(verb)) && !key.ends_with("(leader)");
         self.0
             .iter()
-            .filter(|(what, _)| is_write(what))
+            .filter(|(key, _)| is_write(key))
             .map(|(_, count)| count)
             .sum()
     }
@@ -104,7 +105,7 @@ impl Calls {
 
 impl fmt::Display for Calls {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let all: Vec<String> = self.0.iter().map(|(what, count)| format!("{count} × {what}")).collect();
+        let all: Vec<String> = self.0.iter().map(|(key, count)| format!("{count} × {key}")).collect();
         formatter.write_str(&all.join(", "))
     }
 }

@@ -1,22 +1,28 @@
-//! Where a Service leads. Kubernetes makes no EndpointSlice for pods on loopback.
+//! Computes the endpoints of a Service, because Kubernetes creates no EndpointSlice for pods on loopback.
 
 use serde_json::Value;
 
 use super::Cluster;
 
 impl Cluster {
-    /// `POD:PORT` for each pod that the first port of a Service leads to.
+    /// `POD:PORT` for each pod that the first port of a Service routes to.
     pub fn endpoints(&self, namespace: &str, service: &str) -> Vec<String> {
-        let get = |what: &[&str]| -> Value {
-            let text = self.kubectl(&[&["get", "-o", "json", "--namespace", namespace], what].concat(), "");
+        let get = |arguments: &[&str]| -> Value {
+            let text = self.kubectl(
+                &[&["get", "-o", "json", "--namespace", namespace], arguments].concat(),
+                "",
+            );
             serde_json::from_str(&text.expect_success(service)).expect("JSON")
         };
+
         let spec = get(&["service", service])["spec"].take();
         let labels = spec["selector"].as_object().expect("a selector").iter();
         let labels: Vec<_> = labels
             .map(|(key, value)| format!("{key}={}", value.as_str().unwrap()))
             .collect();
-        let (pods, target) = (get(&["pods", "-l", &labels.join(",")]), &spec["ports"][0]["targetPort"]);
+        let pods = get(&["pods", "-l", &labels.join(",")]);
+        let target = &spec["ports"][0]["targetPort"];
+
         let is_ready = |condition: &Value| condition["type"] == "Ready" && condition["status"] == "True";
         let endpoint = |pod: &Value| {
             let serves = spec["publishNotReadyAddresses"] == true || items(&pod["status"]["conditions"]).any(is_ready);

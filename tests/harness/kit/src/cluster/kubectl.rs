@@ -5,13 +5,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::operator::pair;
-use crate::paths::scratch;
+use crate::paths::scratch_directory;
 
-/// The longest time of a command. By itself, kubectl waits without end for an object to be deleted.
-const LONGEST: &str = "6m";
-const ENDED_BY_TIMEOUT: i32 = 124;
-/// How often a `replace` is repeated.
-const CONFLICTS: usize = 20;
+/// Without a timeout, kubectl can wait forever for an object to be deleted.
+const TIMEOUT: &str = "6m";
+const TIMEOUT_EXIT_CODE: i32 = 124;
+/// How often a `replace` is retried after a conflict.
+const MAX_CONFLICT_RETRIES: usize = 20;
 
 /// What a command printed, and whether it succeeded.
 #[derive(Debug)]
@@ -36,18 +36,20 @@ impl Output {
 /// more, as a user would.
 pub(crate) fn kubectl(kubeconfig: &Path, arguments: &[&str], stdin: &str) -> Output {
     let mut output = kubectl_once(kubeconfig, arguments, stdin);
+
     // For an object without a version, `replace` reads one and then writes. A controller may write a status in between.
     let reads_version = arguments.contains(&"replace") && !stdin.contains("resourceVersion");
-    for _ in 0..CONFLICTS {
+    for _ in 0..MAX_CONFLICT_RETRIES {
         if reads_version && output.stderr.contains("(Conflict)") {
             output = kubectl_once(kubeconfig, arguments, stdin);
         }
     }
-    let is_cut = ["EOF", "broken pipe", "connection reset"]
+
+    let is_connection_lost = ["EOF", "broken pipe", "connection reset"]
         .iter()
-        .any(|how| output.stderr.contains(how));
-    let cut_off = output.stderr.contains("failed calling webhook") && is_cut;
-    if !output.success && cut_off && pair::is_asked_for() {
+        .any(|error| output.stderr.contains(error));
+    let is_webhook_interrupted = output.stderr.contains("failed calling webhook") && is_connection_lost;
+    if !output.success && is_webhook_interrupted && pair::is_enabled() {
         return kubectl_once(kubeconfig, arguments, stdin);
     }
     output
@@ -55,11 +57,11 @@ pub(crate) fn kubectl(kubeconfig: &Path, arguments: &[&str], stdin: &str) -> Out
 
 fn kubectl_once(kubeconfig: &Path, arguments: &[&str], stdin: &str) -> Output {
     let mut child = Command::new("timeout")
-        .args(["--foreground", LONGEST, "kubectl", "--kubeconfig"])
+        .args(["--foreground", TIMEOUT, "kubectl", "--kubeconfig"])
         .arg(kubeconfig)
         // kubectl must not write into the home directory.
         .arg("--cache-dir")
-        .arg(scratch().join("kubectl"))
+        .arg(scratch_directory().join("kubectl"))
         .args(arguments)
         .env_remove("KUBECONFIG")
         // kubectl is short-lived, so collecting its garbage only costs time.
@@ -69,14 +71,16 @@ fn kubectl_once(kubeconfig: &Path, arguments: &[&str], stdin: &str) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .expect("timeout is in PATH");
-    let mut input = child.stdin.take().expect("piped");
+
+    let mut input = child.stdin.take().expect("stdin is piped");
     // A command that reads no input may close it early.
     let _ = input.write_all(stdin.as_bytes());
     drop(input);
-    let output = child.wait_with_output().expect("kubectl ends");
+
+    let output = child.wait_with_output().expect("kubectl exits");
     let mut stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    if output.status.code() == Some(ENDED_BY_TIMEOUT) {
-        stderr += &format!("kubectl did not end within {LONGEST}: {arguments:?}");
+    if output.status.code() == Some(TIMEOUT_EXIT_CODE) {
+        stderr += &format!("kubectl did not exit within {TIMEOUT}: {arguments:?}");
     }
     Output {
         success: output.status.success(),

@@ -48,16 +48,16 @@ impl Cluster {
         kubectl::kubectl(&self.kubeconfig, arguments, stdin)
     }
 
-    /// Waits until a CustomResourceDefinition is established; returns kubectl's last answer.
+    /// Waits until a CustomResourceDefinition is established; returns kubectl's last output.
     pub fn wait_until_established(&self, definition: &str) -> Output {
         let definition = format!("crd/{definition}");
         let wait = ["wait", "--for=condition=Established", &definition, "--timeout=30s"];
         // kubectl fails instead of waiting while a new CRD has no conditions.
-        let asked = Instant::now();
+        let start = Instant::now();
         loop {
-            let answer = self.kubectl(&wait, "");
-            if answer.success || asked.elapsed() > DEFAULT_TIMEOUT {
-                return answer;
+            let output = self.kubectl(&wait, "");
+            if output.success || start.elapsed() > DEFAULT_TIMEOUT {
+                return output;
             }
             std::thread::sleep(Duration::from_millis(100));
         }
@@ -68,17 +68,18 @@ impl Cluster {
         Client::try_from(self.config().await).expect("a client")
     }
 
-    /// A client that returns a refusal at once, and does not send a refused request again.
+    /// A client that returns an error at once, instead of retrying the request.
     pub async fn client_without_retries(&self) -> Client {
         let mut config = self.config().await;
         config.default_retry = false;
         Client::try_from(config).expect("a client")
     }
 
-    /// Reads an object, `None` if it does not exist, without starting a kubectl process; an error for a kind that is
-    /// missing in `path`.
+    /// Reads an object without starting kubectl. Returns `None` if the object does not exist, and an error if
+    /// `api_path` does not know its kind.
     pub async fn get_object(client: &Client, namespace: &str, object: &str) -> Result<Option<Value>, String> {
-        let path = path(namespace, object).ok_or_else(|| format!("{object} has a kind that the kit does not know"))?;
+        let path =
+            api_path(namespace, object).ok_or_else(|| format!("{object} has a kind that the kit does not know"))?;
         let request = Request::get(path).body(Vec::new()).expect("a request");
         match client.request(request).await {
             Ok(object) => Ok(Some(object)),
@@ -111,15 +112,15 @@ impl Cluster {
 }
 
 /// The API path of an object with a kubectl name such as `pod/validator-1-0`, or of all objects of a kind.
-fn path(namespace: &str, object: &str) -> Option<String> {
+fn api_path(namespace: &str, object: &str) -> Option<String> {
     let Some((kind, name)) = object.split_once('/') else {
-        let (api, kinds) = match object {
+        let (api, plural) = match object {
             "events.events.k8s.io" => ("events.k8s.io/v1", "events"),
             "leases" => ("coordination.k8s.io/v1", "leases"),
             "stellarnodes" => (labels::API_VERSION, "stellarnodes"),
             _ => return None,
         };
-        return Some(format!("/apis/{api}/namespaces/{namespace}/{kinds}"));
+        return Some(format!("/apis/{api}/namespaces/{namespace}/{plural}"));
     };
     let api = match kind {
         "configmap" | "persistentvolumeclaim" | "pod" | "secret" | "service" => "api/v1",

@@ -24,8 +24,8 @@ enum State {
     NotReady,
     /// The pod is Ready: its validator votes.
     Ready,
-    /// The pod runs on, and has lost its quorum while other validators are away. Whether it gets here depends on how
-    /// fast they return, so it does not count as down.
+    /// The pod still runs, but has lost its quorum because other validators are down. Whether that happens depends on
+    /// how fast they return, so this pod does not count as down.
     Halted,
     /// The pod is terminating.
     Terminating,
@@ -35,7 +35,7 @@ enum State {
 
 /// One recorded change.
 #[derive(Clone, Debug)]
-struct Seen {
+struct Change {
     validator: String,
     uid: String,
     state: State,
@@ -43,19 +43,24 @@ struct Seen {
 
 /// All recorded changes, in the API server's order.
 #[derive(Clone, Debug, Default)]
-pub struct History(Vec<Seen>);
+pub struct History(Vec<Change>);
 
 impl History {
-    fn note(&mut self, validator: &str, uid: &str, state: State) {
-        let last = self.0.iter().rev().find(|seen| seen.uid == uid).map(|seen| seen.state);
+    fn record(&mut self, validator: &str, uid: &str, state: State) {
+        let last = self
+            .0
+            .iter()
+            .rev()
+            .find(|change| change.uid == uid)
+            .map(|change| change.state);
         let state = match (last, state) {
             (Some(State::Halted), State::Halted | State::NotReady) => State::Halted,
-            (Some(State::Ready), State::Halted) if self.is_one_away() => State::Halted,
+            (Some(State::Ready), State::Halted) if self.is_any_validator_down() => State::Halted,
             (_, State::Halted) => State::NotReady,
             _ => state,
         };
         if last != Some(state) {
-            self.0.push(Seen {
+            self.0.push(Change {
                 validator: validator.to_owned(),
                 uid: uid.to_owned(),
                 state,
@@ -63,24 +68,23 @@ impl History {
         }
     }
 
-    fn is_one_away(&self) -> bool {
-        let last: BTreeMap<&str, State> = self.0.iter().map(|seen| (&*seen.validator, seen.state)).collect();
+    fn is_any_validator_down(&self) -> bool {
+        let last: BTreeMap<&str, State> = self.0.iter().map(|change| (&*change.validator, change.state)).collect();
         last.values()
             .any(|state| !matches!(state, State::Ready | State::Halted))
     }
 
-    /// The changes that say whether a validator is down.
-    fn ups_and_downs(&self) -> impl Iterator<Item = &Seen> {
-        self.0.iter().filter(|seen| seen.state != State::Halted)
+    fn changes_without_halts(&self) -> impl Iterator<Item = &Change> {
+        self.0.iter().filter(|change| change.state != State::Halted)
     }
 
     /// A one-line summary for `make faults`.
     pub fn summary(&self) -> String {
-        let lives = self.pod_counts();
+        let pod_counts = self.pod_counts();
         format!(
             "{} validators had {} pods, at most {} down at once",
-            lives.len(),
-            lives.values().sum::<usize>(),
+            pod_counts.len(),
+            pod_counts.values().sum::<usize>(),
             self.max_concurrent_outages(&[]).len()
         )
     }
@@ -90,29 +94,29 @@ impl History {
         let pods: BTreeSet<(&str, &str)> = self
             .0
             .iter()
-            .map(|seen| (seen.validator.as_str(), seen.uid.as_str()))
+            .map(|change| (change.validator.as_str(), change.uid.as_str()))
             .collect();
-        let mut lives = BTreeMap::new();
+        let mut pod_counts = BTreeMap::new();
         for (validator, _) in pods {
-            *lives.entry(validator.to_owned()).or_default() += 1;
+            *pod_counts.entry(validator.to_owned()).or_default() += 1;
         }
-        lives
+        pod_counts
     }
 
     /// How often each validator stopped voting. Kubernetes may create a pod from the old template and replace it at
     /// once, so one change of a template can need more than one pod.
     pub fn outage_counts(&self) -> BTreeMap<String, usize> {
-        let mut downs = BTreeMap::new();
+        let mut outages = BTreeMap::new();
         let mut voting = BTreeSet::new();
-        for seen in self.ups_and_downs() {
-            let count = downs.entry(seen.validator.clone()).or_default();
-            if seen.state == State::Ready {
-                voting.insert(&seen.validator);
-            } else if voting.remove(&seen.validator) {
+        for change in self.changes_without_halts() {
+            let count = outages.entry(change.validator.clone()).or_default();
+            if change.state == State::Ready {
+                voting.insert(&change.validator);
+            } else if voting.remove(&change.validator) {
                 *count += 1;
             }
         }
-        downs
+        outages
     }
 
     /// The validators whose current pod is Ready.
@@ -122,14 +126,14 @@ impl History {
         ready.map(|(validator, _)| validator.to_owned()).collect()
     }
 
-    /// The most pods that existed at one moment, terminating ones included.
+    /// The maximum number of pods that existed at once, including terminating pods.
     pub fn max_concurrent_pods(&self) -> usize {
         let mut alive = BTreeSet::new();
-        let counts = self.0.iter().map(|seen| {
-            if seen.state == State::Gone {
-                alive.remove(&seen.uid);
+        let counts = self.0.iter().map(|change| {
+            if change.state == State::Gone {
+                alive.remove(&change.uid);
             } else {
-                alive.insert(&seen.uid);
+                alive.insert(&change.uid);
             }
             alive.len()
         });
@@ -138,43 +142,49 @@ impl History {
 
     /// The validator of each recorded change and whether its pod was Ready, in order.
     pub fn readiness(&self) -> impl Iterator<Item = (&str, bool)> {
-        let seen = self.0.iter();
-        seen.map(|seen| (seen.validator.as_str(), seen.state == State::Ready))
+        let changes = self.0.iter();
+        changes.map(|change| (change.validator.as_str(), change.state == State::Ready))
     }
 
     /// Like [`readiness`](Self::readiness), with the uid of the pod, and without pods that only lost their quorum.
     pub fn readiness_of_pods(&self) -> impl Iterator<Item = (&str, &str, bool)> {
-        let seen = self.ups_and_downs();
-        seen.map(|seen| (seen.validator.as_str(), seen.uid.as_str(), seen.state == State::Ready))
+        let changes = self.changes_without_halts();
+        changes.map(|change| {
+            (
+                change.validator.as_str(),
+                change.uid.as_str(),
+                change.state == State::Ready,
+            )
+        })
     }
 
     /// The largest set of validators that were down at one moment, without those in `leaving`. A validator is down if
     /// it voted before and does not vote now.
     pub fn max_concurrent_outages(&self, leaving: &[&str]) -> BTreeSet<String> {
         let mut down = BTreeSet::new();
-        let mut most = BTreeSet::new();
+        let mut largest = BTreeSet::new();
         let mut voted = BTreeSet::new();
-        for seen in self
-            .ups_and_downs()
-            .filter(|seen| !leaving.contains(&seen.validator.as_str()))
+        for change in self
+            .changes_without_halts()
+            .filter(|change| !leaving.contains(&change.validator.as_str()))
         {
-            if seen.state == State::Ready {
-                voted.insert(&seen.validator);
-                down.remove(&seen.validator);
-            } else if voted.contains(&seen.validator) {
-                down.insert(seen.validator.clone());
+            if change.state == State::Ready {
+                voted.insert(&change.validator);
+                down.remove(&change.validator);
+            } else if voted.contains(&change.validator) {
+                down.insert(change.validator.clone());
             }
-            if down.len() > most.len() {
-                most = down.clone();
+            if down.len() > largest.len() {
+                largest = down.clone();
             }
         }
-        most
+        largest
     }
 }
 
 impl fmt::Display for History {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for Seen { validator, uid, state } in &self.0 {
+        for Change { validator, uid, state } in &self.0 {
             writeln!(formatter, "{validator} {} {state:?}", uid.get(..8).unwrap_or(uid))?;
         }
         Ok(())
@@ -185,7 +195,7 @@ impl fmt::Display for History {
 #[derive(Debug)]
 pub struct Recorder {
     history: Arc<Mutex<History>>,
-    may_break_off: Arc<AtomicBool>,
+    allows_errors: Arc<AtomicBool>,
     watch: JoinHandle<()>,
 }
 
@@ -204,48 +214,51 @@ impl Recorder {
     /// Watches the pods of `namespaces`, or all pods of `pods` if that is empty.
     fn watch(pods: Api<Pod>, namespaces: Vec<String>) -> Self {
         let history: Arc<Mutex<History>> = Arc::default();
-        let may_break_off: Arc<AtomicBool> = Arc::default();
-        let (noted, forgiven) = (Arc::clone(&history), Arc::clone(&may_break_off));
+        let allows_errors: Arc<AtomicBool> = Arc::default();
+        let task_history = Arc::clone(&history);
+        let task_allows_errors = Arc::clone(&allows_errors);
+
         let watch = tokio::spawn(async move {
             let mut events = watcher(pods, watcher::Config::default().labels(labels::INSTANCE))
                 .default_backoff()
                 .boxed();
             while let Some(event) = events.next().await {
-                let (pod, gone) = match event {
+                let (pod, is_gone) = match event {
                     Ok(Event::Apply(pod) | Event::InitApply(pod)) => (pod, false),
                     Ok(Event::Delete(pod)) => (pod, true),
                     Ok(Event::Init | Event::InitDone) => continue,
-                    Err(_) if forgiven.load(Ordering::Relaxed) => continue,
+                    Err(_) if task_allows_errors.load(Ordering::Relaxed) => continue,
                     // A record with a gap would prove nothing.
-                    Err(error) => panic!("the recorder's watch broke off: {error}"),
+                    Err(error) => panic!("the recorder's watch failed: {error}"),
                 };
-                if !namespaces.is_empty() && !pod.namespace().is_some_and(|one| namespaces.contains(&one)) {
+                if !namespaces.is_empty() && !pod.namespace().is_some_and(|name| namespaces.contains(&name)) {
                     continue;
                 }
+
                 let validator = pod.labels().get(labels::INSTANCE).cloned().unwrap_or_default();
-                let state = if gone { State::Gone } else { state(&pod) };
-                let mut history = noted.lock().expect("the lock is not poisoned");
-                history.note(&validator, &pod.uid().unwrap_or_default(), state);
+                let state = if is_gone { State::Gone } else { pod_state(&pod) };
+                let mut history = task_history.lock().expect("the lock is not poisoned");
+                history.record(&validator, &pod.uid().unwrap_or_default(), state);
             }
         });
         Self {
             history,
-            may_break_off,
+            allows_errors,
             watch,
         }
     }
 
-    /// From now on the watch may break off, because the API server stops. Restarts are still recorded by the uid of the
-    /// pods; simultaneous downtimes may be missed.
+    /// Tolerates watch errors from now on, for tests that stop the API server. Restarts are still recorded by the UID
+    /// of the pods, but concurrent outages may be missed.
     pub fn allow_watch_errors(&self) {
-        self.may_break_off.store(true, Ordering::Relaxed);
+        self.allows_errors.store(true, Ordering::Relaxed);
     }
 
     /// All changes recorded so far.
     pub fn history(&self) -> History {
         assert!(
             !self.watch.is_finished() || std::thread::panicking(),
-            "the recorder's watch broke off"
+            "the recorder's watch failed"
         );
         self.history.lock().map(|history| history.clone()).unwrap_or_default()
     }
@@ -257,7 +270,7 @@ impl Drop for Recorder {
     }
 }
 
-fn state(pod: &Pod) -> State {
+fn pod_state(pod: &Pod) -> State {
     if pod.metadata.deletion_timestamp.is_some() {
         return State::Terminating;
     }
@@ -281,23 +294,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_quorum_counts_as_down_only_while_all_others_are_there() {
-        for (changes, downs, at_once) in [
-            (
-                &[("a", Terminating), ("b", Halted), ("b", NotReady), ("b", Ready)][..],
-                0,
-                1,
-            ),
-            (&[("a", Terminating), ("b", Halted), ("b", Terminating)], 1, 2),
-            (&[("a", Terminating), ("b", NotReady)], 1, 2),
-            (&[("b", Halted)], 1, 1),
+    fn lost_quorum_counts_as_outage_only_if_no_other_validator_is_down() {
+        let recovers = [("a", Terminating), ("b", Halted), ("b", NotReady), ("b", Ready)];
+        let is_deleted = [("a", Terminating), ("b", Halted), ("b", Terminating)];
+        let is_not_ready = [("a", Terminating), ("b", NotReady)];
+
+        for (case, changes, outages_of_b, max_concurrent) in [
+            ("b halts while a is down, and recovers", &recovers[..], 0, 1),
+            ("b halts while a is down, and is deleted", &is_deleted, 1, 2),
+            ("b is not Ready while a is down", &is_not_ready, 1, 2),
+            ("b halts while a votes", &[("b", Halted)], 1, 1),
         ] {
             let mut history = History::default();
             for (name, state) in [("a", Ready), ("b", Ready)].iter().chain(changes) {
-                history.note(name, name, *state);
+                history.record(name, name, *state);
             }
-            assert_eq!(history.outage_counts()["b"], downs, "{history}");
-            assert_eq!(history.max_concurrent_outages(&[]).len(), at_once, "{history}");
+
+            assert_eq!(history.outage_counts()["b"], outages_of_b, "{case}:\n{history}");
+            let concurrent = history.max_concurrent_outages(&[]);
+            assert_eq!(concurrent.len(), max_concurrent, "{case}:\n{history}");
         }
     }
 }

@@ -12,23 +12,23 @@ use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};
 use stellar_k8s::labels;
 
-use crate::paths::scratch;
+use crate::paths::scratch_directory;
 use crate::{Cluster, root};
 
-/// Stand for a test's namespace and port in the manifests that all tests of this process share.
-const NAMESPACE: &str = "namespace-of-a-test";
-const ADDRESS: &str = "127.0.0.1:0";
-/// Seconds that the API server waits for a webhook: the most that it allows. After the shipped 2 s, it would store
-/// objects without their defaults on a busy machine.
-const LONGEST_REVIEW: u8 = 30;
+/// The manifests are rendered once per process. Each test replaces these placeholders with its namespace and port.
+const NAMESPACE_PLACEHOLDER: &str = "namespace-of-a-test";
+const ADDRESS_PLACEHOLDER: &str = "127.0.0.1:0";
+/// The longest timeout that the API server allows. With the shipped 2 s, a busy machine would store objects without
+/// their defaults.
+const MAX_WEBHOOK_TIMEOUT_SECONDS: u8 = 30;
 
 /// The name of the cluster-scoped objects of this namespace's install.
 pub(crate) fn cluster_scoped_name(namespace: &str) -> String {
     format!("stellar-operator-{namespace}")
 }
 
-/// Applies the CRD once for all tests of this process: a test that changes it puts it back.
-pub(crate) fn crd(cluster: &Cluster) {
+/// Applies the CRD once for all tests of this process. A test that changes the CRD must restore it.
+pub(crate) fn apply_crd(cluster: &Cluster) {
     static APPLIED: Once = Once::new();
     APPLIED.call_once(|| {
         let crd = root().join("manifests/crd").display().to_string();
@@ -40,9 +40,9 @@ pub(crate) fn crd(cluster: &Cluster) {
     });
 }
 
-/// Creates the namespace and applies `manifests/overlays/local` in it. Through one connection: a kubectl process for
-/// each step would cost more than the step.
-pub(crate) async fn operator(cluster: &Cluster, client: &Client, namespace: &str, port: u16) {
+/// Creates the namespace and applies `manifests/overlays/local` in it. Uses the client, because starting
+/// kubectl for each step would cost more than the step.
+pub(crate) async fn apply_manifests(cluster: &Cluster, client: &Client, namespace: &str, port: u16) {
     let object = json!({
         "apiVersion": "v1",
         "kind": "Namespace",
@@ -52,7 +52,8 @@ pub(crate) async fn operator(cluster: &Cluster, client: &Client, namespace: &str
     let object = serde_json::from_value(object).expect("a namespace");
     let namespaces = Api::<Namespace>::all(client.clone());
     let created = namespaces.create(&PostParams::default(), &object).await;
-    created.expect("the namespace");
+    created.expect("the namespace is created");
+
     for object in manifests(cluster, namespace, port) {
         let apply = PatchParams::apply("kubectl");
         let applied = api(client, &object)
@@ -68,13 +69,16 @@ pub(crate) async fn allow_slow_reviews(cluster: &Cluster, client: &Client, names
         let Some(webhooks) = object.data["webhooks"].as_array() else {
             continue;
         };
-        let write = |place: usize| json!({ "op": "replace", "path": format!("/webhooks/{place}/timeoutSeconds"), "value": LONGEST_REVIEW });
-        let writes = (0..webhooks.len()).map(write).collect();
-        let patch = Patch::<()>::Json(serde_json::from_value(writes).expect("a patch"));
+        let set_timeout = |index: usize| {
+            let path = format!("/webhooks/{index}/timeoutSeconds");
+            json!({ "op": "replace", "path": path, "value": MAX_WEBHOOK_TIMEOUT_SECONDS })
+        };
+        let operations = (0..webhooks.len()).map(set_timeout).collect();
+        let patch = Patch::<()>::Json(serde_json::from_value(operations).expect("a patch"));
         let patched = api(client, &object)
             .patch(&object.name_any(), &PatchParams::default(), &patch)
             .await;
-        patched.expect("the limits are changed");
+        patched.expect("the timeouts are changed");
     }
 }
 
@@ -82,9 +86,9 @@ pub(crate) async fn allow_slow_reviews(cluster: &Cluster, client: &Client, names
 fn manifests(cluster: &Cluster, namespace: &str, port: u16) -> Vec<DynamicObject> {
     static RENDERED: OnceLock<String> = OnceLock::new();
     let rendered = RENDERED.get_or_init(|| {
-        let directory = scratch().join(format!("install-{}", std::process::id()));
+        let directory = scratch_directory().join(format!("install-{}", std::process::id()));
         std::fs::create_dir_all(&directory).expect("a directory");
-        render(&directory);
+        write_kustomization(&directory);
         let path = directory.display().to_string();
         let text = cluster
             .kubectl(&["kustomize", &path], "")
@@ -93,9 +97,10 @@ fn manifests(cluster: &Cluster, namespace: &str, port: u16) -> Vec<DynamicObject
         let objects: Vec<Value> = serde_saphyr::from_multiple(&text).expect("YAML");
         Value::from(objects).to_string()
     });
-    let ours = rendered.replace(NAMESPACE, namespace);
-    let ours = ours.replace(ADDRESS, &format!("127.0.0.1:{port}"));
-    serde_json::from_str(&ours).expect("objects")
+
+    let text = rendered.replace(NAMESPACE_PLACEHOLDER, namespace);
+    let text = text.replace(ADDRESS_PLACEHOLDER, &format!("127.0.0.1:{port}"));
+    serde_json::from_str(&text).expect("objects")
 }
 
 /// The API of an object's kind.
@@ -109,58 +114,65 @@ fn api(client: &Client, object: &DynamicObject) -> Api<DynamicObject> {
     }
 }
 
-/// Writes the kustomization of an install.
-fn render(directory: &Path) {
-    let up = up(directory);
-    let url = |kind: &str, path: &str, webhooks: usize| {
-        let value = json!({ "url": format!("https://{ADDRESS}{path}") });
-        let write = |place: usize| json!({ "op": "replace", "path": format!("/webhooks/{place}/clientConfig"), "value": value });
-        json!({ "target": { "kind": kind }, "patch": (0..webhooks).map(write).collect::<Value>().to_string() })
+/// Writes the kustomization of an install, whose webhooks are called by URL instead of through a Service.
+fn write_kustomization(directory: &Path) {
+    let project = relative_path_to_root(directory);
+    let url_patch = |kind: &str, path: &str, webhook_count: usize| {
+        let value = json!({ "url": format!("https://{ADDRESS_PLACEHOLDER}{path}") });
+        let set_url = |index: usize| {
+            let path = format!("/webhooks/{index}/clientConfig");
+            json!({ "op": "replace", "path": path, "value": value })
+        };
+        let operations: Value = (0..webhook_count).map(set_url).collect();
+        json!({ "target": { "kind": kind }, "patch": operations.to_string() })
     };
     let kustomization = json!({
         "apiVersion": "kustomize.config.k8s.io/v1beta1",
         "kind": "Kustomization",
-        "namespace": NAMESPACE,
-        "resources": [format!("{up}/manifests/overlays/local")],
+        "namespace": NAMESPACE_PLACEHOLDER,
+        "resources": [format!("{project}/manifests/overlays/local")],
         "patches": [
-            url("MutatingWebhookConfiguration", "/mutate", 2),
-            url("ValidatingWebhookConfiguration", "/validate", 3),
+            url_patch("MutatingWebhookConfiguration", "/mutate", 2),
+            url_patch("ValidatingWebhookConfiguration", "/validate", 3),
         ],
         "transformers": [
             "suffix.yaml",
-            format!("{up}/manifests/transformers/one-namespace"),
-            format!("{up}/manifests/transformers/names"),
+            format!("{project}/manifests/transformers/one-namespace"),
+            format!("{project}/manifests/transformers/names"),
         ],
     });
-    let shipped = root().join("manifests/overlays/namespace/suffix.yaml");
-    let suffix = std::fs::read_to_string(shipped).expect("the shipped suffix");
-    let ours = suffix.replace("suffix: -stellar", &format!("suffix: -{NAMESPACE}"));
-    assert_ne!(ours, suffix, "the shipped suffix is -stellar");
+
+    let suffix_file = root().join("manifests/overlays/namespace/suffix.yaml");
+    let shipped_suffix = std::fs::read_to_string(suffix_file).expect("the shipped suffix");
+    let suffix = shipped_suffix.replace("suffix: -stellar", &format!("suffix: -{NAMESPACE_PLACEHOLDER}"));
+    assert_ne!(suffix, shipped_suffix, "the shipped suffix is no longer -stellar");
+
     // JSON is YAML.
     std::fs::write(directory.join("kustomization.yaml"), kustomization.to_string()).expect("the kustomization");
-    std::fs::write(directory.join("suffix.yaml"), ours).expect("the suffix");
+    std::fs::write(directory.join("suffix.yaml"), suffix).expect("the suffix");
 }
 
 /// The relative path from `directory`, which is below the target directory, to the root of the project: kustomize
 /// accepts no absolute paths.
-fn up(directory: &Path) -> String {
-    let root = root().canonicalize().expect("the project is there");
-    let directory = directory.canonicalize().expect("the directory is there");
+fn relative_path_to_root(directory: &Path) -> String {
+    let root = root().canonicalize().expect("the project exists");
+    let directory = directory.canonicalize().expect("the directory exists");
     let common = directory
         .ancestors()
         .find(|ancestor| root.starts_with(ancestor))
         .expect("the file system has a root");
-    let steps = directory
+
+    let levels_up = directory
         .strip_prefix(common)
         .expect("an ancestor")
         .components()
         .count();
     let down = root.strip_prefix(common).expect("an ancestor");
-    let mut way = vec![".."; steps].join("/");
+    let mut path = vec![".."; levels_up].join("/");
     if !down.as_os_str().is_empty() {
-        way = format!("{way}/{}", down.display());
+        path = format!("{path}/{}", down.display());
     }
-    way
+    path
 }
 
 /// Removes an install without waiting until the namespace is empty.
@@ -174,11 +186,13 @@ pub(crate) async fn remove(cluster: &Cluster, client: &Client, namespace: &str) 
             .iter()
             .any(|types| types.kind.ends_with("WebhookConfiguration"))
     });
-    let (delete, all) = (DeleteParams::background(), ListParams::default());
+    let delete = DeleteParams::background();
     for object in objects {
         let _ = api(client, &object).delete(&object.name_any(), &delete).await;
     }
+
     // Kubernetes deletes the pods of a namespace first. Their controllers would try to replace them until the end.
+    let all = ListParams::default();
     let sets = Api::<StatefulSet>::namespaced(client.clone(), namespace);
     let _ = sets.delete_collection(&delete, &all).await;
     let deployments = Api::<Deployment>::namespaced(client.clone(), namespace);

@@ -20,19 +20,19 @@ use serde_json::Value;
 use stellar_k8s::labels;
 
 use crate::operator::pair::{self, Pair};
-use crate::operator::{Operator, Place, free_port, identity, identity_of, log_file};
-use crate::paths::scratch;
-use crate::wait::at_once;
+use crate::operator::{Operator, StartConfig, free_port, log_file, operator_kubeconfig, service_account_kubeconfig};
+use crate::paths::scratch_directory;
+use crate::wait::block_on;
 use crate::{Cluster, Output, Proxy, Recorder, Validators, wait_for};
 
 /// Time limit for the operator to become ready.
-const START: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time limit for the requests that remove an install.
-const REMOVAL: Duration = Duration::from_secs(60);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The install that a replica belongs to.
+/// What is needed to start a replica in a test's namespace.
 #[derive(Clone)]
-pub(crate) struct Site {
+pub(crate) struct Install {
     cluster: Cluster,
     client: Client,
     namespace: String,
@@ -40,16 +40,16 @@ pub(crate) struct Site {
     pub(crate) webhook_port: u16,
 }
 
-impl Site {
-    /// Starts a replica that listens on its own port.
-    pub(crate) fn start(&self, options: &Options, listens_on: u16, api_server: Option<String>) -> Operator {
-        Operator::start(&Place {
+impl Install {
+    /// Starts a replica. `api_server` is the address of a proxy, if there is one.
+    pub(crate) fn start(&self, options: &Options, listen_port: u16, api_server: Option<String>) -> Operator {
+        Operator::start(&StartConfig {
             cluster: &self.cluster,
             client: &self.client,
             namespace: &self.namespace,
             directory: &self.directory,
-            called_at: self.webhook_port,
-            listens_on,
+            registered_port: self.webhook_port,
+            listen_port,
             api_server,
             arguments: &options.arguments,
             unread_log: options.unread_log,
@@ -96,21 +96,21 @@ impl TestEnv {
         let running = env.run(&options).await;
         env.running = Some(running);
         env.is_live = options.arguments.windows(2).any(|pair| pair == ["--restart", "live"]);
-        env.is_reviewed().await;
+        env.wait_for_webhooks().await;
         env
     }
 
     /// Waits until the API server calls both webhooks: it sees their `caBundle` some time after the operator wrote it.
-    async fn is_reviewed(&self) {
+    async fn wait_for_webhooks(&self) {
         let (api, namespace) = (labels::API_VERSION, &self.namespace);
         let path = format!("/apis/{api}/namespaces/{namespace}/stellarnodes?dryRun=All");
         let node = Validators::new(1).node(1).to_string();
-        wait_for("the API server to call the webhooks", START, async || {
+        wait_for("the API server to call the webhooks", START_TIMEOUT, async || {
             let create = Request::post(path.as_str())
                 .header("content-type", "application/json")
                 .body(node.clone().into_bytes())
                 .expect("a request");
-            // The API server refuses it without the validating webhook, and the mutating one adds the port.
+            // The create fails without the validating webhook, and the mutating webhook adds the port.
             let created: Value = self.client.request(create).await.ok()?;
             created["spec"]["validatorConfig"]["peerPort"].as_u64()
         })
@@ -119,15 +119,15 @@ impl TestEnv {
 
     /// Starts an operator in the installed namespace, and waits until it is ready.
     pub async fn run(&self, options: &Options) -> Running {
-        if pair::is_asked_for() {
-            Running::Killed(Pair::start(self.site(), options.clone()).await)
+        if pair::is_enabled() {
+            Running::Killed(Pair::start(self.install_info(), options.clone()).await)
         } else {
             Running::Alone(self.ready_replica(options).await)
         }
     }
 
-    fn site(&self) -> Site {
-        Site {
+    fn install_info(&self) -> Install {
+        Install {
             cluster: self.cluster.clone(),
             client: self.client.clone(),
             namespace: self.namespace.clone(),
@@ -139,16 +139,16 @@ impl TestEnv {
     /// Starts an operator whose process the test controls and whose webhook the API server calls, and waits until it is
     /// ready.
     pub async fn ready_replica(&self, options: &Options) -> Operator {
-        Self::once_ready(self.replica(options, self.webhook_port)).await
+        Self::wait_until_ready(self.replica(options, self.webhook_port)).await
     }
 
     /// Like [`Self::ready_replica`], for an operator that reaches the API server through a proxy.
     pub async fn ready_replica_behind(&self, options: &Options, proxy: &Proxy) -> Operator {
-        Self::once_ready(self.replica_behind(options, proxy)).await
+        Self::wait_until_ready(self.replica_behind(options, proxy)).await
     }
 
-    async fn once_ready(mut operator: Operator) -> Operator {
-        wait_for("the operator to be ready", START, async || {
+    async fn wait_until_ready(mut operator: Operator) -> Operator {
+        wait_for("the operator to be ready", START_TIMEOUT, async || {
             operator.is_ready().await.then_some(())
         })
         .await;
@@ -161,10 +161,11 @@ impl TestEnv {
         let cluster = Cluster::connect();
         let webhook_port = free_port();
         let namespace = format!("{name}-{}-{webhook_port}", std::process::id());
-        let directory = scratch().join(&namespace);
-        std::fs::create_dir_all(&directory).expect("a directory of the test's own");
+        let directory = scratch_directory().join(&namespace);
+        std::fs::create_dir_all(&directory).expect("the test's directory");
         let client = cluster.client().await;
         let recorder = Recorder::start(client.clone(), &namespace);
+
         // From here on, a failure removes the created objects.
         let env = Self {
             cluster,
@@ -176,14 +177,14 @@ impl TestEnv {
             is_live: false,
             recorder,
         };
-        install::crd(&env.cluster);
-        install::operator(&env.cluster, &env.client, &env.namespace, webhook_port).await;
+        install::apply_crd(&env.cluster);
+        install::apply_manifests(&env.cluster, &env.client, &env.namespace, webhook_port).await;
         env
     }
 
-    /// Starts an operator whose process the test controls, on its own port.
-    pub fn replica(&self, options: &Options, listens_on: u16) -> Operator {
-        self.replica_at(options, listens_on, None)
+    /// Starts an operator whose process the test controls, with its webhook on this port. Does not wait for readiness.
+    pub fn replica(&self, options: &Options, listen_port: u16) -> Operator {
+        self.replica_at(options, listen_port, None)
     }
 
     /// Starts an operator that reaches the API server through a proxy, on the port that the API server calls.
@@ -196,14 +197,14 @@ impl TestEnv {
         self.replica_at(options, free_port(), Some(proxy.url()))
     }
 
-    fn replica_at(&self, options: &Options, listens_on: u16, api_server: Option<String>) -> Operator {
-        self.site().start(options, listens_on, api_server)
+    fn replica_at(&self, options: &Options, listen_port: u16, api_server: Option<String>) -> Operator {
+        self.install_info().start(options, listen_port, api_server)
     }
 
     /// A kubeconfig of the operator's account with the address of a proxy.
     pub fn kubeconfig_through(&self, proxy: &Proxy) -> PathBuf {
         let file = self.directory.join("kubeconfig-through-proxy");
-        let mut identity = identity(&self.cluster, &self.client, &self.namespace);
+        let mut identity = operator_kubeconfig(&self.cluster, &self.client, &self.namespace);
         identity["clusters"][0]["cluster"] = serde_json::json!({ "server": proxy.url() });
         std::fs::write(&file, identity.to_string()).expect("a kubeconfig");
         file
@@ -214,12 +215,12 @@ impl TestEnv {
         self.kubectl(&["create", "serviceaccount", name])
             .expect_success("the account");
         let file = self.directory.join(format!("kubeconfig-of-{name}"));
-        let identity = identity_of(name, &self.cluster, &self.client, &self.namespace);
+        let identity = service_account_kubeconfig(name, &self.cluster, &self.client, &self.namespace);
         std::fs::write(&file, identity.to_string()).expect("a kubeconfig");
         file
     }
 
-    /// Kills the operator, as a crash does.
+    /// Kills the operator to simulate a crash.
     pub fn kill_operator(&mut self) {
         self.running = None;
     }
@@ -259,7 +260,7 @@ impl TestEnv {
         self.kubectl_with(arguments, "")
     }
 
-    /// Runs kubectl as [`Self::kubectl`] does, with an input.
+    /// Runs kubectl as [`Self::kubectl`] does, with this standard input.
     pub fn kubectl_with(&self, arguments: &[&str], stdin: &str) -> Output {
         let arguments: Vec<&str> = ["--namespace", &self.namespace]
             .into_iter()
@@ -274,7 +275,7 @@ impl TestEnv {
             .expect_success("apply");
     }
 
-    /// Reads an object, or all of a kind; `None` if it does not exist.
+    /// Reads an object such as `pod/validator-1-0`, or all objects of a kind; `None` if the object does not exist.
     pub fn get(&self, object: &str) -> Option<Value> {
         self.get_in(&self.namespace, object)
     }
@@ -282,10 +283,10 @@ impl TestEnv {
     /// Reads an object of another namespace.
     pub fn get_in(&self, namespace: &str, object: &str) -> Option<Value> {
         // Tests poll: a kubectl process for each read would cost more than the rest of a test.
-        let look = Cluster::get_object(&self.client, namespace, object);
-        if let Ok(found) = at_once(look) {
+        if let Ok(found) = block_on(Cluster::get_object(&self.client, namespace, object)) {
             return found;
         }
+
         let get = [
             "get",
             object,
@@ -299,7 +300,7 @@ impl TestEnv {
         (!text.is_empty()).then(|| serde_json::from_str(&text).expect("JSON"))
     }
 
-    /// Deletes the validating registration, as an administrator would in an emergency.
+    /// Deletes the validating webhook configuration, as an administrator would in an emergency.
     pub fn delete_validating_webhook(&self) {
         self.kubectl(&[
             "delete",
@@ -309,7 +310,7 @@ impl TestEnv {
         .expect_success("delete");
     }
 
-    /// Deletes the mutating registration, which adds defaults.
+    /// Deletes the mutating webhook configuration, which adds defaults.
     pub fn delete_mutating_webhook(&self) {
         self.kubectl(&[
             "delete",
@@ -322,15 +323,17 @@ impl TestEnv {
 
 impl Drop for TestEnv {
     fn drop(&mut self) {
+        // `tests/harness/summary` looks for "--- log of the operator", and `fault-report` for "seen: ".
         if std::thread::panicking() {
             eprintln!("--- log of the operator in {} ---\n{}", self.namespace, self.log());
             eprintln!("--- changes of its pods ---\n{}", self.recorder.history());
         }
         println!("seen: {}", self.recorder.history().summary());
+
         self.running = None;
         let remove = install::remove(&self.cluster, &self.client, &self.namespace);
         // A test may leave the API server stopped.
-        let _ = at_once(async { tokio::time::timeout(REMOVAL, remove).await });
+        let _ = block_on(async { tokio::time::timeout(REMOVAL_TIMEOUT, remove).await });
         let _ = std::fs::remove_dir_all(&self.directory);
     }
 }

@@ -32,16 +32,17 @@ impl TestEnv {
 
     /// Pairs of validators of which neither loaded the other's current address, so that they cannot connect.
     pub fn disconnected_pairs(&self, validators: &[&str]) -> Vec<(String, String)> {
-        let knows = |one: &str, other: &str| {
+        let has_loaded = |validator: &str, other: &str| {
             let address = self.pod_ip(other).map(|ip| format!("{ip}:11625"));
-            let loaded = self.rendered_peers(one).unwrap_or_default();
+            let loaded = self.rendered_peers(validator).unwrap_or_default();
             address.is_some_and(|address| loaded.contains(&address))
         };
+
         let mut not_connected = Vec::new();
-        for (place, one) in validators.iter().enumerate() {
-            for other in &validators[place + 1..] {
-                if !knows(one, other) && !knows(other, one) {
-                    not_connected.push(((*one).to_owned(), (*other).to_owned()));
+        for (index, first) in validators.iter().enumerate() {
+            for second in &validators[index + 1..] {
+                if !has_loaded(first, second) && !has_loaded(second, first) {
+                    not_connected.push(((*first).to_owned(), (*second).to_owned()));
                 }
             }
         }
@@ -50,12 +51,15 @@ impl TestEnv {
 
     /// When the operator last restarted each of these validators for its peers.
     pub fn last_restarts(&self, validators: &[&str]) -> BTreeMap<String, Option<Value>> {
-        let last = |name: &&str| {
+        let last_restart = |name: &&str| {
             let stateful_set = self.get(&format!("statefulset/{name}"))?;
             let annotation = stateful_set["metadata"]["annotations"][labels::LAST_RESTART].clone();
             annotation.is_string().then_some(annotation)
         };
-        validators.iter().map(|name| ((*name).to_owned(), last(name))).collect()
+        validators
+            .iter()
+            .map(|name| ((*name).to_owned(), last_restart(name)))
+            .collect()
     }
 
     /// The reason of a validator's condition.
@@ -67,9 +71,12 @@ impl TestEnv {
     pub fn events(&self, validator: &str, reason: &str) -> Vec<String> {
         let events = self.get("events.events.k8s.io").unwrap_or_default();
         let events = events["items"].as_array().cloned().unwrap_or_default();
-        let is_it = |event: &&Value| event["regarding"]["name"] == validator && event["reason"] == reason;
-        let notes = events.iter().filter(is_it).filter_map(|event| event["note"].as_str());
-        notes.map(str::to_owned).collect()
+        let is_match = |event: &&Value| event["regarding"]["name"] == validator && event["reason"] == reason;
+        let messages = events
+            .iter()
+            .filter(is_match)
+            .filter_map(|event| event["note"].as_str());
+        messages.map(str::to_owned).collect()
     }
 
     /// The `stellar-core.cfg` of a pod, written by its `render-config`.

@@ -20,8 +20,8 @@ impl Options {
 
     /// Adds an argument or changes its value.
     pub fn with(mut self, argument: &str, value: &str) -> Self {
-        match self.arguments.iter().position(|given| given == argument) {
-            Some(place) => value.clone_into(&mut self.arguments[place + 1]),
+        match self.arguments.iter().position(|existing| existing == argument) {
+            Some(index) => value.clone_into(&mut self.arguments[index + 1]),
             None => self.arguments.extend([argument.to_owned(), value.to_owned()]),
         }
         self
@@ -29,7 +29,7 @@ impl Options {
 }
 
 impl Default for Options {
-    /// Shorter times than the shipped ones.
+    /// Shorter waits than the shipped defaults, so that tests finish quickly.
     fn default() -> Self {
         let arguments = "--settle 100ms --quiet 1s --change-window 3s --propagation 2s --min-ready 1s --join-wait 30s \
             --catch-up 5s --drain-time 1s";

@@ -17,14 +17,14 @@ impl SecondNamespace {
             namespace: format!("{}-b", env.namespace()),
         };
         second.kubectl(&["create", "namespace", &second.namespace], "");
-        let shipped = root().join("manifests/base/rbac-watched-namespace.yaml");
-        let rights = std::fs::read_to_string(shipped).expect("the shipped rights");
+        let path = root().join("manifests/base/rbac-watched-namespace.yaml");
+        let rights = std::fs::read_to_string(path).expect("the shipped rights");
         let rights = rights.replace("namespace: stellar", &format!("namespace: {}", env.namespace()));
         second.kubectl(&["apply", "-f", "-"], &rights);
         second
     }
 
-    /// Its name.
+    /// The name of the namespace.
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
@@ -37,7 +37,7 @@ impl SecondNamespace {
             .collect();
         self.cluster
             .kubectl(&arguments, stdin)
-            .expect_success("in the second namespace")
+            .expect_success("kubectl in the second namespace")
     }
 }
 

@@ -9,20 +9,20 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-use crate::operator::{Operator, looks_ready};
+use crate::operator::{Operator, probe_readiness};
 use crate::wait_for;
 
-/// The delay until it notices a replica's readiness: a probe's period and the time that a Service needs.
-const LATE: Duration = Duration::from_millis(700);
+/// Simulates the delay of a real Service: the period of the probe, plus the time to update the endpoints.
+const PROBE_INTERVAL: Duration = Duration::from_millis(700);
 
 #[derive(Clone, Copy, Debug)]
 struct Replica {
-    webhook: u16,
-    probes: u16,
+    webhook_port: u16,
+    probe_port: u16,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct Backends {
     replicas: Vec<Replica>,
     /// Ports of the webhooks whose last probe was ready.
     ready: Vec<u16>,
@@ -31,7 +31,7 @@ struct Known {
 /// Forwards connections until it is dropped.
 #[derive(Debug)]
 pub struct Balancer {
-    known: Arc<Mutex<Known>>,
+    backends: Arc<Mutex<Backends>>,
     tasks: [JoinHandle<()>; 2],
 }
 
@@ -43,31 +43,34 @@ impl Balancer {
             TcpListener::bind(address).await.ok()
         })
         .await;
-        let known = Arc::new(Mutex::new(Known::default()));
+        let backends = Arc::new(Mutex::new(Backends::default()));
         let tasks = [
-            tokio::spawn(listen_for_readiness(Arc::clone(&known))),
-            tokio::spawn(forward(listener, Arc::clone(&known))),
+            tokio::spawn(poll_readiness(Arc::clone(&backends))),
+            tokio::spawn(forward(listener, Arc::clone(&backends))),
         ];
-        Self { known, tasks }
+        Self { backends, tasks }
     }
 
     /// Adds this replica, which gets connections while it is ready.
     pub fn add(&self, replica: &Operator) {
-        let (webhook, probes) = (replica.webhook_port(), replica.probe_port());
-        self.known.lock().unwrap().replicas.push(Replica { webhook, probes });
+        self.backends.lock().unwrap().replicas.push(Replica {
+            webhook_port: replica.webhook_port(),
+            probe_port: replica.probe_port(),
+        });
     }
 
     /// Removes this replica.
     pub fn remove(&self, replica: &Operator) {
-        let webhook = replica.webhook_port();
-        self.known.lock().unwrap().replicas.retain(|one| one.webhook != webhook);
+        let port = replica.webhook_port();
+        let mut backends = self.backends.lock().unwrap();
+        backends.replicas.retain(|other| other.webhook_port != port);
     }
 
-    /// Waits until exactly this many replicas are known to be ready.
+    /// Waits until exactly this many replicas have passed their last probe.
     pub async fn wait_for_ready(&self, replicas: usize) {
         let what = format!("the balancer to know {replicas} ready replicas");
         wait_for(&what, Duration::from_secs(30), async || {
-            (self.known.lock().unwrap().ready.len() == replicas).then_some(())
+            (self.backends.lock().unwrap().ready.len() == replicas).then_some(())
         })
         .await;
     }
@@ -81,28 +84,30 @@ impl Drop for Balancer {
     }
 }
 
-async fn listen_for_readiness(known: Arc<Mutex<Known>>) {
+async fn poll_readiness(backends: Arc<Mutex<Backends>>) {
     loop {
-        let replicas = known.lock().unwrap().replicas.clone();
+        let replicas = backends.lock().unwrap().replicas.clone();
         let mut ready = Vec::new();
         for replica in replicas {
-            // One slow answer does not remove a replica: a Service needs several failed probes.
-            let before = known.lock().unwrap().ready.contains(&replica.webhook);
-            if looks_ready(replica.probes).await.unwrap_or(before) {
-                ready.push(replica.webhook);
+            // One slow response does not remove a replica: a Service needs several failed probes.
+            let was_ready = backends.lock().unwrap().ready.contains(&replica.webhook_port);
+            if probe_readiness(replica.probe_port).await.unwrap_or(was_ready) {
+                ready.push(replica.webhook_port);
             }
         }
-        known.lock().unwrap().ready = ready;
-        tokio::time::sleep(LATE).await;
+        backends.lock().unwrap().ready = ready;
+        tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }
 
-async fn forward(listener: TcpListener, known: Arc<Mutex<Known>>) {
+async fn forward(listener: TcpListener, backends: Arc<Mutex<Backends>>) {
     for count in 0.. {
         let Ok((mut client, _)) = listener.accept().await else {
             continue;
         };
-        let ready = known.lock().unwrap().ready.clone();
+
+        // Round robin. Without a ready replica, the connection is closed.
+        let ready = backends.lock().unwrap().ready.clone();
         let Some(port) = ready.get(count % ready.len().max(1)).copied() else {
             continue;
         };

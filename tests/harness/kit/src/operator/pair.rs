@@ -1,6 +1,6 @@
-//! Two replicas instead of one. The leader is killed repeatedly, as by a crash, and restarted.
+//! Two replicas of the operator, whose leader is killed and restarted repeatedly.
 //!
-//! `make leaders-killed` runs all end-to-end tests this way: they must hold nevertheless.
+//! `make leaders-killed` runs all end-to-end tests this way, and they must still pass.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,18 +11,20 @@ use tokio::task::JoinHandle;
 
 use crate::Balancer;
 use crate::Options;
-use crate::env::Site;
+use crate::env::Install;
 use crate::operator::{Operator, free_port};
 
 /// Set for a run in which leaders are killed.
-const ASKED: &str = "STELLAR_TEST_KILL_LEADERS";
-/// The shortest life of a leader, which is longer than an election, and the largest random addition to it.
-const LIFE: (Duration, Duration) = (Duration::from_secs(6), Duration::from_secs(9));
-const LOOK: Duration = Duration::from_millis(100);
+const KILL_LEADERS_VARIABLE: &str = "STELLAR_TEST_KILL_LEADERS";
+/// Longer than an election.
+const MIN_LEADER_LIFETIME: Duration = Duration::from_secs(6);
+/// The maximum random time that is added to the lifetime.
+const MAX_JITTER: Duration = Duration::from_secs(9);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Whether leaders are to be killed.
-pub(crate) fn is_asked_for() -> bool {
-    std::env::var_os(ASKED).is_some()
+pub(crate) fn is_enabled() -> bool {
+    std::env::var_os(KILL_LEADERS_VARIABLE).is_some()
 }
 
 /// Two replicas; dropping the value stops them.
@@ -34,18 +36,19 @@ pub struct Pair {
 }
 
 impl Pair {
-    /// Starts both, waits until they are ready, and then starts to kill leaders.
-    pub(crate) async fn start(site: Site, options: Options) -> Self {
+    /// Starts both replicas, waits until they are ready, and then starts to kill leaders.
+    pub(crate) async fn start(install: Install, options: Options) -> Self {
         let options = options.with("--lease-duration", "3s");
-        let balancer = Arc::new(Balancer::listen(site.webhook_port).await);
+        let balancer = Arc::new(Balancer::listen(install.webhook_port).await);
         let replicas = [
-            ready(&site, &options, &balancer).await,
-            ready(&site, &options, &balancer).await,
+            start_ready_replica(&install, &options, &balancer).await,
+            start_ready_replica(&install, &options, &balancer).await,
         ];
         balancer.wait_for_ready(2).await;
+
         let killed = Arc::default();
         let task = tokio::spawn(kill_leaders(
-            site,
+            install,
             options,
             Arc::clone(&balancer),
             replicas,
@@ -62,35 +65,36 @@ impl Pair {
 impl Drop for Pair {
     fn drop(&mut self) {
         self.task.abort();
+        // `tests/control-plane/leaders-killed` parses this line.
         println!("leaders killed: {}", self.killed.load(Ordering::Relaxed));
     }
 }
 
-async fn ready(site: &Site, options: &Options, balancer: &Balancer) -> Operator {
-    let mut replica = site.start(options, free_port(), None);
+async fn start_ready_replica(install: &Install, options: &Options, balancer: &Balancer) -> Operator {
+    let mut replica = install.start(options, free_port(), None);
     // `wait_for` is not usable here: its future cannot be part of a spawned task.
     while !replica.is_ready().await {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     balancer.add(&replica);
     replica
 }
 
 async fn kill_leaders(
-    site: Site,
+    install: Install,
     options: Options,
     balancer: Arc<Balancer>,
     mut replicas: [Operator; 2],
     killed: Arc<AtomicUsize>,
 ) {
     loop {
-        tokio::time::sleep(LIFE.0 + LIFE.1.mul_f64(random())).await;
+        tokio::time::sleep(MIN_LEADER_LIFETIME + MAX_JITTER.mul_f64(random_fraction())).await;
         for replica in &mut replicas {
             if replica.is_leader().await {
                 balancer.remove(replica);
                 replica.kill_now();
                 killed.fetch_add(1, Ordering::Relaxed);
-                *replica = ready(&site, &options, &balancer).await;
+                *replica = start_ready_replica(&install, &options, &balancer).await;
                 break;
             }
         }
@@ -98,7 +102,7 @@ async fn kill_leaders(
 }
 
 /// A random number from 0 to 1.
-fn random() -> f64 {
+fn random_fraction() -> f64 {
     let mut byte = [0];
     let _ = SystemRandom::new().fill(&mut byte);
     f64::from(byte[0]) / 255.0

@@ -24,22 +24,22 @@ use tokio::task::JoinHandle;
 
 use crate::Cluster;
 
-/// The handling of a request.
+/// What the proxy does with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestAction {
-    /// Forward it.
+    /// Forward the request.
     Pass,
-    /// Neither forward nor answer it.
+    /// Neither forward the request nor respond.
     Lost,
-    /// Forward it and lose the answer.
+    /// Forward the request, and drop the response.
     AnswerLost,
-    /// Answer it with this status without forwarding it.
+    /// Respond with this HTTP status, without forwarding the request.
     Refused(u16),
-    /// Forward it after this delay.
+    /// Forward the request after this delay.
     Late(Duration),
 }
 
-/// A request, for the decision about a fault.
+/// A request, as the handler of [`Proxy::set_handler`] sees it.
 #[derive(Clone, Debug)]
 pub struct Call {
     /// The HTTP method.
@@ -51,11 +51,11 @@ pub struct Call {
 }
 
 impl Call {
-    /// Whether the request changes an object, except the leader's Lease and Events; a dry run does not count either.
+    /// Whether the request changes an object. Dry runs, Events and the leader's Lease do not count.
     pub fn is_write(&self) -> bool {
-        let names_leader = self.path.contains(labels::LEADER_LEASE) || self.body.contains(labels::LEADER_LEASE);
-        let asks = self.path.contains("dryRun=All");
-        self.method != Method::GET && !names_leader && !asks && !self.path.contains("/events")
+        let is_leader_lease = self.path.contains(labels::LEADER_LEASE) || self.body.contains(labels::LEADER_LEASE);
+        let is_dry_run = self.path.contains("dryRun=All");
+        self.method != Method::GET && !is_leader_lease && !is_dry_run && !self.path.contains("/events")
     }
 }
 
@@ -65,7 +65,7 @@ impl fmt::Display for Call {
     }
 }
 
-type Judge = Arc<dyn Fn(&Call) -> RequestAction + Send + Sync>;
+type Handler = Arc<dyn Fn(&Call) -> RequestAction + Send + Sync>;
 
 /// Forwards requests until it is dropped.
 pub struct Proxy {
@@ -85,12 +85,13 @@ impl fmt::Debug for Proxy {
 
 struct Forwarder {
     client: Client,
-    judge: Mutex<Judge>,
-    /// Another name for the leader's Lease, with which the operator believes to be the only leader.
+    handler: Mutex<Handler>,
+    /// The name that the leader's Lease gets in forwarded requests. With a different name, a second operator also
+    /// leads.
     leader_lease: String,
-    lost: Notify,
-    /// Ends the answers in progress, mainly watches. With `true` the operator does not learn of it.
-    cut: watch::Sender<bool>,
+    request_lost: Notify,
+    /// Interrupts the responses in progress, mainly watches: `true` stalls them, and `false` closes them.
+    interrupt: watch::Sender<bool>,
 }
 
 impl Proxy {
@@ -102,13 +103,13 @@ impl Proxy {
     /// Starts a proxy that forwards everything and renames the leader's Lease.
     pub async fn with_leader_lease(cluster: &Cluster, name: &str) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
-        let port = listener.local_addr().expect("its number").port();
+        let port = listener.local_addr().expect("the proxy's address").port();
         let forwarder = Arc::new(Forwarder {
             client: cluster.anonymous_client().await,
-            judge: Mutex::new(Arc::new(|_: &Call| RequestAction::Pass)),
+            handler: Mutex::new(Arc::new(|_: &Call| RequestAction::Pass)),
             leader_lease: name.to_owned(),
-            lost: Notify::new(),
-            cut: watch::Sender::default(),
+            request_lost: Notify::new(),
+            interrupt: watch::Sender::default(),
         });
         let routes = Router::new().fallback(forward).with_state(Arc::clone(&forwarder));
         let task = tokio::spawn(async move {
@@ -122,24 +123,24 @@ impl Proxy {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// From now on `judge` decides about every request.
-    pub fn set_handler(&self, judge: impl Fn(&Call) -> RequestAction + Send + Sync + 'static) {
-        *self.forwarder.judge.lock().unwrap() = Arc::new(judge);
+    /// From now on, `handler` chooses the action for every request.
+    pub fn set_handler(&self, handler: impl Fn(&Call) -> RequestAction + Send + Sync + 'static) {
+        *self.forwarder.handler.lock().unwrap() = Arc::new(handler);
     }
 
     /// Ends every watch.
     pub fn close_watches(&self) {
-        self.forwarder.cut.send_replace(false);
+        self.forwarder.interrupt.send_replace(false);
     }
 
-    /// Forwards nothing more of the watches in progress, and keeps their connections open.
+    /// Stops forwarding the events of the open watches, but keeps their connections open.
     pub fn stall_watches(&self) {
-        self.forwarder.cut.send_replace(true);
+        self.forwarder.interrupt.send_replace(true);
     }
 
-    /// Waits until a request or its answer was lost.
+    /// Waits until a request or its response has been dropped.
     pub async fn wait_for_lost_request(&self) {
-        self.forwarder.lost.notified().await;
+        self.forwarder.request_lost.notified().await;
     }
 }
 
@@ -158,29 +159,30 @@ async fn forward(State(forwarder): State<Arc<Forwarder>>, request: Request) -> R
         path: parts.uri.to_string(),
         body,
     };
-    let judge = Arc::clone(&forwarder.judge.lock().unwrap());
-    match judge(&call) {
-        // A write that is let through happens, even if the operator dies before its answer.
+
+    let handler = Arc::clone(&forwarder.handler.lock().unwrap());
+    match handler(&call) {
+        // A separate task completes the write, even if the operator dies before the response.
         RequestAction::Pass if call.is_write() => {
             let write = tokio::spawn(async move { forwarder.pass(parts, &call).await });
             write.await.expect("the write does not panic")
         }
         RequestAction::Pass => forwarder.pass(parts, &call).await,
-        RequestAction::Lost => forwarder.lose().await,
+        RequestAction::Lost => forwarder.never_respond().await,
         RequestAction::AnswerLost => {
             forwarder.pass(parts, &call).await;
-            forwarder.lose().await
+            forwarder.never_respond().await
         }
-        RequestAction::Refused(status) => refusal(status),
-        RequestAction::Late(how_long) => {
-            tokio::time::sleep(how_long).await;
+        RequestAction::Refused(status) => error_response(status),
+        RequestAction::Late(delay) => {
+            tokio::time::sleep(delay).await;
             forwarder.pass(parts, &call).await
         }
     }
 }
 
 /// An error in the API server's format.
-fn refusal(code: u16) -> Response {
+fn error_response(code: u16) -> Response {
     let status = json!({
         "apiVersion": "v1", "kind": "Status", "status": "Failure", "code": code,
         "reason": "InternalError", "message": "refused by the test",
@@ -199,27 +201,29 @@ impl Forwarder {
         for name in [header::HOST, header::CONTENT_LENGTH, header::CONNECTION] {
             request.headers_mut().remove(name);
         }
+
         match self.client.send(request).await {
-            Ok(answer) => {
-                let mut cut = self.cut.subscribe();
-                let end = cut.clone();
-                let until_cut = async move { cut.changed().await.unwrap_or_default() };
-                let rest = stream::once(async move {
-                    if end.has_changed().unwrap_or_default() && *end.borrow() {
+            Ok(response) => {
+                let mut interrupt = self.interrupt.subscribe();
+                let should_stall = interrupt.clone();
+                let interrupted = async move { interrupt.changed().await.unwrap_or_default() };
+                // Follows the body, and never ends if the response is to stall.
+                let tail = stream::once(async move {
+                    if should_stall.has_changed().unwrap_or_default() && *should_stall.borrow() {
                         std::future::pending::<()>().await;
                     }
                 });
-                answer.map(|body| {
-                    let body = Body::new(body).into_data_stream().take_until(Box::pin(until_cut));
-                    Body::from_stream(body.chain(Box::pin(rest.filter_map(|()| ready(None)))))
+                response.map(|body| {
+                    let body = Body::new(body).into_data_stream().take_until(Box::pin(interrupted));
+                    Body::from_stream(body.chain(Box::pin(tail.filter_map(|()| ready(None)))))
                 })
             }
             Err(error) => (StatusCode::BAD_GATEWAY, error.to_string()).into_response(),
         }
     }
 
-    async fn lose(&self) -> Response {
-        self.lost.notify_one();
+    async fn never_respond(&self) -> Response {
+        self.request_lost.notify_one();
         std::future::pending().await
     }
 }
