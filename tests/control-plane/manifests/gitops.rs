@@ -5,13 +5,14 @@ use std::path::Path;
 
 use stellar_k8s::labels::KEPT;
 
-use crate::rendering::{ROOT, kustomize, objects, run};
+use crate::rendering::{ROOT, kustomize, parse_objects, run, without_namespace};
 
 #[test]
-fn definition_and_namespace_are_kept() {
+fn crd_and_namespace_are_annotated_against_pruning() {
     for overlay in ["crd", "overlays/cluster", "overlays/namespace", "overlays/cert-manager"] {
-        let all = objects(&kustomize(overlay));
-        let kept = all
+        let objects = parse_objects(&kustomize(overlay));
+
+        let kept = objects
             .iter()
             .filter(|([kind, ..], _)| kind == "Namespace" || kind == "CustomResourceDefinition");
         assert_eq!(kept.clone().count(), 1, "{overlay}");
@@ -24,23 +25,26 @@ fn definition_and_namespace_are_kept() {
 }
 
 #[test]
-fn the_documented_kustomization_leaves_out_the_namespace_and_nothing_else() {
+fn documented_kustomization_omits_only_the_namespace() {
     let page = std::fs::read_to_string(format!("{ROOT}/docs/gitops.md")).expect("the page");
     let blocks = page
         .split("```yaml\n")
         .skip(1)
         .filter_map(|rest| rest.split("```").next());
     let kustomization = blocks.last().expect("a kustomization");
+
+    // The kustomization expects the project in the directory `stellar-operator`.
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let clone = directory.path().join("stellar-operator");
     std::os::unix::fs::symlink(Path::new(ROOT), clone).expect("a link");
     std::fs::write(directory.path().join("kustomization.yaml"), kustomization).expect("written");
+
     let rendered = run(
         "kubectl",
         [Path::new("kustomize").as_os_str(), directory.path().as_os_str()],
     )
     .expect_success("kustomize");
-    let mut all = objects(&kustomize("overlays/namespace"));
-    all.retain(|[kind, ..], _| kind != "Namespace");
-    assert_eq!(objects(&rendered), all);
+
+    let expected = without_namespace(parse_objects(&kustomize("overlays/namespace")));
+    assert_eq!(parse_objects(&rendered), expected);
 }

@@ -1,4 +1,4 @@
-//! The shipped manifests: the chart and the overlays are equal, and a real API server accepts them.
+//! Tests of the shipped manifests, the Helm chart, the release files and the commands in the documentation.
 //!
 //! The tests find helm and kubectl of `tests/harness/tools` and `tests/harness/cluster` in `PATH`.
 
@@ -10,11 +10,12 @@
 )]
 
 mod accepted;
-mod alone;
 mod chart_equals_overlays;
 mod deployed;
 mod documented_commands;
 mod editor_schema;
+mod exclusive_cluster;
+mod fixtures;
 mod gitops;
 mod lifecycle;
 mod monitoring;

@@ -1,4 +1,4 @@
-//! Renders manifests as text and as objects.
+//! Renders manifests with kustomize and helm, and finds objects in the result.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -16,11 +16,11 @@ pub(crate) const NAMESPACE: &str = "stellar";
 pub(crate) type Objects = BTreeMap<[String; 3], Value>;
 
 /// The path of a file below `manifests`.
-pub(crate) fn path(file: &str) -> String {
+pub(crate) fn manifest_path(file: &str) -> String {
     format!("{ROOT}/manifests/{file}")
 }
 
-/// Runs a program of the tests with a home directory of its own.
+/// Runs a program. Helm gets its own directories, so that it does not write into the user's home.
 pub(crate) fn run<I: AsRef<OsStr>>(program: &str, arguments: impl IntoIterator<Item = I>) -> Output {
     let mut command = Command::new(program);
     for variable in ["HELM_CACHE_HOME", "HELM_CONFIG_HOME", "HELM_DATA_HOME"] {
@@ -35,9 +35,9 @@ pub(crate) fn run<I: AsRef<OsStr>>(program: &str, arguments: impl IntoIterator<I
     }
 }
 
-/// Runs `kubectl kustomize`.
+/// Runs `kubectl kustomize` on a directory below `manifests`.
 pub(crate) fn kustomize(directory: &str) -> String {
-    run("kubectl", ["kustomize", &path(directory)]).expect_success(directory)
+    run("kubectl", ["kustomize", &manifest_path(directory)]).expect_success(directory)
 }
 
 /// Runs `kubectl kustomize` on the first kustomization that a page of the documentation shows. It expects the project
@@ -45,49 +45,63 @@ pub(crate) fn kustomize(directory: &str) -> String {
 pub(crate) fn documented_kustomization(page: &str) -> String {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     std::os::unix::fs::symlink(ROOT, directory.path().join("stellar-operator")).expect("a link to the project");
+
     let text = std::fs::read_to_string(format!("{ROOT}/docs/{page}")).expect("the documentation");
     let (_, rest) = text.split_once("```yaml\n").expect("a kustomization");
-    let (own, _) = rest.split_once("```").expect("its end");
-    std::fs::write(directory.path().join("kustomization.yaml"), own).expect("written");
+    let (kustomization, _) = rest.split_once("```").expect("the end of the block");
+    std::fs::write(directory.path().join("kustomization.yaml"), kustomization).expect("written");
+
     run("kubectl", ["kustomize".as_ref(), directory.path().as_os_str()]).expect_success("kustomize")
 }
 
 /// Runs `helm template` for the chart in a namespace, with arguments such as `--set`.
-pub(crate) fn template(namespace: &str, arguments: &[&str]) -> Output {
-    let chart = path("chart");
-    let fixed = ["template", "operator", chart.as_str(), "--namespace", namespace];
-    run("helm", fixed.iter().chain(arguments))
+pub(crate) fn helm_template(namespace: &str, arguments: &[&str]) -> Output {
+    let chart = manifest_path("chart");
+    let command = ["template", "operator", chart.as_str(), "--namespace", namespace];
+    run("helm", command.iter().chain(arguments))
 }
 
 /// Runs `helm template`, which must succeed; returns the manifests.
-pub(crate) fn chart(namespace: &str, arguments: &[&str]) -> String {
-    template(namespace, arguments).expect_success("helm template")
+pub(crate) fn render_chart(namespace: &str, arguments: &[&str]) -> String {
+    helm_template(namespace, arguments).expect_success("helm template")
 }
 
 /// Parses the objects in a YAML text; a duplicate fails the test.
-pub(crate) fn objects(yaml: &str) -> Objects {
+pub(crate) fn parse_objects(yaml: &str) -> Objects {
     let documents: Vec<Value> = serde_saphyr::from_multiple(yaml).expect("YAML");
     let mut objects = Objects::new();
     for object in documents.into_iter().filter(|document| !document.is_null()) {
-        let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let metadata = &object["metadata"];
         let key = [
-            word(&object["kind"]),
-            word(&metadata["namespace"]),
-            word(&metadata["name"]),
+            string(&object["kind"]),
+            string(&metadata["namespace"]),
+            string(&metadata["name"]),
         ];
-        assert!(!objects.contains_key(&key), "twice: {key:?}");
+        assert!(!objects.contains_key(&key), "duplicate object: {key:?}");
         objects.insert(key, object);
     }
     objects
 }
 
-/// The only object of this kind.
-pub(crate) fn only<'a>(objects: &'a Objects, kind: &'a str) -> &'a Value {
+pub(crate) fn without_namespace(mut objects: Objects) -> Objects {
+    objects.retain(|[kind, ..], _| kind != "Namespace");
+    objects
+}
+
+/// The CRD and an overlay of `manifests/overlays`, without the Namespace object.
+pub(crate) fn crd_and_overlay(name: &str) -> Objects {
+    let mut objects = parse_objects(&kustomize("crd"));
+    objects.extend(parse_objects(&kustomize(&format!("overlays/{name}"))));
+    without_namespace(objects)
+}
+
+/// Fails the test unless there is exactly one object of this kind.
+pub(crate) fn only_of_kind<'a>(objects: &'a Objects, kind: &'a str) -> &'a Value {
     let found: Vec<&Value> = of_kind(objects, kind).collect();
     match found.as_slice() {
         [object] => object,
-        others => panic!("{} of {kind}", others.len()),
+        others => panic!("expected one {kind}, found {}", others.len()),
     }
 }
 
@@ -97,14 +111,13 @@ pub(crate) fn of_kind<'a>(objects: &'a Objects, kind: &'a str) -> impl Iterator<
     objects.iter().filter(is_kind).map(|(_, object)| object)
 }
 
-/// The operator's container.
-pub(crate) fn container(objects: &Objects) -> &Value {
-    &only(objects, "Deployment")["spec"]["template"]["spec"]["containers"][0]
+pub(crate) fn operator_container(objects: &Objects) -> &Value {
+    &only_of_kind(objects, "Deployment")["spec"]["template"]["spec"]["containers"][0]
 }
 
 /// The environment variables of the operator's container with a literal value.
-pub(crate) fn environment(objects: &Objects) -> BTreeMap<&str, &str> {
-    let variables = container(objects)["env"].as_array().expect("variables").iter();
+pub(crate) fn operator_environment(objects: &Objects) -> BTreeMap<&str, &str> {
+    let variables = operator_container(objects)["env"].as_array().expect("variables").iter();
     variables
         .filter_map(|variable| Some((variable["name"].as_str()?, variable["value"].as_str()?)))
         .collect()

@@ -3,31 +3,33 @@
 use serde_json::{Value, json};
 
 use crate::rendering::{
-    NAMESPACE, Objects, chart, container, environment, objects, of_kind, only, path, run, template,
+    NAMESPACE, Objects, helm_template, manifest_path, of_kind, only_of_kind, operator_container, operator_environment,
+    parse_objects, render_chart, run,
 };
 
-fn with(values: &Value) -> Objects {
+/// Renders the chart with these values. A key may be a path such as `watch.namespaces`.
+fn render_with(values: &Value) -> Objects {
     let values = values.as_object().expect("values").iter();
     let set: Vec<String> = values.map(|(key, value)| format!("--set-json={key}={value}")).collect();
     let set: Vec<&str> = set.iter().map(String::as_str).collect();
-    objects(&chart(NAMESPACE, &set))
+    parse_objects(&render_chart(NAMESPACE, &set))
 }
 
-/// The error of `helm template` for refused arguments.
-fn refusal(arguments: &[&str]) -> String {
-    let output = template(NAMESPACE, arguments);
+/// The error of `helm template`, which must fail with these arguments.
+fn template_error(arguments: &[&str]) -> String {
+    let output = helm_template(NAMESPACE, arguments);
     assert!(!output.success, "{arguments:?} were accepted");
     output.stderr
 }
 
 #[test]
 fn chart_passes_lint() {
-    run("helm", ["lint", "--strict", &path("chart")]).expect_success("helm lint");
+    run("helm", ["lint", "--strict", &manifest_path("chart")]).expect_success("helm lint");
 }
 
 #[test]
-fn invalid_values_are_refused() {
-    for (value, complaint) in [
+fn invalid_values_are_refused_by_name() {
+    for (value, field) in [
         ("replica=3", "replica"),
         ("image.name=other", "name"),
         ("watch.allNamespace=true", "allNamespace"),
@@ -42,18 +44,22 @@ fn invalid_values_are_refused() {
         ("webhookPort=0", "webhookPort"),
         ("podSecurity=none", "podSecurity"),
     ] {
-        let error = refusal(&["--set", value]);
-        let about = error
-            .lines()
-            .any(|line| line.starts_with("- ") && line.contains(complaint));
-        assert!(about, "{value}: {error}");
+        let error = template_error(&["--set", value]);
+
+        let names_field = error.lines().any(|line| line.starts_with("- ") && line.contains(field));
+        assert!(names_field, "{value}: {error}");
     }
-    let old = refusal(&["--kube-version", "1.31.0"]);
-    assert!(old.contains("1.32"), "{old}");
 }
 
 #[test]
-fn switches_omit_their_objects() {
+fn chart_refuses_kubernetes_older_than_1_32() {
+    let error = template_error(&["--kube-version", "1.31.0"]);
+
+    assert!(error.contains("1.32"), "{error}");
+}
+
+#[test]
+fn disabling_a_feature_omits_only_its_objects() {
     for (switch, kinds) in [
         ("crds.install", vec!["CustomResourceDefinition"]),
         ("networkPolicy.enabled", vec!["NetworkPolicy"]),
@@ -63,33 +69,36 @@ fn switches_omit_their_objects() {
             vec!["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"],
         ),
     ] {
-        let mut expected = with(&json!({}));
+        let mut expected = render_with(&json!({}));
         expected.retain(|[kind, ..], _| !kinds.contains(&kind.as_str()));
-        assert_eq!(with(&json!({ switch: false })), expected, "{switch}");
+
+        assert_eq!(render_with(&json!({ switch: false })), expected, "{switch}");
     }
 }
 
 #[test]
-fn several_namespaces_each_get_rights_and_webhooks() {
-    let objects = with(&json!({ "watch.namespaces": ["one", "two"] }));
-    assert_eq!(environment(&objects)["WATCH_NAMESPACE"], "one,two");
+fn each_watched_namespace_gets_rights_and_webhooks() {
+    let objects = render_with(&json!({ "watch.namespaces": ["one", "two"] }));
+
+    assert_eq!(operator_environment(&objects)["WATCH_NAMESPACE"], "one,two");
     for kind in ["Role", "RoleBinding"] {
-        let of_nodes = of_kind(&objects, kind).filter(|object| object["metadata"]["name"] == "stellar-operator-nodes");
-        let namespaces: Vec<&Value> = of_nodes.map(|object| &object["metadata"]["namespace"]).collect();
+        let node_rights =
+            of_kind(&objects, kind).filter(|object| object["metadata"]["name"] == "stellar-operator-nodes");
+        let namespaces: Vec<&Value> = node_rights.map(|object| &object["metadata"]["namespace"]).collect();
         assert_eq!(namespaces, ["one", "two"], "{kind}");
     }
     for kind in ["MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"] {
-        for webhook in only(&objects, kind)["webhooks"].as_array().unwrap() {
-            let selected = &webhook["namespaceSelector"]["matchExpressions"][0];
-            assert_eq!(selected["operator"], "In");
-            assert_eq!(selected["values"], json!(["one", "two"]));
+        for webhook in only_of_kind(&objects, kind)["webhooks"].as_array().unwrap() {
+            let selector = &webhook["namespaceSelector"]["matchExpressions"][0];
+            assert_eq!(selector["operator"], "In", "{kind}");
+            assert_eq!(selector["values"], json!(["one", "two"]), "{kind}");
         }
     }
 }
 
 #[test]
 fn pod_settings_reach_the_deployment() {
-    let objects = with(&json!({
+    let objects = render_with(&json!({
         "image": { "repository": "registry.example.org/operator", "tag": "1", "pullPolicy": "Always" },
         "imagePullSecrets": [{ "name": "pull" }],
         "replicas": 3,
@@ -104,17 +113,9 @@ fn pod_settings_reach_the_deployment() {
         "tolerations": [{ "key": "late", "operator": "Exists" }],
         "affinity": { "nodeAffinity": {} },
     }));
-    let deployment = &only(&objects, "Deployment")["spec"];
-    let pod = &deployment["template"]["spec"];
-    let set = json!([
-        deployment["replicas"],
-        deployment["template"]["metadata"],
-        pod["imagePullSecrets"][0]["name"],
-        pod["priorityClassName"],
-        pod["nodeSelector"],
-        pod["tolerations"],
-        pod["affinity"],
-    ]);
+
+    let deployment = &only_of_kind(&objects, "Deployment")["spec"];
+    assert_eq!(deployment["replicas"], 3);
     // The user's values are added to the opt-outs from service meshes, and can override them.
     let labels = json!({
         "app.kubernetes.io/name": "stellar-operator",
@@ -122,92 +123,115 @@ fn pod_settings_reach_the_deployment() {
         "sidecar.istio.io/inject": "true",
         "team": "a",
     });
-    let expected = json!([
-        3,
-        { "labels": labels, "annotations": { "linkerd.io/inject": "disabled", "note": "b" } },
-        "pull",
-        "high",
-        { "disk": "fast" },
-        [{ "key": "late", "operator": "Exists" }],
-        { "nodeAffinity": {} },
-    ]);
-    assert_eq!(set, expected);
-    let container = container(&objects);
+    let metadata = json!({ "labels": labels, "annotations": { "linkerd.io/inject": "disabled", "note": "b" } });
+    assert_eq!(deployment["template"]["metadata"], metadata);
+
+    let pod = &deployment["template"]["spec"];
+    assert_eq!(pod["imagePullSecrets"][0]["name"], "pull");
+    assert_eq!(pod["priorityClassName"], "high");
+    assert_eq!(pod["nodeSelector"], json!({ "disk": "fast" }));
+    assert_eq!(pod["tolerations"], json!([{ "key": "late", "operator": "Exists" }]));
+    assert_eq!(pod["affinity"], json!({ "nodeAffinity": {} }));
+
+    let container = operator_container(&objects);
     assert_eq!(container["image"], "registry.example.org/operator:1");
     assert_eq!(container["imagePullPolicy"], "Always");
     assert_eq!(container["args"], json!(["run", "--restart", "unlinked"]));
     assert_eq!(container["resources"], json!({ "limits": { "memory": "1Gi" } }));
-    assert_eq!(environment(&objects)["RUST_LOG"], "debug");
-    assert_eq!(environment(&objects)["LOG_FORMAT"], "json");
-    assert_eq!(
-        environment(&objects)["OPERATOR_IMAGE"],
-        "registry.example.org/operator:1"
-    );
+
+    let environment = operator_environment(&objects);
+    assert_eq!(environment["RUST_LOG"], "debug");
+    assert_eq!(environment["LOG_FORMAT"], "json");
+    assert_eq!(environment["OPERATOR_IMAGE"], "registry.example.org/operator:1");
 }
 
 #[test]
-fn another_port_of_the_webhook_is_used_throughout() {
-    let objects = with(&json!({ "webhookPort": 10250, "probePort": 10251 }));
-    let environment = environment(&objects);
+fn custom_webhook_and_probe_ports_are_used_throughout() {
+    let objects = render_with(&json!({ "webhookPort": 10250, "probePort": 10251 }));
+
+    let environment = operator_environment(&objects);
     assert_eq!(environment["WEBHOOK_LISTEN"], "[::]:10250");
     assert_eq!(environment["PROBE_LISTEN"], "[::]:10251");
     let ports = json!([{ "name": "webhook", "containerPort": 10250 }, { "name": "probes", "containerPort": 10251 }]);
-    assert_eq!(container(&objects)["ports"], ports);
-    // These name the port and not its number.
-    let service = of_kind(&objects, "Service").find(|one| one["metadata"]["name"] == "stellar-operator-webhook");
+    assert_eq!(operator_container(&objects)["ports"], ports);
+
+    // The Service and the NetworkPolicy refer to the ports by name.
+    let service =
+        of_kind(&objects, "Service").find(|service| service["metadata"]["name"] == "stellar-operator-webhook");
     assert_eq!(
-        service.expect("the webhook's")["spec"]["ports"][0]["targetPort"],
+        service.expect("the webhook's Service")["spec"]["ports"][0]["targetPort"],
         "webhook"
     );
     let allowed = json!([{ "port": "webhook" }, { "port": "probes" }]);
-    assert_eq!(only(&objects, "NetworkPolicy")["spec"]["ingress"][0]["ports"], allowed);
+    assert_eq!(
+        only_of_kind(&objects, "NetworkPolicy")["spec"]["ingress"][0]["ports"],
+        allowed
+    );
+}
+
+fn deployment_spec(values: &Value) -> Value {
+    only_of_kind(&render_with(values), "Deployment")["spec"].clone()
 }
 
 #[test]
-fn the_pods_can_use_the_network_of_their_nodes() {
-    let spec = |values: &Value| only(&with(values), "Deployment")["spec"].clone();
-    let on_nodes = spec(&json!({ "hostNetwork": true }));
-    let pod = &on_nodes["template"]["spec"];
+fn host_network_sets_dns_policy_and_disables_surge() {
+    let spec = deployment_spec(&json!({ "hostNetwork": true }));
+
+    let pod = &spec["template"]["spec"];
+    assert_eq!(pod["hostNetwork"], true);
+    assert_eq!(pod["dnsPolicy"], "ClusterFirstWithHostNet");
+    // A new pod cannot bind the host's ports while the old pod runs.
     assert_eq!(
-        (&pod["hostNetwork"], &pod["dnsPolicy"]),
-        (&json!(true), &json!("ClusterFirstWithHostNet"))
-    );
-    // The new pod cannot have the ports of the old one.
-    assert_eq!(
-        on_nodes["strategy"]["rollingUpdate"],
+        spec["strategy"]["rollingUpdate"],
         json!({ "maxUnavailable": 1, "maxSurge": 0 })
     );
-    let own_dns = spec(&json!({ "hostNetwork": true, "dnsPolicy": "Default" }));
-    assert_eq!(own_dns["template"]["spec"]["dnsPolicy"], "Default");
-    assert_eq!(spec(&json!({}))["template"]["spec"]["dnsPolicy"], Value::Null);
 }
 
 #[test]
-fn an_image_digest_is_used_in_both_places() {
+fn explicit_dns_policy_is_kept_with_host_network() {
+    let spec = deployment_spec(&json!({ "hostNetwork": true, "dnsPolicy": "Default" }));
+
+    assert_eq!(spec["template"]["spec"]["dnsPolicy"], "Default");
+}
+
+#[test]
+fn dns_policy_is_unset_by_default() {
+    assert_eq!(
+        deployment_spec(&json!({}))["template"]["spec"]["dnsPolicy"],
+        Value::Null
+    );
+}
+
+#[test]
+fn image_digest_applies_to_operator_and_sidecars() {
     let digest = format!("sha256:{}", "0a".repeat(32));
     let image = json!({ "repository": "registry.example.org/operator", "tag": "1", "digest": digest });
-    // A parent chart sets `enabled` and `global`.
-    let objects = with(&json!({ "image": image, "enabled": true, "global": { "team": "a" } }));
+
+    // A parent chart sets `enabled` and `global`, so the schema must allow them.
+    let objects = render_with(&json!({ "image": image, "enabled": true, "global": { "team": "a" } }));
+
     let expected = format!("registry.example.org/operator@{digest}");
-    assert_eq!(container(&objects)["image"], expected);
-    assert_eq!(environment(&objects)["OPERATOR_IMAGE"], expected);
+    assert_eq!(operator_container(&objects)["image"], expected);
+    assert_eq!(operator_environment(&objects)["OPERATOR_IMAGE"], expected);
 }
 
 #[test]
-fn one_dashboard_is_enough_for_several_releases() {
-    let dashboards = |dashboard: bool| {
-        let objects = with(&json!({ "monitoring": { "enabled": true, "dashboard": dashboard } }));
-        let labelled = of_kind(&objects, "ConfigMap");
-        labelled
+fn dashboard_can_be_disabled_while_monitoring_is_enabled() {
+    let dashboard_count = |dashboard: bool| {
+        let objects = render_with(&json!({ "monitoring": { "enabled": true, "dashboard": dashboard } }));
+        of_kind(&objects, "ConfigMap")
             .filter(|object| object["metadata"]["labels"]["grafana_dashboard"] == "1")
             .count()
     };
-    assert_eq!((dashboards(true), dashboards(false)), (1, 0));
+
+    assert_eq!(dashboard_count(true), 1);
+    assert_eq!(dashboard_count(false), 0);
 }
 
 #[test]
-fn monitoring_objects_get_their_own_labels() {
-    let objects = with(&json!({ "monitoring": { "enabled": true, "labels": { "release": "prometheus" } } }));
+fn monitoring_labels_are_added_to_monitors_and_rules() {
+    let objects = render_with(&json!({ "monitoring": { "enabled": true, "labels": { "release": "prometheus" } } }));
+
     for kind in ["ServiceMonitor", "PodMonitor", "PrometheusRule"] {
         assert_ne!(of_kind(&objects, kind).count(), 0, "{kind}");
         for object in of_kind(&objects, kind) {
@@ -219,9 +243,11 @@ fn monitoring_objects_get_their_own_labels() {
 }
 
 #[test]
-fn alerts_link_to_the_runbooks_of_the_release() {
-    let objects = with(&json!({ "monitoring": { "enabled": true, "runbooks": "https://example.org/operations" } }));
-    let rules = only(&objects, "PrometheusRule")["spec"]["groups"][0]["rules"].clone();
+fn alerts_link_to_the_configured_runbook_url() {
+    let objects =
+        render_with(&json!({ "monitoring": { "enabled": true, "runbooks": "https://example.org/operations" } }));
+
+    let rules = only_of_kind(&objects, "PrometheusRule")["spec"]["groups"][0]["rules"].clone();
     for rule in rules.as_array().unwrap() {
         let runbook = rule["annotations"]["runbook_url"].as_str().unwrap();
         assert!(
@@ -234,29 +260,35 @@ fn alerts_link_to_the_runbooks_of_the_release() {
 #[test]
 fn program_knows_every_environment_variable_of_the_deployment() {
     let help = run(env!("CARGO_BIN_EXE_stellar-operator"), ["run", "--help"]).expect_success("--help");
-    let all = json!({
+    let all_features = json!({
         "watch": { "allNamespaces": true }, "certManager": { "enabled": true }, "podSecurity": "platform",
         "webhookPort": 1, "probePort": 2, "logFormat": "json",
     });
-    for objects in [with(&all), with(&json!({ "watch.namespaces": ["one"] }))] {
-        for variable in container(&objects)["env"].as_array().unwrap() {
-            let known = format!("[env: {}=", variable["name"].as_str().unwrap());
-            assert!(help.contains(&known), "{known}");
+
+    for objects in [
+        render_with(&all_features),
+        render_with(&json!({ "watch.namespaces": ["one"] })),
+    ] {
+        for variable in operator_container(&objects)["env"].as_array().unwrap() {
+            let help_entry = format!("[env: {}=", variable["name"].as_str().unwrap());
+            assert!(help.contains(&help_entry), "--help lacks {help_entry}");
         }
     }
 }
 
 #[test]
-fn helm_test_passes_while_the_program_runs() {
-    let objects = with(&json!({}));
+fn command_of_helm_test_pod_succeeds() {
+    let objects = render_with(&json!({}));
+    // A local directory replaces the pod's ConfigMap volume.
     let directory = tempfile::tempdir().unwrap();
-    for (file, text) in only(&objects, "ConfigMap")["data"].as_object().unwrap() {
+    for (file, text) in only_of_kind(&objects, "ConfigMap")["data"].as_object().unwrap() {
         std::fs::write(directory.path().join(file), text.as_str().unwrap()).unwrap();
     }
-    let container = &only(&objects, "Pod")["spec"]["containers"][0];
-    let mounted = container["volumeMounts"][0]["mountPath"].as_str().unwrap();
-    let here = directory.path().display().to_string();
+    let container = &only_of_kind(&objects, "Pod")["spec"]["containers"][0];
+    let mount_path = container["volumeMounts"][0]["mountPath"].as_str().unwrap();
+    let local_path = directory.path().display().to_string();
     let arguments = container["args"].as_array().unwrap().iter();
-    let arguments = arguments.map(|argument| argument.as_str().unwrap().replace(mounted, &here));
+    let arguments = arguments.map(|argument| argument.as_str().unwrap().replace(mount_path, &local_path));
+
     run(env!("CARGO_BIN_EXE_stellar-operator"), arguments).expect_success("the sample passes `check`");
 }

@@ -7,24 +7,24 @@ use serde_json::Value;
 use stellar_k8s::labels;
 use test_kit::{Validators, wait_for};
 
-use crate::alone::Alone;
-use crate::deployed::Deployed;
-use crate::rendering::{objects, path};
+use crate::exclusive_cluster::ExclusiveCluster;
+use crate::fixtures::Deployed;
+use crate::rendering::{manifest_path, parse_objects};
 
 const NAMESPACES: [&str; 2] = ["north", "south"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Two namespaces with validators of one network; dropping the value deletes them.
-struct Watched<'a>(&'a Alone);
+struct WatchedNamespaces<'a>(&'a ExclusiveCluster);
 
-impl<'a> Watched<'a> {
-    fn new(alone: &'a Alone) -> Self {
+impl<'a> WatchedNamespaces<'a> {
+    fn new(cluster: &'a ExclusiveCluster) -> Self {
         for namespace in NAMESPACES {
-            alone
+            cluster
                 .kubectl(&["create", "namespace", namespace], "")
                 .expect_success(namespace);
         }
-        Self(alone)
+        Self(cluster)
     }
 
     fn apply(&self, namespace: &str, manifests: &str) {
@@ -41,7 +41,7 @@ impl<'a> Watched<'a> {
     }
 
     /// The number of addresses in a namespace's list.
-    fn peers(&self, namespace: &str) -> usize {
+    fn peer_count(&self, namespace: &str) -> usize {
         let list = self.get(namespace, "configmap/stellar-peers").unwrap_or_default();
         list["data"][labels::KNOWN_PEERS]
             .as_str()
@@ -49,26 +49,32 @@ impl<'a> Watched<'a> {
     }
 
     /// The reason and message of each validator's `PeersReady`.
-    fn peers_ready(&self, namespace: &str) -> Vec<(String, String)> {
+    fn peers_ready_conditions(&self, namespace: &str) -> Vec<(String, String)> {
         let nodes = self.get(namespace, "stellarnodes").unwrap_or_default();
         let all = nodes["items"].as_array().into_iter().flatten();
         let conditions = all.flat_map(|node| node["status"]["conditions"].as_array().into_iter().flatten());
-        let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         conditions
             .filter(|condition| condition["type"] == "PeersReady")
-            .map(|condition| (word(&condition["reason"]), word(&condition["message"])))
+            .map(|condition| (string(&condition["reason"]), string(&condition["message"])))
             .collect()
     }
 
-    async fn all_loaded(&self, namespace: &str, count: usize) {
-        wait_for("all to have loaded the others' addresses", TIMEOUT, async || {
-            let conditions = self.peers_ready(namespace);
-            let loaded = conditions.iter().filter(|(reason, _)| reason == "Loaded").count();
-            (loaded == count && self.peers(namespace) == count).then_some(())
-        })
+    /// Waits until `count` validators are listed and have loaded each other.
+    async fn wait_until_loaded(&self, namespace: &str, count: usize) {
+        wait_for(
+            "all validators to have loaded the others' addresses",
+            TIMEOUT,
+            async || {
+                let conditions = self.peers_ready_conditions(namespace);
+                let loaded = conditions.iter().filter(|(reason, _)| reason == "Loaded").count();
+                (loaded == count && self.peer_count(namespace) == count).then_some(())
+            },
+        )
         .await;
     }
 
+    /// The name and UID of each pod.
     fn pods(&self, namespace: &str) -> Vec<String> {
         let pods = self.get(namespace, "pods").unwrap_or_default();
         let all = pods["items"].as_array().into_iter().flatten();
@@ -77,10 +83,10 @@ impl<'a> Watched<'a> {
     }
 }
 
-impl Drop for Watched<'_> {
+impl Drop for WatchedNamespaces<'_> {
     fn drop(&mut self) {
         for namespace in NAMESPACES {
-            let all = [
+            let delete_nodes = [
                 "delete",
                 "stellarnodes",
                 "--all",
@@ -88,39 +94,41 @@ impl Drop for Watched<'_> {
                 "--namespace",
                 namespace,
             ];
-            self.0.kubectl(&all, "");
+            self.0.kubectl(&delete_nodes, "");
             self.0.kubectl(&["delete", "namespace", namespace, "--wait=false"], "");
         }
     }
 }
 
 /// Runs `stellar-operator peers` as the administrator.
-fn peers(arguments: &[&str]) -> String {
+fn run_peers(arguments: &[&str]) -> String {
     let output = Command::new(test_kit::operator_binary())
         .arg("peers")
         .args(arguments)
         .env("KUBECONFIG", test_kit::Cluster::connect().kubeconfig())
         .output()
-        .expect("it runs");
+        .expect("the program runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("UTF-8")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn install_yaml_manages_every_namespace() {
-    let file = std::fs::read_to_string(path("install.yaml")).expect("it is generated");
-    let deployed = Deployed::of(objects(&file));
-    let watched = Watched::new(deployed.alone());
+async fn install_yaml_manages_other_namespaces_and_pauses_each_separately() {
+    let file = std::fs::read_to_string(manifest_path("install.yaml")).expect("install.yaml");
+    let deployed = Deployed::install(parse_objects(&file));
+    let namespaces = WatchedNamespaces::new(deployed.cluster());
     let validators = Validators::new(6);
     let [north, south] = NAMESPACES;
-    watched.apply(north, &validators.manifests(1..=2));
-    watched.apply(south, &validators.manifests(3..=4));
+
+    // Each namespace gets its own peer list, and `peers` shows both.
+    namespaces.apply(north, &validators.manifests(1..=2));
+    namespaces.apply(south, &validators.manifests(3..=4));
     for namespace in NAMESPACES {
-        watched.all_loaded(namespace, 2).await;
+        namespaces.wait_until_loaded(namespace, 2).await;
     }
-    let rows: Value = serde_json::from_str(&peers(&["--all-namespaces", "-o", "json"])).expect("JSON");
+    let rows: Value = serde_json::from_str(&run_peers(&["--all-namespaces", "-o", "json"])).expect("JSON");
     let rows = rows.as_array().expect("a list").iter();
-    let seen: Vec<(&str, &str)> = rows
+    let shown: Vec<(&str, &str)> = rows
         .map(|row| (row["namespace"].as_str().unwrap(), row["name"].as_str().unwrap()))
         .collect();
     let expected = [
@@ -129,31 +137,34 @@ async fn install_yaml_manages_every_namespace() {
         (south, "validator-3"),
         (south, "validator-4"),
     ];
-    assert_eq!(seen, expected);
+    assert_eq!(shown, expected);
 
     // The annotation pauses one namespace only. It takes effect at once, because the operator watches namespaces.
     deployed
-        .alone()
+        .cluster()
         .kubectl(&["annotate", "namespace", north, "stellar.org/pause-restarts=true"], "")
         .expect_success("pause");
-    let before = watched.pods(north);
-    watched.apply(north, &validators.manifests([5]));
-    watched.apply(south, &validators.manifests([6]));
-    watched.all_loaded(south, 3).await;
+    let before = namespaces.pods(north);
+    namespaces.apply(north, &validators.manifests([5]));
+    namespaces.apply(south, &validators.manifests([6]));
+    namespaces.wait_until_loaded(south, 3).await;
     wait_for("the validators of the paused namespace to wait", TIMEOUT, async || {
-        let conditions = watched.peers_ready(north);
-        let held = conditions
+        let conditions = namespaces.peers_ready_conditions(north);
+        let paused = conditions
             .iter()
-            .filter(|(reason, why)| reason == "RestartPending" && why.contains(labels::PAUSE_RESTARTS));
-        (held.count() == 2 && watched.peers(north) == 3).then_some(())
+            .filter(|(reason, message)| reason == "RestartPending" && message.contains(labels::PAUSE_RESTARTS));
+        (paused.count() == 2 && namespaces.peer_count(north) == 3).then_some(())
     })
     .await;
-    let now = watched.pods(north);
-    assert!(before.iter().all(|pod| now.contains(pod)), "{before:?} {now:?}");
+    let now = namespaces.pods(north);
+    assert!(
+        before.iter().all(|pod| now.contains(pod)),
+        "a pod was replaced while paused: {before:?} {now:?}"
+    );
 
     deployed
-        .alone()
+        .cluster()
         .kubectl(&["annotate", "namespace", north, "stellar.org/pause-restarts-"], "")
-        .expect_success("go on");
-    watched.all_loaded(north, 3).await;
+        .expect_success("resume");
+    namespaces.wait_until_loaded(north, 3).await;
 }

@@ -1,4 +1,4 @@
-//! Reads code blocks from the manual, and types them into a shell.
+//! Reads code blocks from the manual, and runs them in a shell.
 
 use std::process::Command;
 
@@ -6,10 +6,10 @@ use stellar_k8s::labels;
 use tempfile::TempDir;
 use test_kit::{Cluster, Output};
 
-use super::types;
-use crate::alone::Alone;
-use crate::deployed::Deployed;
-use crate::rendering::{ROOT, kustomize, objects};
+use super::fixtures::run_checked;
+use crate::exclusive_cluster::ExclusiveCluster;
+use crate::fixtures::Deployed;
+use crate::rendering::{ROOT, kustomize, parse_objects};
 
 /// The part of a page from a heading to the next heading.
 pub(super) struct Section {
@@ -17,7 +17,7 @@ pub(super) struct Section {
 }
 
 impl Section {
-    pub(super) fn of(page: &str, heading: &str) -> Self {
+    pub(super) fn read(page: &str, heading: &str) -> Self {
         let page = std::fs::read_to_string(format!("{ROOT}/{page}")).expect(page);
         let (_, rest) = page.split_once(&format!("{heading}\n")).expect(heading);
         let text = rest.split_once("\n##").map_or(rest, |(text, _)| text).to_owned();
@@ -29,33 +29,36 @@ impl Section {
         fenced.map(|block| block.split_once('\n').expect("a code block").1)
     }
 
-    /// The first code block that contains these words.
-    pub(super) fn block(&self, words: &str) -> String {
+    /// The first code block that contains this text.
+    pub(super) fn block(&self, needle: &str) -> String {
         self.blocks()
-            .find(|block| block.contains(words))
-            .expect(words)
+            .find(|block| block.contains(needle))
+            .expect(needle)
             .to_owned()
     }
 
     /// Installs the CRD and the overlay that the section names, with operator pods that really run.
-    pub(super) fn install(&self, alone: Alone) -> Deployed {
+    pub(super) fn install_operator(&self, cluster: ExclusiveCluster) -> Deployed {
         let block = self.block("manifests/overlays");
-        let [definition, overlay, rollout] = block.lines().collect::<Vec<_>>()[..] else {
-            panic!("{block}")
+        let [apply_crd, apply_overlay, wait_for_rollout] = block.lines().collect::<Vec<_>>()[..] else {
+            panic!("expected three commands: {block}")
         };
-        types(definition);
+
+        run_checked(apply_crd);
         Cluster::connect()
             .wait_until_established(labels::CRD_NAME)
             .expect_success("the CRD");
-        types(&format!("{overlay} --dry-run=server"));
-        let (_, directory) = overlay.split_once("-k manifests/").expect(overlay);
-        let deployed = Deployed::on(alone, objects(&kustomize(directory)));
-        types(rollout);
+
+        // Run the documented command only as a dry run, because the overlay needs changes for its pods to run.
+        run_checked(&format!("{apply_overlay} --dry-run=server"));
+        let (_, directory) = apply_overlay.split_once("-k manifests/").expect(apply_overlay);
+        let deployed = Deployed::install_in(cluster, parse_objects(&kustomize(directory)));
+        run_checked(wait_for_rollout);
         deployed
     }
 }
 
-/// bash in a temporary directory, with the checkout's `manifests` and the test cluster.
+/// Runs bash in a temporary directory that links to the project's `manifests`, against the test cluster.
 pub(super) struct Shell(TempDir);
 
 impl Shell {
@@ -72,7 +75,7 @@ impl Shell {
     }
 
     /// Runs commands up to the first that fails.
-    pub(super) fn tries(&self, commands: &str) -> Output {
+    pub(super) fn try_run(&self, commands: &str) -> Output {
         let output = Command::new("bash")
             .args(["-eo", "pipefail", "-c"])
             .arg(format!("stellar-operator() {{ \"$PROGRAM\" \"$@\"; }}\n{commands}"))
@@ -80,7 +83,7 @@ impl Shell {
             .env("PROGRAM", test_kit::operator_binary())
             .env("KUBECONFIG", Cluster::connect().kubeconfig())
             .env("HOME", self.0.path())
-            // A hook of git sets these, which would name the project's own repository.
+            // In a git hook, these variables would point at the project's own repository.
             .env_remove("GIT_DIR")
             .env_remove("GIT_INDEX_FILE")
             .env_remove("GIT_WORK_TREE")
@@ -94,15 +97,15 @@ impl Shell {
     }
 
     /// Runs commands that must succeed; returns their output.
-    pub(super) fn types(&self, commands: &str) -> String {
-        self.tries(commands).expect_success(commands)
+    pub(super) fn run_checked(&self, commands: &str) -> String {
+        self.try_run(commands).expect_success(commands)
     }
 
     /// Runs every code block of a section.
-    pub(super) fn follows(&self, section: &Section) {
+    pub(super) fn run_section(&self, section: &Section) {
         assert_ne!(section.blocks().count(), 0, "{}", section.text);
         for block in section.blocks() {
-            self.types(block);
+            self.run_checked(block);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Gives one test at a time exclusive use of the cluster: the webhooks of a cluster-wide install cover every namespace.
 //!
-//! The tests only apply, read and delete such an install. They create no StellarNode meanwhile, because no operator
-//! runs behind the Service that the API server would call.
+//! Unless a test uses [`crate::fixtures::Deployed`], no operator runs behind the Service that the API server calls.
+//! Such a test can apply, read and delete an install, but cannot create a StellarNode.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -11,21 +11,22 @@ use test_kit::{Cluster, Output};
 
 use crate::rendering::NAMESPACE;
 
-static ALONE: Mutex<()> = Mutex::new(());
+static CLUSTER_LOCK: Mutex<()> = Mutex::new(());
 /// The cluster-scoped kinds of an install, except the CustomResourceDefinition, which stays.
-const CLUSTER_SCOPED: &str = "validatingwebhookconfigurations,mutatingwebhookconfigurations,clusterrolebindings,clusterroles,\
-                              validatingadmissionpolicybindings,validatingadmissionpolicies";
+const CLUSTER_SCOPED_KINDS: &str = "validatingwebhookconfigurations,mutatingwebhookconfigurations,\
+                                    clusterrolebindings,clusterroles,\
+                                    validatingadmissionpolicybindings,validatingadmissionpolicies";
 
 /// The cluster without an install of the operator. Dropping the value removes the test's install.
-pub(crate) struct Alone {
+pub(crate) struct ExclusiveCluster {
     cluster: Cluster,
     _guard: MutexGuard<'static, ()>,
 }
 
-impl Alone {
+impl ExclusiveCluster {
     /// Waits until no other test uses the cluster.
     pub(crate) fn new() -> Self {
-        let guard = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = CLUSTER_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
         let cluster = Cluster::connect();
         Self { cluster, _guard: guard }
     }
@@ -52,13 +53,15 @@ impl Alone {
     }
 
     /// The names, as `kind/name`, of the install's cluster-scoped objects.
-    pub(crate) fn cluster_scoped(&self) -> Vec<String> {
-        cluster_scoped(&self.cluster)
+    pub(crate) fn cluster_scoped_objects(&self) -> Vec<String> {
+        let label = format!("{}={}", labels::NAME, labels::OPERATOR);
+        let names = self.kubectl(&["get", CLUSTER_SCOPED_KINDS, "-l", &label, "-o", "name"], "");
+        names.expect_success("names").lines().map(str::to_owned).collect()
     }
 
     /// Waits until the simulated kubelets report both replicas ready, which proves that the namespace admitted the
     /// pods.
-    pub(crate) fn rolled_out(&self) {
+    pub(crate) fn wait_for_operator_rollout(&self) {
         let rollout = [
             "rollout",
             "status",
@@ -70,31 +73,37 @@ impl Alone {
         self.kubectl(&rollout, "").expect_success("the rollout");
     }
 
-    /// Waits until Kubernetes has checked the policies, and asserts that it has no warning about an expression.
-    pub(crate) fn policies_are_understood(&self) {
-        let all = self.cluster_scoped();
+    /// Waits until Kubernetes has type-checked the admission policies, and asserts that it has no warning about an
+    /// expression.
+    pub(crate) fn assert_policies_have_no_warnings(&self) {
+        let all = self.cluster_scoped_objects();
         let policies = all.iter().filter(|name| name.starts_with("validatingadmissionpolicy."));
         let policies: Vec<&String> = policies.collect();
         assert_eq!(policies.len(), 4, "{all:?}");
+
         for policy in policies {
-            let read = [
+            let wait = [
                 "wait",
                 "--for=jsonpath={.status.observedGeneration}=1",
                 policy,
                 "--timeout=90s",
             ];
-            self.kubectl(&read, "").expect_success("the policy is read");
+            self.kubectl(&wait, "").expect_success("the policy is type-checked");
             let warnings = &self.get(policy)["status"]["typeChecking"]["expressionWarnings"];
-            assert!(warnings.is_null(), "{warnings}");
+            assert!(warnings.is_null(), "{policy}: {warnings}");
         }
     }
 
     /// Writes a CA into the webhooks of a configuration, as the operator does.
-    pub(crate) fn write_bundle(&self, configuration: &str, bundle: &str) {
-        let write = |place: usize| json!({ "op": "add", "path": format!("/webhooks/{place}/clientConfig/caBundle"), "value": bundle });
-        let patch: Value = (0..self.bundles(configuration).len()).map(write).collect();
+    pub(crate) fn write_ca_bundle(&self, configuration: &str, bundle: &str) {
+        let add_bundle = |index: usize| {
+            let path = format!("/webhooks/{index}/clientConfig/caBundle");
+            json!({ "op": "add", "path": path, "value": bundle })
+        };
+        let patch: Value = (0..self.ca_bundles(configuration).len()).map(add_bundle).collect();
         let patch = patch.to_string();
-        let patch = [
+
+        let command = [
             "patch",
             configuration,
             "--type=json",
@@ -102,11 +111,11 @@ impl Alone {
             "-p",
             &patch,
         ];
-        self.kubectl(&patch, "").expect_success("caBundle");
+        self.kubectl(&command, "").expect_success("caBundle");
     }
 
     /// The CAs in a configuration, one for each webhook.
-    pub(crate) fn bundles(&self, configuration: &str) -> Vec<Value> {
+    pub(crate) fn ca_bundles(&self, configuration: &str) -> Vec<Value> {
         let configuration = self.get(configuration);
         let webhooks = configuration["webhooks"].as_array().expect("webhooks").iter();
         webhooks
@@ -115,12 +124,13 @@ impl Alone {
     }
 }
 
-impl Drop for Alone {
+impl Drop for ExclusiveCluster {
     fn drop(&mut self) {
-        let all = self.cluster_scoped();
-        // One process for all of them: each waits for the last answer before it ends.
+        let all = self.cluster_scoped_objects();
+        // Use one kubectl process for all objects, because each process waits for its deletions to finish.
         let names = all.iter().map(String::as_str);
         self.kubectl(&["delete"].into_iter().chain(names).collect::<Vec<_>>(), "");
+
         // Delete pods first: a namespace with pods waits for their grace period.
         let deployments = [
             "delete",
@@ -135,14 +145,8 @@ impl Drop for Alone {
     }
 }
 
-fn cluster_scoped(cluster: &Cluster) -> Vec<String> {
-    let label = format!("{}={}", labels::NAME, labels::OPERATOR);
-    let names = cluster.kubectl(&["get", CLUSTER_SCOPED, "-l", &label, "-o", "name"], "");
-    names.expect_success("names").lines().map(str::to_owned).collect()
-}
-
-/// A CA in the format of caBundle.
-pub(crate) fn bundle() -> String {
+/// A new self-signed certificate, encoded for `caBundle`.
+pub(crate) fn new_ca_bundle() -> String {
     use base64::Engine as _;
     let authority = rcgen::generate_simple_self_signed(["a.example.org".to_owned()]).expect("a certificate");
     base64::engine::general_purpose::STANDARD.encode(authority.cert.pem())
