@@ -3,82 +3,61 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
-use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, wait_for};
+use test_kit::{FOUR, Options, TestEnv};
 
 use crate::component::Component;
-use crate::four::{a_fifth_joins, assert_lives, at_rest, lose};
+use crate::fixtures::{
+    assert_fifth_validator_joins, assert_no_extra_restarts, replace_pod, start_four_validators, wait_for_control_plane,
+};
 
-const A_MINUTE: Duration = Duration::from_secs(60);
-const LEASES_OF_NODES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+const MINUTE: Duration = Duration::from_secs(60);
 
-/// Waits until the API server answers and the simulated kubelets have renewed the Leases of their nodes. They renew
-/// them every 50 s; the faults of several tests in a row could exceed the 200 s after which a node counts as lost.
-pub(crate) async fn answers(env: &TestEnv) {
-    wait_for("the API server to answer", DEFAULT_TIMEOUT, async || {
-        env.kubectl(&["get", "--raw", "/readyz", "--request-timeout=2s"])
-            .success
-            .then_some(())
-    })
-    .await;
-    let before = renewals(env).expect("it answers");
-    wait_for("the kubelets to renew their leases", DEFAULT_TIMEOUT * 2, async || {
-        let now = renewals(env)?;
-        now.iter().all(|renewal| !before.contains(renewal)).then_some(())
-    })
-    .await;
-}
-
-/// When each node renewed its Lease.
-fn renewals(env: &TestEnv) -> Option<Vec<Value>> {
-    let leases = env.kubectl(&["get", "--raw", LEASES_OF_NODES]);
-    let leases: Value = serde_json::from_str(&leases.stdout).ok()?;
-    let leases = leases["items"].as_array()?.iter();
-    Some(leases.map(|lease| lease["spec"]["renewTime"].clone()).collect())
-}
-
-/// Four validators are at rest, the control plane fails, then one pod is lost and a fifth validator joins.
-async fn through(name: &str, fault: impl AsyncFnOnce(&TestEnv)) {
+/// Causes the fault while four validators are idle. Afterwards, the operator must handle a lost pod and a new
+/// validator.
+async fn assert_recovers_from(name: &str, fault: impl AsyncFnOnce(&TestEnv)) {
     let env = TestEnv::start(name, Options::default().with("--lease-duration", "5s")).await;
-    let (validators, mut lives) = at_rest(&env).await;
+    let (validators, mut pod_counts) = start_four_validators(&env).await;
     let list = env.peers();
+
     fault(&env).await;
-    answers(&env).await;
-    assert_eq!(env.peers(), list, "no address was removed");
-    assert_lives(&env, &lives).await;
-    lose(&env, FOUR[0], &mut lives).await;
-    assert_lives(&env, &lives).await;
-    a_fifth_joins(&env, &validators, lives).await;
+    wait_for_control_plane(&env).await;
+
+    assert_eq!(env.peers(), list, "the fault changed the peer list");
+    assert_no_extra_restarts(&env, &pod_counts).await;
+
+    replace_pod(&env, FOUR[0], &mut pod_counts).await;
+    assert_no_extra_restarts(&env, &pod_counts).await;
+    assert_fifth_validator_joins(&env, &validators, pod_counts).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_api_server_is_killed_and_started_again() {
-    through("api-killed", async |env| {
+async fn operator_recovers_after_the_api_server_is_killed() {
+    assert_recovers_from("api-killed", async |env| {
         env.recorder().allow_watch_errors();
-        Component::of_cluster("kube-apiserver").kill_and_start();
+        Component::find("kube-apiserver").kill_and_restart();
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_api_server_hangs_for_a_minute() {
-    through("api-hangs", async |_| {
-        let component = Component::of_cluster("kube-apiserver");
-        component.stop();
+async fn operator_recovers_after_the_api_server_hangs() {
+    assert_recovers_from("api-hangs", async |_| {
+        let component = Component::find("kube-apiserver");
+        component.pause();
         // The duration is part of the fault.
-        tokio::time::sleep(A_MINUTE).await;
-        component.go_on();
+        tokio::time::sleep(MINUTE).await;
+        component.resume();
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn etcd_hangs() {
-    through("etcd-hangs", async |_| {
-        let component = Component::of_cluster("etcd");
-        component.stop();
-        tokio::time::sleep(A_MINUTE / 2).await;
-        component.go_on();
+async fn operator_recovers_after_etcd_hangs() {
+    assert_recovers_from("etcd-hangs", async |_| {
+        let component = Component::find("etcd");
+        component.pause();
+        tokio::time::sleep(MINUTE / 2).await;
+        component.resume();
     })
     .await;
 }

@@ -3,98 +3,113 @@
 
 use std::process::Command;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, Validators, wait_for};
 
-use crate::four::{at_rest, logged};
+use crate::fixtures::{start_four_validators, wait_for_log};
 
 const CRD: &str = "crd/stellarnodes.stellar.org";
 
+#[derive(Debug, PartialEq)]
+struct Pvc {
+    volume_name: Value,
+    /// A PVC with an owner is deleted together with its StellarNode.
+    has_owner: bool,
+}
+
+fn pvc(env: &TestEnv, validator: &str) -> Option<Pvc> {
+    let pvc = env.get(&format!("persistentvolumeclaim/data-{validator}-0"))?;
+    Some(Pvc {
+        volume_name: pvc["spec"]["volumeName"].clone(),
+        has_owner: pvc["metadata"]["ownerReferences"].is_array(),
+    })
+}
+
+fn volume_names(pvcs: Vec<Option<Pvc>>) -> Vec<Option<Value>> {
+    pvcs.into_iter().map(|pvc| Some(pvc?.volume_name)).collect()
+}
+
+fn set_retention_policy(env: &TestEnv, validators: &[&str], policy: &str) {
+    let patch = json!({ "spec": { "storage": { "retentionPolicy": policy } } }).to_string();
+    for name in validators {
+        env.kubectl(&["patch", &format!("stellarnode/{name}"), "--type=merge", "-p", &patch])
+            .expect_success(name);
+    }
+}
+
 /// Waits until the garbage collector knows the kind StellarNode. It looks for new kinds every half minute; if a kind is
 /// added and removed in between, it never deletes the objects that the kind owned.
-async fn collected(env: &TestEnv, validators: &Validators) {
+async fn wait_for_garbage_collector(env: &TestEnv, validators: &Validators) {
     let mut fifth = validators.node(5);
     fifth["spec"]["suspended"] = json!(true);
     env.apply(&fifth.to_string());
-    wait_for("its StatefulSet", DEFAULT_TIMEOUT, async || {
+    wait_for("a fifth StatefulSet", DEFAULT_TIMEOUT, async || {
         env.get("statefulset/validator-5")
     })
     .await;
+
     env.kubectl(&["delete", "stellarnode/validator-5"])
         .expect_success("delete");
-    wait_for("its StatefulSet to be deleted as well", DEFAULT_TIMEOUT, async || {
+    wait_for("the StatefulSet to be garbage-collected", DEFAULT_TIMEOUT, async || {
         env.get("statefulset/validator-5").is_none().then_some(())
     })
     .await;
 }
 
-/// Confirms the plan if the operator asks. The operator asks if the empty volume reports before the others start,
-/// because the lost volume may have held a later ledger.
-async fn confirm_if_asked(env: &TestEnv) {
-    let is_asked = wait_for(
+/// Confirms the recovery plan if the operator requests that. It does so if the empty volume reports before the other
+/// validators start, because the lost volume may have contained a later ledger.
+async fn confirm_recovery_if_requested(env: &TestEnv) {
+    let is_requested = wait_for(
         "a vote, or the status to name the command",
         DEFAULT_TIMEOUT,
         async || {
             let status = env.get("stellarnode/validator-4")?["status"].to_string();
-            let is_asked = status.contains("stellar-operator recover");
-            (is_asked || env.recorder().history().voting().contains("validator-4")).then_some(is_asked)
+            let is_requested = status.contains("stellar-operator recover");
+            (is_requested || env.recorder().history().voting().contains("validator-4")).then_some(is_requested)
         },
     )
     .await;
-    if !is_asked {
+    if !is_requested {
         return;
     }
+
     let mut recover = Command::new(test_kit::operator_binary());
     recover.args(["recover", "--yes", "--namespace", env.namespace()]);
     recover.env("KUBECONFIG", env.cluster().kubeconfig());
-    let output = tokio::task::block_in_place(|| recover.output()).expect("it runs");
+    let output = tokio::task::block_in_place(|| recover.output()).expect("recover runs");
     assert!(output.status.success(), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_crd_is_put_back() {
+async fn validators_reuse_retained_volumes_after_crd_is_reinstalled() {
     let env = TestEnv::without_operator("crd-removed").await;
     let mut operator = env.ready_replica(&Options::default()).await;
-    let (validators, _) = at_rest(&env).await;
-    collected(&env, &validators).await;
-    // Deleting the CRD deletes every StellarNode. The fourth one has `retentionPolicy: Delete`, so its storage is
-    // deleted as well.
-    let (kept, goes) = FOUR.split_at(3);
-    let asked = kept
-        .iter()
-        .map(|name| (name, "Retain"))
-        .chain(goes.iter().map(|name| (name, "Delete")));
-    for (name, policy) in asked {
-        let change = json!({ "spec": { "storage": { "retentionPolicy": policy } } }).to_string();
-        let node = format!("stellarnode/{name}");
-        env.kubectl(&["patch", &node, "--type=merge", "-p", &change])
-            .expect_success(name);
-    }
-    let volume = |name: &str| {
-        let claim = env.get(&format!("persistentvolumeclaim/data-{name}-0"))?;
-        Some((
-            claim["spec"]["volumeName"].clone(),
-            claim["metadata"]["ownerReferences"].is_array(),
-        ))
-    };
-    wait_for("the retained claims to have no owner", DEFAULT_TIMEOUT, async || {
-        let owned = |name: &&str| volume(name).is_some_and(|(_, owned)| owned);
-        (!kept.iter().any(owned) && goes.iter().all(owned)).then_some(())
+    let (validators, _) = start_four_validators(&env).await;
+    wait_for_garbage_collector(&env, &validators).await;
+
+    // Three validators retain their storage, and the fourth does not.
+    let (retaining, deleting) = FOUR.split_at(3);
+    set_retention_policy(&env, retaining, "Retain");
+    set_retention_policy(&env, deleting, "Delete");
+    wait_for("only the fourth PVC to have an owner", DEFAULT_TIMEOUT, async || {
+        let has_owner = |name: &&str| pvc(&env, name).is_some_and(|pvc| pvc.has_owner);
+        (!retaining.iter().any(has_owner) && deleting.iter().all(has_owner)).then_some(())
     })
     .await;
-    let volumes = || -> Vec<_> { kept.iter().map(|name| volume(name)).collect() };
-    let before = volumes();
+    let retained_pvcs = || -> Vec<_> { retaining.iter().map(|name| pvc(&env, name)).collect() };
+    let before = retained_pvcs();
 
+    // Deleting the CRD deletes every StellarNode.
     env.kubectl(&["delete", CRD, "--timeout=60s"]).expect_success("delete");
-    wait_for("their pods to be gone", DEFAULT_TIMEOUT, async || {
+    wait_for("the validators' pods to be gone", DEFAULT_TIMEOUT, async || {
         FOUR.iter()
             .all(|name| env.get(&format!("pod/{name}-0")).is_none())
             .then_some(())
     })
     .await;
+
     assert!(operator.is_alive());
-    let list = env.get("configmap/stellar-peers");
-    if let Some(list) = list {
+    if let Some(list) = env.get("configmap/stellar-peers") {
         assert!(
             list["data"]["KNOWN_PEERS"]
                 .as_str()
@@ -102,13 +117,14 @@ async fn a_removed_crd_is_put_back() {
             "an empty list: {list}"
         );
     }
-    assert_eq!(volumes(), before, "storage stays");
-    assert_eq!(volume(goes[0]), None, "its claim was deleted with its StellarNode");
-    logged(&env, "ERROR", "kind=\"StellarNode\"").await;
+    assert_eq!(retained_pvcs(), before, "a retained PVC changed");
+    assert_eq!(pvc(&env, deleting[0]), None, "the fourth PVC was not deleted");
+    wait_for_log(&env, "ERROR", "kind=\"StellarNode\"").await;
 
+    // Reinstall the CRD and the validators.
     let definition = concat!(env!("CARGO_MANIFEST_DIR"), "/manifests/crd");
     env.kubectl(&["apply", "--server-side", "-k", definition])
-        .expect_success("put it back");
+        .expect_success("reinstall the CRD");
     wait_for("the API server to serve the CRD", DEFAULT_TIMEOUT, async || {
         env.kubectl(&["get", "stellarnodes"]).success.then_some(())
     })
@@ -120,16 +136,14 @@ async fn a_removed_crd_is_put_back() {
             .then_some(())
     })
     .await;
-    confirm_if_asked(&env).await;
+    confirm_recovery_if_requested(&env).await;
     env.wait_until_converged_within(&FOUR, DEFAULT_TIMEOUT * 2).await;
     env.wait_for_free_slots().await;
-    let names = |volumes: Vec<Option<(serde_json::Value, bool)>>| -> Vec<_> {
-        volumes.into_iter().map(|volume| volume.map(|(name, _)| name)).collect()
-    };
+
     assert_eq!(
-        names(volumes()),
-        names(before),
-        "the validators use their storage again"
+        volume_names(retained_pvcs()),
+        volume_names(before),
+        "a validator got another volume"
     );
     assert!(operator.is_ready().await);
 }

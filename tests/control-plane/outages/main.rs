@@ -1,5 +1,5 @@
-//! Faults that need their own cluster or a minute. `make faults` runs them and every other test that tests/faults.md
-//! names. They run one by one, because most of them disturb the whole cluster.
+//! Tests of faults that disturb the whole cluster or take about a minute. They run one at a time. `make faults` runs
+//! them, together with every other test that tests/faults.md names.
 
 #![allow(
     clippy::unwrap_used,
@@ -13,7 +13,7 @@ mod component;
 mod control_plane;
 mod definition_removed;
 mod etcd_restored;
-mod four;
+mod fixtures;
 mod objects;
 mod operator_stopped;
 mod pods;

@@ -1,16 +1,15 @@
 //! The operator is terminated, or paused for longer than its Lease, in the middle of a rollout: another replica
 //! continues.
 
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
-use test_kit::{DEFAULT_TIMEOUT, FOUR, Operator, Options, TestEnv, Validators, free_port, wait_for};
+use test_kit::{DEFAULT_TIMEOUT, FOUR, Options, TestEnv, Validators, free_port, wait_for};
 
-use crate::four::{Lives, assert_lives, at_rest};
+use crate::fixtures::{PodCounts, assert_no_extra_restarts, send_signal, start_four_validators};
 
 /// Sets a new version for all four validators in one apply.
-fn change(env: &TestEnv, validators: &Validators) {
+fn apply_new_version(env: &TestEnv, validators: &Validators) {
     let nodes: Vec<_> = (1..=4)
         .map(|number| {
             let mut node = validators.node(number);
@@ -22,20 +21,19 @@ fn change(env: &TestEnv, validators: &Validators) {
 }
 
 /// Waits until the first validator is down for the new version.
-async fn first_is_down(env: &TestEnv, before: &Lives) {
+async fn wait_for_first_restart(env: &TestEnv, before: &PodCounts) {
+    // Every pod but a validator's first comes from a restart.
+    let earlier_restarts = before.values().sum::<usize>() - before.len();
     wait_for("the first restart", DEFAULT_TIMEOUT, async || {
-        (env.recorder().history().outage_counts().values().sum::<usize>() > downs(before)).then_some(())
+        let outages: usize = env.recorder().history().outage_counts().values().sum();
+        (outages > earlier_restarts).then_some(())
     })
     .await;
 }
 
-fn downs(lives: &Lives) -> usize {
-    lives.values().sum::<usize>() - lives.len()
-}
-
-async fn each_once(env: &TestEnv, mut lives: Lives) {
-    wait_for("all to have the new version", DEFAULT_TIMEOUT * 2, async || {
-        let new = |name: &&str| {
+async fn assert_each_validator_restarts_once(env: &TestEnv, mut pod_counts: PodCounts) {
+    wait_for("all pods to have the new version", DEFAULT_TIMEOUT * 2, async || {
+        let has_new_version = |name: &&str| {
             let pod = env.get(&format!("pod/{name}-0"));
             pod.is_some_and(|pod| {
                 pod["spec"]["containers"][0]["image"]
@@ -44,57 +42,51 @@ async fn each_once(env: &TestEnv, mut lives: Lives) {
                     .ends_with(":27.0.0")
             })
         };
-        FOUR.iter().all(new).then_some(())
+        FOUR.iter().all(has_new_version).then_some(())
     })
     .await;
-    lives.values_mut().for_each(|count| *count += 1);
-    assert_lives(env, &lives).await;
-}
 
-fn signal(operator: &Operator, signal: &str) {
-    let pid = operator.pid().to_string();
-    assert!(
-        Command::new("kill")
-            .args([signal, &pid])
-            .status()
-            .expect("kill")
-            .success()
-    );
+    pod_counts.values_mut().for_each(|count| *count += 1);
+    assert_no_extra_restarts(env, &pod_counts).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn terminated_in_the_middle_of_a_rollout() {
+async fn rollout_continues_when_operator_is_terminated() {
     let env = TestEnv::without_operator("term").await;
     let first = env.ready_replica(&Options::default()).await;
-    let (validators, lives) = at_rest(&env).await;
-    change(&env, &validators);
-    first_is_down(&env, &lives).await;
+    let (validators, pod_counts) = start_four_validators(&env).await;
+    apply_new_version(&env, &validators);
+    wait_for_first_restart(&env, &pod_counts).await;
+
     first.terminate().await;
     let _second = env.ready_replica(&Options::default()).await;
-    each_once(&env, lives).await;
+
+    assert_each_validator_restarts_once(&env, pod_counts).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn paused_for_longer_than_its_lease() {
+async fn rollout_continues_when_leader_is_paused_past_its_lease() {
     let env = TestEnv::without_operator("stopped").await;
     let options = Options::default().with("--lease-duration", "3s");
     let first = env.ready_replica(&options).await;
-    let (validators, lives) = at_rest(&env).await;
+    let (validators, pod_counts) = start_four_validators(&env).await;
     let second = env.replica(&options, free_port());
-    change(&env, &validators);
-    first_is_down(&env, &lives).await;
+    apply_new_version(&env, &validators);
+    wait_for_first_restart(&env, &pod_counts).await;
+
     // The API server calls the webhook of the first operator, so the test creates nothing while that is paused.
-    signal(&first, "-STOP");
-    wait_for("the second to lead", DEFAULT_TIMEOUT, async || {
+    send_signal(&first, "-STOP");
+    wait_for("the second operator to lead", DEFAULT_TIMEOUT, async || {
         second.is_leader().await.then_some(())
     })
     .await;
-    // The first operator resumes in the middle of the second one's work and believes to lead until its Lease write
-    // fails.
+    // The first operator resumes in the middle of the second one's work. It assumes that it still leads, until it
+    // fails to renew the Lease.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    signal(&first, "-CONT");
-    each_once(&env, lives).await;
-    wait_for("the first to stop leading", DEFAULT_TIMEOUT, async || {
+    send_signal(&first, "-CONT");
+
+    assert_each_validator_restarts_once(&env, pod_counts).await;
+    wait_for("the first operator to stop leading", DEFAULT_TIMEOUT, async || {
         (!first.is_leader().await).then_some(())
     })
     .await;
