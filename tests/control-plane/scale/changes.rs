@@ -1,6 +1,6 @@
 //! Measures how long the ConfigMap takes to follow pods that return with new addresses, one by one.
 //!
-//! Watches in one process of the test give both times.
+//! One watch sees the pod's new address and another sees the list, so both times come from the same clock.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,65 +20,69 @@ use crate::lists;
 /// Time limit for one change.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The observations of one change.
+/// What the watches have seen of one pod's replacement.
 #[derive(Clone, Debug, Default)]
 struct Change {
     pod: String,
-    /// The deleted pod.
-    old: String,
+    /// The UID of the deleted pod.
+    old_uid: String,
     /// The new address and when it was seen.
     address: Option<(String, Instant)>,
-    listed: Option<Instant>,
+    listed_at: Option<Instant>,
 }
 
-/// The durations of the changes.
+/// For each change, the time from the pod's new address to the updated list. Sorted.
 #[derive(Debug)]
-pub(crate) struct Changes(Vec<Duration>);
+pub(crate) struct Latencies(Vec<Duration>);
 
-impl Changes {
-    /// Deletes `count` pods of the validators one by one, repeatedly if there are fewer validators.
-    pub(crate) async fn of_addresses(env: &TestEnv, validators: usize, count: usize) -> Self {
-        let (present, begun): (Arc<Mutex<Change>>, Arc<AtomicUsize>) = Default::default();
+impl Latencies {
+    /// Deletes `count` pods of the validators one by one, starting over if there are fewer validators.
+    pub(crate) async fn measure(env: &TestEnv, validator_count: usize, count: usize) -> Self {
+        let current: Arc<Mutex<Change>> = Arc::default();
+        let started_watches: Arc<AtomicUsize> = Arc::default();
         let client = env.cluster().client().await;
         let watches = [
             watch_pods(
                 Api::namespaced(client.clone(), env.namespace()),
-                Arc::clone(&present),
-                Arc::clone(&begun),
+                Arc::clone(&current),
+                Arc::clone(&started_watches),
             ),
             watch_list(
                 Api::namespaced(client, env.namespace()),
-                Arc::clone(&present),
-                Arc::clone(&begun),
+                Arc::clone(&current),
+                Arc::clone(&started_watches),
             ),
         ];
-        // A change while a thousand pods are listed would not be seen.
+        // A watch misses changes while it reads its initial list, which may have a thousand pods.
         wait_for("both watches to begin", TIMEOUT, async || {
-            (begun.load(Ordering::Relaxed) >= watches.len()).then_some(())
+            (started_watches.load(Ordering::Relaxed) >= watches.len()).then_some(())
         })
         .await;
-        let mut times = Vec::new();
+
+        let mut latencies = Vec::new();
         for number in 0..count {
-            let pod = format!("{}-0", Validators::name(number % validators + 1));
-            let old = env.get(&format!("pod/{pod}")).expect("a pod");
-            *present.lock().expect("the lock is not poisoned") = Change {
-                old: old["metadata"]["uid"].as_str().unwrap_or_default().to_owned(),
+            let pod = format!("{}-0", Validators::name(number % validator_count + 1));
+            let old_pod = env.get(&format!("pod/{pod}")).expect("a pod");
+            *current.lock().expect("the lock is not poisoned") = Change {
+                old_uid: old_pod["metadata"]["uid"].as_str().unwrap_or_default().to_owned(),
                 pod: pod.clone(),
                 ..Change::default()
             };
+
             env.kubectl(&["delete", &format!("pod/{pod}"), "--wait=false"])
                 .expect_success("delete");
-            let took = wait_for("the list to follow the pod", TIMEOUT, async || {
-                let change = present.lock().expect("the lock is not poisoned").clone();
-                let (_, seen) = change.address?;
-                Some(change.listed?.saturating_duration_since(seen))
+            let latency = wait_for("the list to follow the pod", TIMEOUT, async || {
+                let change = current.lock().expect("the lock is not poisoned").clone();
+                let (_, address_seen_at) = change.address?;
+                Some(change.listed_at?.saturating_duration_since(address_seen_at))
             })
             .await;
-            times.push(took);
+            latencies.push(latency);
         }
+
         watches.iter().for_each(JoinHandle::abort);
-        times.sort();
-        Self(times)
+        latencies.sort();
+        Self(latencies)
     }
 
     /// The percentile of the durations in milliseconds.
@@ -87,57 +91,61 @@ impl Changes {
     }
 }
 
-impl fmt::Display for Changes {
+impl fmt::Display for Latencies {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [p50, p99, most] = [50, 99, 100].map(|percent| self.percentile(percent));
+        let [p50, p99, max] = [50, 99, 100].map(|percent| self.percentile(percent));
         write!(
             formatter,
-            "{} changes, the settle time of 250 ms among it | p50 {p50:.0} ms, p99 {p99:.0} ms, most {most:.0} ms",
+            "{} changes, the settle time of 250 ms among it | p50 {p50:.0} ms, p99 {p99:.0} ms, most {max:.0} ms",
             self.0.len()
         )
     }
 }
 
-/// The changed object of an event. The end of the first list counts in `begun`.
-fn changed<K>(event: watcher::Result<Event<K>>, begun: &AtomicUsize) -> Option<K> {
+/// The changed object of an event. The end of the initial list increments `started_watches`.
+fn changed_object<K>(event: watcher::Result<Event<K>>, started_watches: &AtomicUsize) -> Option<K> {
     match event {
         Ok(Event::Apply(object)) => return Some(object),
-        Ok(Event::InitDone) => _ = begun.fetch_add(1, Ordering::Relaxed),
+        Ok(Event::InitDone) => _ = started_watches.fetch_add(1, Ordering::Relaxed),
         _ => {}
     }
     None
 }
 
-fn watch_pods(pods: Api<Pod>, present: Arc<Mutex<Change>>, begun: Arc<AtomicUsize>) -> JoinHandle<()> {
+fn watch_pods(pods: Api<Pod>, current: Arc<Mutex<Change>>, started_watches: Arc<AtomicUsize>) -> JoinHandle<()> {
     tokio::spawn(async move {
         let mut events = watcher(pods, watcher::Config::default().labels(labels::INSTANCE)).boxed();
         while let Some(event) = events.next().await {
-            let Some(pod) = changed(event, &begun) else { continue };
-            let status = pod.status.as_ref();
-            let running = status.is_some_and(|status| status.phase.as_deref() == Some("Running"));
-            let Some(ip) = status.and_then(|status| status.pod_ip.clone()).filter(|_| running) else {
+            let Some(pod) = changed_object(event, &started_watches) else {
                 continue;
             };
-            let mut change = present.lock().expect("the lock is not poisoned");
-            if pod.name_any() == change.pod && pod.uid().as_ref() != Some(&change.old) && change.address.is_none() {
+            let status = pod.status.as_ref();
+            let is_running = status.is_some_and(|status| status.phase.as_deref() == Some("Running"));
+            let Some(ip) = status.and_then(|status| status.pod_ip.clone()).filter(|_| is_running) else {
+                continue;
+            };
+            let mut change = current.lock().expect("the lock is not poisoned");
+            if pod.name_any() == change.pod && pod.uid().as_ref() != Some(&change.old_uid) && change.address.is_none() {
                 change.address = Some((format!("{ip}:11625"), Instant::now()));
             }
         }
     })
 }
 
-fn watch_list(lists: Api<ConfigMap>, present: Arc<Mutex<Change>>, begun: Arc<AtomicUsize>) -> JoinHandle<()> {
+fn watch_list(lists: Api<ConfigMap>, current: Arc<Mutex<Change>>, started_watches: Arc<AtomicUsize>) -> JoinHandle<()> {
     tokio::spawn(async move {
         let mut events = watcher(lists, watcher::Config::default().labels(labels::NETWORK)).boxed();
         while let Some(event) = events.next().await {
-            let Some(list) = changed(event, &begun) else { continue };
-            let mut change = present.lock().expect("the lock is not poisoned");
+            let Some(list) = changed_object(event, &started_watches) else {
+                continue;
+            };
+            let mut change = current.lock().expect("the lock is not poisoned");
             let is_listed = change
                 .address
                 .as_ref()
-                .is_some_and(|(address, _)| lists::has(&list, address));
+                .is_some_and(|(address, _)| lists::contains(&list, address));
             if is_listed {
-                change.listed.get_or_insert_with(Instant::now);
+                change.listed_at.get_or_insert_with(Instant::now);
             }
         }
     })

@@ -13,50 +13,51 @@ use test_kit::{TestEnv, Validators, wait_for};
 
 use crate::{TIMEOUT, lists};
 
-/// The number of concurrent creates.
-const AT_ONCE: usize = 16;
-/// The validators in everybody's quorum set: a set of a thousand would dominate the measurement.
+const CONCURRENT_CREATES: usize = 16;
+/// How many validators are in every quorum set. A set of a thousand would dominate the measurement.
 const TRUSTED: usize = 4;
 
 /// Creates validators in groups of the same size. Each group has its own list.
 ///
-/// The trusted ones come first. A simulated pod can be Ready without the quorum of its written set. The operator would
-/// then assume that the network has begun, and start no further empty volume.
+/// The trusted validators come first. A simulated pod can be Ready without the quorum of its written set. The operator
+/// would then assume that the network has begun, and start no further empty volume.
 pub(crate) async fn validators(env: &TestEnv, count: usize, groups: usize) {
-    let all = Validators::new(count);
-    let template = template(&all);
+    let validators = Validators::new(count);
+    let template = template(&validators);
     let client = env.cluster().client().await;
     let secrets: Api<Secret> = Api::namespaced(client.clone(), env.namespace());
     let nodes: Api<StellarNode> = Api::namespaced(client, env.namespace());
     let parameters = PostParams::default();
+
     let create = async |number: usize| {
-        let secret = from_value(all.secret(number)).expect("a Secret");
+        let secret = from_value(validators.secret(number)).expect("a Secret");
         secrets.create(&parameters, &secret).await?;
         let node = from_value(node(&template, number, groups)).expect("a StellarNode");
         nodes.create(&parameters, &node).await.map(drop)
     };
     let create_all = async |numbers: RangeInclusive<usize>| {
-        let creates = stream::iter(numbers).map(&create).buffer_unordered(AT_ONCE);
+        let creates = stream::iter(numbers).map(&create).buffer_unordered(CONCURRENT_CREATES);
         creates.try_collect::<()>().await.expect("each validator is created");
     };
+
     create_all(1..=TRUSTED).await;
     wait_for("the trusted validators to be listed", TIMEOUT, async || {
-        (lists::listed(env).await.iter().sum::<usize>() == TRUSTED).then_some(())
+        (lists::lengths(env).await.iter().sum::<usize>() == TRUSTED).then_some(())
     })
     .await;
     create_all(TRUSTED + 1..=count).await;
 }
 
-/// A validator whose quorum set has the trusted ones.
-fn template(all: &Validators) -> Value {
-    let keys: Vec<&str> = (1..=TRUSTED).map(|number| all.public_key(number)).collect();
-    let mut node = all.node(1);
+/// A validator whose quorum set has the trusted validators.
+fn template(validators: &Validators) -> Value {
+    let keys: Vec<&str> = (1..=TRUSTED).map(|number| validators.public_key(number)).collect();
+    let mut node = validators.node(1);
     node["spec"]["validatorConfig"]["quorumSet"] =
         json!(format!("[QUORUM_SET]\nTHRESHOLD_PERCENT=67\nVALIDATORS={keys:?}\n"));
     node
 }
 
-/// The validator with this number. Neighbours are in different groups, if there are several.
+/// The validator with this number. Consecutive numbers are in different groups, if there are several.
 fn node(template: &Value, number: usize, groups: usize) -> Value {
     let name = Validators::name(number);
     let list = match (number - 1) % groups {

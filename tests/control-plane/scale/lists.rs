@@ -1,4 +1,4 @@
-//! Reads the published lists of the test's namespace.
+//! Reads the peer lists of the test's namespace.
 //!
 //! It reads `peers.json`: a list of some 5,000 validators has no `KNOWN_PEERS`, and two pods may have the same address.
 
@@ -14,13 +14,12 @@ fn peers_json(list: &ConfigMap) -> &str {
     json.map_or("", String::as_str)
 }
 
-/// Whether this list has the address.
-pub(crate) fn has(list: &ConfigMap, address: &str) -> bool {
+pub(crate) fn contains(list: &ConfigMap, address: &str) -> bool {
     peers_json(list).contains(&format!("\"{address}\""))
 }
 
 /// The number of addresses in each list.
-pub(crate) async fn listed(env: &TestEnv) -> Vec<usize> {
+pub(crate) async fn lengths(env: &TestEnv) -> Vec<usize> {
     let lists: Api<ConfigMap> = Api::namespaced(env.cluster().client().await, env.namespace());
     let lists = lists.list(&ListParams::default().labels(labels::NETWORK)).await;
     let lists = lists.expect("the lists can be read");

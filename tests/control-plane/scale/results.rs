@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use stellar_k8s::util::clock;
 
 /// The variable with the directory for the figures; without it they are only printed.
-const DIRECTORY: &str = "SCALE_RESULTS";
+const DIRECTORY_VARIABLE: &str = "SCALE_RESULTS";
 const FILE: &str = "scale.csv";
-const HEAD: &str = "validators,groups,date,changes,p50_ms,p99_ms,idle_calls_per_minute,idle_cpu_seconds_per_minute,memory_at_rest_mib,memory_most_mib,cpu_seconds_per_1000_changes,seconds_until_listed,cpu_seconds_until_rest,standby_memory_mib";
+const HEADER: &str = "validators,groups,date,changes,p50_ms,p99_ms,idle_calls_per_minute,idle_cpu_seconds_per_minute,memory_at_rest_mib,memory_most_mib,cpu_seconds_per_1000_changes,seconds_until_listed,cpu_seconds_until_rest,standby_memory_mib";
 
 /// The figures of one size.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -19,32 +19,30 @@ pub(crate) struct Figures {
     /// The groups that these validators form.
     pub(crate) groups: usize,
     pub(crate) changes: usize,
-    pub(crate) p50: f64,
-    pub(crate) p99: f64,
+    pub(crate) p50_ms: f64,
+    pub(crate) p99_ms: f64,
     pub(crate) idle_calls: usize,
-    pub(crate) idle_cpu: f64,
-    pub(crate) at_rest: u32,
-    pub(crate) most: u32,
-    /// Seconds.
-    pub(crate) cpu_of_1000_changes: f64,
-    /// Seconds from the first create until all are in a list.
-    pub(crate) until_listed: f64,
-    /// Seconds.
-    pub(crate) cpu_until_rest: f64,
-    /// The resident memory of a second replica, in MiB.
-    pub(crate) standby: u32,
+    pub(crate) idle_cpu_seconds: f64,
+    pub(crate) idle_memory_mib: u32,
+    pub(crate) peak_memory_mib: u32,
+    pub(crate) cpu_seconds_per_1000_changes: f64,
+    /// From the first create until all are in a list.
+    pub(crate) seconds_until_listed: f64,
+    pub(crate) cpu_seconds_until_rest: f64,
+    /// The resident memory of a second replica.
+    pub(crate) standby_memory_mib: u32,
 }
 
 impl Figures {
     /// Adds the figures to the file.
     pub(crate) fn record(&self) {
-        let Some(directory) = std::env::var_os(DIRECTORY).map(PathBuf::from) else {
+        let Some(directory) = std::env::var_os(DIRECTORY_VARIABLE).map(PathBuf::from) else {
             return;
         };
         let text = fs::read_to_string(directory.join(FILE)).unwrap_or_default();
         let today = clock::now().strftime("%F").to_string();
         let lines = with_line(&text, self, &today);
-        write(&directory, FILE, &format!("{HEAD}\n{}\n", lines.join("\n")));
+        write(&directory, FILE, &format!("{HEADER}\n{}\n", lines.join("\n")));
         println!("written: {FILE} in {}", directory.display());
     }
 
@@ -53,44 +51,44 @@ impl Figures {
         (self.groups, self.validators)
     }
 
-    fn line(&self, date: &str) -> String {
+    fn to_line(&self, date: &str) -> String {
         let Self {
             validators,
             groups,
             changes,
-            p50,
-            p99,
+            p50_ms,
+            p99_ms,
             idle_calls,
-            idle_cpu,
-            at_rest,
-            most,
-            cpu_of_1000_changes,
-            until_listed,
-            cpu_until_rest,
-            standby,
+            idle_cpu_seconds,
+            idle_memory_mib,
+            peak_memory_mib,
+            cpu_seconds_per_1000_changes,
+            seconds_until_listed,
+            cpu_seconds_until_rest,
+            standby_memory_mib,
         } = self;
         format!(
-            "{validators},{groups},{date},{changes},{p50:.0},{p99:.0},{idle_calls},{idle_cpu:.2},{at_rest},{most},{cpu_of_1000_changes:.1},{until_listed:.0},{cpu_until_rest:.1},{standby}"
+            "{validators},{groups},{date},{changes},{p50_ms:.0},{p99_ms:.0},{idle_calls},{idle_cpu_seconds:.2},{idle_memory_mib},{peak_memory_mib},{cpu_seconds_per_1000_changes:.1},{seconds_until_listed:.0},{cpu_seconds_until_rest:.1},{standby_memory_mib}"
         )
     }
 
-    fn read(line: &str) -> Self {
+    fn from_line(line: &str) -> Self {
         let fields: Vec<&str> = line.split(',').collect();
         let number = |index: usize| -> f64 { fields[index].parse().expect("a number") };
         Self {
             validators: number(0) as usize,
             groups: number(1) as usize,
             changes: number(3) as usize,
-            p50: number(4),
-            p99: number(5),
+            p50_ms: number(4),
+            p99_ms: number(5),
             idle_calls: number(6) as usize,
-            idle_cpu: number(7),
-            at_rest: number(8) as u32,
-            most: number(9) as u32,
-            cpu_of_1000_changes: number(10),
-            until_listed: number(11),
-            cpu_until_rest: number(12),
-            standby: number(13) as u32,
+            idle_cpu_seconds: number(7),
+            idle_memory_mib: number(8) as u32,
+            peak_memory_mib: number(9) as u32,
+            cpu_seconds_per_1000_changes: number(10),
+            seconds_until_listed: number(11),
+            cpu_seconds_until_rest: number(12),
+            standby_memory_mib: number(13) as u32,
         }
     }
 }
@@ -98,9 +96,9 @@ impl Figures {
 /// The lines of the file with the new line, sorted by the number of groups and by size.
 fn with_line(text: &str, figures: &Figures, date: &str) -> Vec<String> {
     let mut lines: Vec<String> = text.lines().skip(1).map(str::to_owned).collect();
-    lines.retain(|line| Figures::read(line).size() != figures.size());
-    lines.push(figures.line(date));
-    lines.sort_by_key(|line| Figures::read(line).size());
+    lines.retain(|line| Figures::from_line(line).size() != figures.size());
+    lines.push(figures.to_line(date));
+    lines.sort_by_key(|line| Figures::from_line(line).size());
     lines
 }
 
@@ -110,22 +108,27 @@ fn write(directory: &Path, name: &str, text: &str) {
 }
 
 #[test]
-fn a_size_measured_again_replaces_its_line() {
-    let of = |groups, validators, p50| Figures {
+fn measuring_a_size_again_replaces_its_line() {
+    let figures = |groups, validators, p50_ms| Figures {
         validators,
         groups,
-        p50,
-        until_listed: p50 * 10.0,
-        cpu_until_rest: p50 / 2.0,
-        standby: 20,
+        p50_ms,
+        seconds_until_listed: p50_ms * 10.0,
+        cpu_seconds_until_rest: p50_ms / 2.0,
+        standby_memory_mib: 20,
         ..Figures::default()
     };
-    let file = |lines: Vec<String>| format!("{HEAD}\n{}\n", lines.join("\n"));
-    let text = file(with_line("", &of(1, 1000, 3.0), "2026-01-01"));
-    let text = file(with_line(&text, &of(100, 1000, 4.0), "2026-01-01"));
-    let text = file(with_line(&text, &of(1, 10, 1.0), "2026-01-02"));
-    let lines = with_line(&text, &of(1, 1000, 2.0), "2026-01-03");
-    let read: Vec<Figures> = lines.iter().map(|line| Figures::read(line)).collect();
-    assert_eq!(read, [of(1, 10, 1.0), of(1, 1000, 2.0), of(100, 1000, 4.0)]);
+    let file = |lines: Vec<String>| format!("{HEADER}\n{}\n", lines.join("\n"));
+    let text = file(with_line("", &figures(1, 1000, 3.0), "2026-01-01"));
+    let text = file(with_line(&text, &figures(100, 1000, 4.0), "2026-01-01"));
+    let text = file(with_line(&text, &figures(1, 10, 1.0), "2026-01-02"));
+
+    let lines = with_line(&text, &figures(1, 1000, 2.0), "2026-01-03");
+
+    let stored: Vec<Figures> = lines.iter().map(|line| Figures::from_line(line)).collect();
+    assert_eq!(
+        stored,
+        [figures(1, 10, 1.0), figures(1, 1000, 2.0), figures(100, 1000, 4.0)]
+    );
     assert!(lines[0].starts_with("10,1,2026-01-02,") && lines[1].starts_with("1000,1,2026-01-03,"));
 }
