@@ -17,6 +17,10 @@ use kube::{Client, Config};
 use serde_json::{Value, json};
 use test_kit::free_port;
 
+/// The policy of [`Cluster::deny_updates_of`] refuses with this message.
+pub(crate) const POLICY_MESSAGE: &str = "nobody changes this here";
+
+/// One test's part of the cluster.
 pub(crate) struct Cluster {
     /// Name of the namespace, of both configurations and of the Secret.
     pub(crate) name: String,
@@ -26,15 +30,15 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) async fn new() -> Self {
-        Self::with_rights(&["get", "list", "watch", "patch"]).await
+        Self::with_verbs(&["get", "list", "watch", "patch"]).await
     }
 
-    /// The webhook has the rights of an earlier version, which watched nothing.
-    pub(crate) async fn without_watches() -> Self {
-        Self::with_rights(&["get", "patch"]).await
+    /// The webhook has the rights of an earlier release, which watched nothing.
+    pub(crate) async fn without_watch_right() -> Self {
+        Self::with_verbs(&["get", "patch"]).await
     }
 
-    async fn with_rights(verbs: &[&str]) -> Self {
+    async fn with_verbs(verbs: &[&str]) -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let _ = rustls::crypto::ring::default_provider().install_default();
         let name = format!(
@@ -42,15 +46,15 @@ impl Cluster {
             std::process::id(),
             COUNT.fetch_add(1, Ordering::Relaxed)
         );
-        let admin = Client::try_from(config().await).unwrap();
+        let admin = Client::try_from(admin_config().await).unwrap();
         let cluster = Self { name, admin };
         cluster.create_identity(verbs).await;
         cluster
     }
 
     /// A client with exactly the rights of the webhook's identity.
-    pub(crate) async fn operator(&self) -> Client {
-        let mut config = config().await;
+    pub(crate) async fn webhook_client(&self) -> Client {
+        let mut config = admin_config().await;
         config.auth_info.impersonate = Some(format!("system:serviceaccount:{}:webhook", self.name));
         Client::try_from(config).unwrap()
     }
@@ -58,12 +62,17 @@ impl Cluster {
     async fn create_identity(&self, verbs: &[&str]) {
         let name = &self.name;
         let metadata = json!({ "name": name });
-        self.put(
+        self.create_object(
             &Api::<Namespace>::all(self.admin.clone()),
             json!({ "metadata": metadata }),
         )
         .await;
-        let rule = |group: &str, resources: &[&str], verbs: &[&str]| json!({ "apiGroups": [group], "resources": resources, "resourceNames": [name], "verbs": verbs });
+
+        let rule = |group: &str, resources: &[&str], verbs: &[&str]| {
+            json!({
+                "apiGroups": [group], "resources": resources, "resourceNames": [name], "verbs": verbs,
+            })
+        };
         let subject = json!([{ "kind": "ServiceAccount", "name": "webhook", "namespace": name }]);
         let reference = |kind: &str| json!({ "apiGroup": "rbac.authorization.k8s.io", "kind": kind, "name": name });
         let role = json!({ "metadata": metadata, "rules": [rule("", &["secrets"], &[verbs, &["create"]].concat())] });
@@ -71,19 +80,21 @@ impl Cluster {
         let configurations = rule("admissionregistration.k8s.io", &configurations, verbs);
         let cluster_role = json!({ "metadata": metadata, "rules": [configurations] });
         let binding = |kind| json!({ "metadata": metadata, "roleRef": reference(kind), "subjects": subject });
-        self.put(&self.namespaced::<Role>(), role).await;
-        self.put(&self.namespaced::<RoleBinding>(), binding("Role")).await;
-        self.put(&Api::<ClusterRole>::all(self.admin.clone()), cluster_role)
+
+        self.create_object(&self.namespaced::<Role>(), role).await;
+        self.create_object(&self.namespaced::<RoleBinding>(), binding("Role"))
             .await;
-        self.put(
+        self.create_object(&Api::<ClusterRole>::all(self.admin.clone()), cluster_role)
+            .await;
+        self.create_object(
             &Api::<ClusterRoleBinding>::all(self.admin.clone()),
             binding("ClusterRole"),
         )
         .await;
     }
 
-    /// Registers the first of some replicas as mutating and the last as validating webhook for this namespace's
-    /// ConfigMaps, and returns their addresses. They start afterwards: without a registration they are ready at once.
+    /// Chooses addresses for `N` replicas, and registers the first as the mutating and the last as the validating
+    /// webhook. Call this before starting them: a replica without a webhook configuration is ready at once.
     pub(crate) async fn register_replicas<const N: usize>(&self) -> [SocketAddr; N] {
         let addresses: [SocketAddr; N] = std::array::from_fn(|_| free_address());
         self.register(addresses[0], addresses[N - 1]).await;
@@ -93,16 +104,16 @@ impl Cluster {
     /// Registers the servers at these addresses as mutating and validating webhook for this namespace's ConfigMaps.
     pub(crate) async fn register(&self, mutating: SocketAddr, validating: SocketAddr) {
         let mutating = self.configuration(&self.name, &format!("https://{mutating}/mutate"));
-        self.put(&self.mutating(), mutating).await;
+        self.create_object(&self.mutating(), mutating).await;
         let validating = self.configuration(&self.name, &format!("https://{validating}/validate"));
-        self.put(&self.validating(), validating).await;
+        self.create_object(&self.validating(), validating).await;
     }
 
-    /// Registers a configuration with another name, which must not change.
-    pub(crate) async fn register_other(&self) -> MutatingWebhookConfiguration {
+    /// Registers a configuration with another name, which the replicas must not change.
+    pub(crate) async fn register_unrelated_configuration(&self) -> MutatingWebhookConfiguration {
         let mut other = self.configuration(&format!("{}-other", self.name), "https://127.0.0.1:1/");
         other["webhooks"][0]["failurePolicy"] = "Ignore".into();
-        self.put(&self.mutating(), other).await
+        self.create_object(&self.mutating(), other).await
     }
 
     fn configuration(&self, name: &str, url: &str) -> Value {
@@ -127,8 +138,8 @@ impl Cluster {
         })
     }
 
-    /// Adds a policy that refuses every change of these configurations by the webhook's identity.
-    pub(crate) async fn refuse_changes_of(&self, resources: &[&str]) {
+    /// Adds a policy that refuses every update of these resources by the webhook's identity.
+    pub(crate) async fn deny_updates_of(&self, resources: &[&str]) {
         let metadata = json!({ "name": self.name });
         let user = format!("system:serviceaccount:{}:webhook", self.name);
         let policy = json!({
@@ -143,36 +154,37 @@ impl Cluster {
                 }] },
                 "validations": [{
                     "expression": format!("request.userInfo.username != '{user}'"),
-                    "message": "nobody changes this here",
+                    "message": POLICY_MESSAGE,
                 }],
             },
         });
-        self.put(&Api::<ValidatingAdmissionPolicy>::all(self.admin.clone()), policy)
+        self.create_object(&Api::<ValidatingAdmissionPolicy>::all(self.admin.clone()), policy)
             .await;
         let binding = json!({
             "metadata": metadata,
             "spec": { "policyName": self.name, "validationActions": ["Deny"] },
         });
-        self.put(
+        self.create_object(
             &Api::<ValidatingAdmissionPolicyBinding>::all(self.admin.clone()),
             binding,
         )
         .await;
-        let try_it: Api<MutatingWebhookConfiguration> = Api::all(self.operator().await);
+
+        let configurations: Api<MutatingWebhookConfiguration> = Api::all(self.webhook_client().await);
         let change = Patch::Merge(json!({ "metadata": { "annotations": { "seen": "yes" } } }));
         let params = PatchParams {
             dry_run: true,
             ..PatchParams::default()
         };
-        eventually("the policy is in force", async || {
-            let answer = try_it.patch(&self.name, &params, &change).await;
-            answer.is_err_and(|error| error.to_string().contains("nobody changes this here"))
+        wait_until("the policy is in force", async || {
+            let result = configurations.patch(&self.name, &params, &change).await;
+            result.is_err_and(|error| error.to_string().contains(POLICY_MESSAGE))
         })
         .await;
     }
 
-    /// Removes that policy.
-    pub(crate) async fn allow_changes(&self) {
+    /// Removes the policy of [`Self::deny_updates_of`].
+    pub(crate) async fn allow_updates(&self) {
         let params = DeleteParams::default();
         let bindings = Api::<ValidatingAdmissionPolicyBinding>::all(self.admin.clone());
         let _ = bindings.delete(&self.name, &params).await;
@@ -180,8 +192,8 @@ impl Cluster {
         let _ = policies.delete(&self.name, &params).await;
     }
 
-    /// Creates a ConfigMap; returns whether the mutating webhook has changed it.
-    pub(crate) async fn create(&self, name: &str) -> kube::Result<bool> {
+    /// Creates a ConfigMap; returns whether the mutating webhook has labelled it.
+    pub(crate) async fn create_config_map(&self, name: &str) -> kube::Result<bool> {
         let config_map = serde_json::from_value(json!({ "metadata": { "name": name } })).unwrap();
         let stored = self
             .namespaced::<ConfigMap>()
@@ -190,14 +202,14 @@ impl Cluster {
         Ok(stored.metadata.labels.unwrap_or_default().contains_key("seen"))
     }
 
-    /// Creates ConfigMaps until one is admitted and changed: the API server sees a changed configuration only some time
-    /// later.
-    pub(crate) async fn create_until_trusted(&self) {
+    /// Creates ConfigMaps until one is admitted and labelled. The API server needs some time to notice a changed
+    /// webhook configuration.
+    pub(crate) async fn wait_until_webhook_is_trusted(&self) {
         static COUNT: AtomicU32 = AtomicU32::new(0);
-        eventually("the API server trusts the webhook", async || {
+        wait_until("the API server trusts the webhook", async || {
             let name = format!("first-{}", COUNT.fetch_add(1, Ordering::Relaxed));
-            match self.create(&name).await {
-                Ok(is_changed) => is_changed,
+            match self.create_config_map(&name).await {
+                Ok(is_labelled) => is_labelled,
                 Err(error) => {
                     assert!(error.to_string().contains("failed calling webhook"), "{error}");
                     false
@@ -208,23 +220,12 @@ impl Cluster {
     }
 
     /// The `caBundle` of the mutating and of the validating configuration.
-    pub(crate) async fn bundles(&self) -> [String; 2] {
-        let mutating = self
-            .mutating()
-            .get(&self.name)
-            .await
-            .unwrap()
-            .webhooks
-            .unwrap()
-            .remove(0);
-        let validating = self
-            .validating()
-            .get(&self.name)
-            .await
-            .unwrap()
-            .webhooks
-            .unwrap()
-            .remove(0);
+    pub(crate) async fn ca_bundles(&self) -> [String; 2] {
+        let mutating = self.mutating().get(&self.name).await.unwrap();
+        let mutating = mutating.webhooks.unwrap().remove(0);
+        let validating = self.validating().get(&self.name).await.unwrap();
+        let validating = validating.webhooks.unwrap().remove(0);
+
         [mutating.client_config, validating.client_config].map(|config| {
             let bundle = config.ca_bundle.map(|bundle| bundle.0).unwrap_or_default();
             String::from_utf8(bundle).unwrap()
@@ -254,7 +255,7 @@ impl Cluster {
 
     /// Deletes the namespace and the cluster-scoped objects.
     pub(crate) async fn remove(self) {
-        self.allow_changes().await;
+        self.allow_updates().await;
         let params = DeleteParams::default();
         let _ = self.mutating().delete(&self.name, &params).await;
         let _ = self.mutating().delete(&format!("{}-other", self.name), &params).await;
@@ -277,7 +278,7 @@ impl Cluster {
         Api::namespaced(self.admin.clone(), &self.name)
     }
 
-    async fn put<K>(&self, api: &Api<K>, object: Value) -> K
+    async fn create_object<K>(&self, api: &Api<K>, object: Value) -> K
     where
         K: Clone + std::fmt::Debug + serde::Serialize + serde::de::DeserializeOwned,
     {
@@ -286,24 +287,24 @@ impl Cluster {
     }
 }
 
-/// An address of loopback at which nothing listens.
+/// A loopback address at which nothing listens.
 pub(crate) fn free_address() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, free_port()).into()
 }
 
-/// Waits until something holds.
-pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+/// Polls every 20 ms until the condition is true.
+pub(crate) async fn wait_until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let polling = async {
-        while !holds().await {
+        while !condition().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(90), polling)
         .await
-        .unwrap_or_else(|_| panic!("not in time: {what}"));
+        .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }
 
-async fn config() -> Config {
+async fn admin_config() -> Config {
     let path = std::env::var("STELLAR_TEST_KUBECONFIG").expect("STELLAR_TEST_KUBECONFIG names the control plane");
     let kubeconfig = Kubeconfig::read_from(path).unwrap();
     Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())

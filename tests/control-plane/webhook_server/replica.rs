@@ -23,7 +23,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
 
-use crate::cluster::{Cluster, eventually, free_address};
+use crate::cluster::{Cluster, free_address, wait_until};
 
 pub(crate) struct Replica {
     pub(crate) address: SocketAddr,
@@ -41,49 +41,52 @@ struct Flags {
 static LOG: OnceLock<Log> = OnceLock::new();
 
 impl Replica {
-    /// Starts a leader: it serves and keeps the certificate and `caBundle`.
+    /// Starts a leader: it serves the webhook, and maintains the certificate and `caBundle`.
     pub(crate) async fn start(cluster: &Cluster, address: SocketAddr, flags: &[&str]) -> Self {
-        Self::start_as(cluster, address, &cluster.name, flags, true).await
+        Self::start_with(cluster, address, &cluster.name, flags, true).await
     }
 
-    /// Starts a follower: it serves the certificate that the leader keeps.
-    pub(crate) async fn follow(cluster: &Cluster, address: SocketAddr) -> Self {
-        Self::start_as(cluster, address, &cluster.name, &[], false).await
+    /// Starts a follower: it serves the certificate that the leader maintains.
+    pub(crate) async fn start_follower(cluster: &Cluster, address: SocketAddr) -> Self {
+        Self::start_with(cluster, address, &cluster.name, &[], false).await
     }
 
-    /// Starts a leader that is configured with other webhook configurations.
-    pub(crate) async fn lead_elsewhere(cluster: &Cluster) -> Self {
-        Self::start_as(cluster, free_address(), "elsewhere", &[], true).await
+    /// Starts a leader that maintains the certificate, but not the test's webhook configurations.
+    pub(crate) async fn start_leader_with_other_configuration(cluster: &Cluster) -> Self {
+        Self::start_with(cluster, free_address(), "elsewhere", &[], true).await
     }
 
-    async fn start_as(
+    async fn start_with(
         cluster: &Cluster,
         address: SocketAddr,
         configuration: &str,
         flags: &[&str],
-        leads: bool,
+        is_leader: bool,
     ) -> Self {
         LOG.get_or_init(|| telemetry::start(LogFormat::Pretty));
+
         let name = cluster.name.as_str();
         let listen = address.to_string();
-        let fixed = ["webhook", "--webhook-listen", &listen, "--probe-listen", "127.0.0.1:0"];
-        let named = ["--webhook-configuration", configuration, "--certificate-secret", name];
-        let flags = Flags::parse_from(fixed.iter().chain(&named).chain(flags));
+        let address_flags = ["webhook", "--webhook-listen", &listen, "--probe-listen", "127.0.0.1:0"];
+        let name_flags = ["--webhook-configuration", configuration, "--certificate-secret", name];
+        let flags = Flags::parse_from(address_flags.iter().chain(&name_flags).chain(flags));
+
         let readiness = Readiness::default();
-        let client = cluster.operator().await;
+        let client = cluster.webhook_client().await;
         let configurations = Configurations::new(&client, &flags.webhook.webhook_configuration);
         let secret = Store::new(client, name, &flags.webhook.certificate_secret);
         let source = flags.webhook.certificate_source(secret);
-        let (config, metrics) = (flags.webhook, Arc::default());
-        let webhook = Webhook::bind(config, source, configurations, name, readiness.clone(), metrics)
+        let metrics = Arc::default();
+        let webhook = Webhook::bind(flags.webhook, source, configurations, name, readiness.clone(), metrics)
             .await
             .unwrap();
+
         let keeper = webhook.keeper();
         let task = tokio::spawn(async move {
             let serving = webhook.serve(Arc::new(Labeller), std::future::pending());
             tokio::select! {
                 result = serving => result.unwrap(),
-                () = keeper.run(), if leads => {}
+                () = keeper.run(), if is_leader => {}
             }
         });
         Self {
@@ -93,12 +96,12 @@ impl Replica {
         }
     }
 
-    pub(crate) async fn ready(&self) {
-        eventually("the replica is ready", async || self.readiness.is_ready()).await;
+    pub(crate) async fn wait_until_ready(&self) {
+        wait_until("the replica is ready", async || self.readiness.is_ready()).await;
     }
 
     /// The certificate that the replica presents to a client that trusts `bundle`.
-    pub(crate) async fn shown(&self, bundle: &str) -> io::Result<String> {
+    pub(crate) async fn served_certificate(&self, bundle: &str) -> io::Result<String> {
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
             roots.add(certificate.unwrap()).unwrap();
@@ -106,9 +109,11 @@ impl Replica {
         let config = ClientConfig::builder()
             .with_root_certificates(roots)
             .with_no_client_auth();
+
         let tcp = TcpStream::connect(self.address).await?;
         let name = ServerName::from(self.address.ip());
         let stream = TlsConnector::from(Arc::new(config)).connect(name, tcp).await?;
+
         let leaf = &stream.get_ref().1.peer_certificates().unwrap()[0];
         let pem = format!(
             "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
@@ -127,7 +132,7 @@ impl Drop for Replica {
 /// Allows everything and adds a label to the object.
 struct Labeller;
 
-fn answer(body: &[u8], patch: Option<Value>) -> Answer {
+fn allow(body: &[u8], patch: Option<Value>) -> Answer {
     let review: Value = serde_json::from_slice(body).unwrap();
     let mut response = json!({ "uid": review["request"]["uid"], "allowed": true });
     if let Some(patch) = patch {
@@ -144,14 +149,14 @@ fn answer(body: &[u8], patch: Option<Value>) -> Answer {
 
 impl Reviewer for Labeller {
     fn mutate(&self, body: &[u8]) -> Answer {
-        answer(
+        allow(
             body,
             Some(json!([{ "op": "add", "path": "/metadata/labels", "value": { "seen": "yes" } }])),
         )
     }
 
     fn validate(&self, body: &[u8]) -> Answer {
-        answer(body, None)
+        allow(body, None)
     }
 
     fn is_quick(&self, _: &[u8]) -> bool {
