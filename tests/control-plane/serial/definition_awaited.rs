@@ -5,12 +5,12 @@ use serde_json::json;
 use test_kit::{DEFAULT_TIMEOUT, Options, TestEnv, Validators, wait_for};
 
 const CRD: &str = "crd/stellarnodes.stellar.org";
-/// The beginning of the command in the log.
-const COMMAND: &str = "kubectl apply";
+/// The beginning of the install command in the log.
+const COMMAND_PREFIX: &str = "kubectl apply";
 
-/// Another definition of the same kind. While it exists, the operator's CRD is stored but not established.
-fn rival() -> String {
-    let anything = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
+/// Another CRD with the kind `StellarNode`. While it exists, the operator's CRD is stored but not established.
+fn conflicting_crd() -> String {
+    let any_object = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
     json!({
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -19,16 +19,16 @@ fn rival() -> String {
             "group": "stellar.org",
             "names": { "kind": "StellarNode", "plural": "rivals" },
             "scope": "Namespaced",
-            "versions": [{ "name": "v1alpha1", "served": true, "storage": true, "schema": { "openAPIV3Schema": anything } }],
+            "versions": [{ "name": "v1alpha1", "served": true, "storage": true, "schema": { "openAPIV3Schema": any_object } }],
         },
     })
     .to_string()
 }
 
-/// Dropping the value deletes the rival and restores the CRD for the next tests.
-struct PutBack<'a>(&'a TestEnv);
+/// Dropping the value deletes the conflicting CRD and restores the CRD for the next tests.
+struct CrdGuard<'a>(&'a TestEnv);
 
-impl Drop for PutBack<'_> {
+impl Drop for CrdGuard<'_> {
     fn drop(&mut self) {
         self.0
             .kubectl(&["delete", "crd/rivals.stellar.org", "--ignore-not-found"]);
@@ -46,35 +46,36 @@ fn is_established(env: &TestEnv) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn operator_waits_for_its_crd_and_names_the_install_command() {
+async fn operator_waits_for_its_crd_and_logs_the_install_command() {
     let env = TestEnv::without_operator("awaited").await;
     env.kubectl(&["delete", CRD, "--timeout=180s"]).expect_success("delete");
-    let _put_back = PutBack(&env);
-    env.kubectl_with(&["create", "-f", "-"], &rival())
-        .expect_success("the rival");
+    let _guard = CrdGuard(&env);
+    env.kubectl_with(&["create", "-f", "-"], &conflicting_crd())
+        .expect_success("create the conflicting CRD");
     env.cluster()
         .wait_until_established("rivals.stellar.org")
-        .expect_success("the rival is established first");
+        .expect_success("the conflicting CRD is established first");
 
+    // Without its CRD, the operator says what is missing and how to install it.
     let mut operator = env.replica(&Options::default(), env.webhook_port());
     wait_for("/readyz to name what it waits for", DEFAULT_TIMEOUT, async || {
-        let answer = operator.readyz().await;
-        let waits =
-            answer.starts_with("HTTP/1.1 503 ") && answer.contains("the CustomResourceDefinition is not installed");
-        waits.then_some(())
+        let response = operator.readyz().await;
+        let is_waiting =
+            response.starts_with("HTTP/1.1 503 ") && response.contains("the CustomResourceDefinition is not installed");
+        is_waiting.then_some(())
     })
     .await;
     let command = wait_for("the log to name the command", DEFAULT_TIMEOUT, async || {
         let log = env.log();
         let line = log
             .lines()
-            .find(|line| line.contains("ERROR") && line.contains(COMMAND))?;
-        let words = &line[line.find(COMMAND)?..];
-        Some(words.split(" crd=").next()?.trim().to_owned())
+            .find(|line| line.contains("ERROR") && line.contains(COMMAND_PREFIX))?;
+        let command_and_fields = &line[line.find(COMMAND_PREFIX)?..];
+        Some(command_and_fields.split(" crd=").next()?.trim().to_owned())
     })
     .await;
 
-    // Run the logged command unchanged, in the root of the project.
+    // Run the logged command as if in the root of the project. The conflict keeps the CRD from being established.
     let words: Vec<String> = command
         .split(' ')
         .skip(1)
@@ -89,10 +90,11 @@ async fn operator_waits_for_its_crd_and_names_the_install_command() {
     )
     .await;
     assert!(!is_established(&env));
-    assert!(!operator.is_ready().await, "the operator is not ready yet");
+    assert!(!operator.is_ready().await, "the operator is ready too early");
 
+    // Once the conflict is gone, the operator starts and runs validators.
     env.kubectl(&["delete", "crd/rivals.stellar.org"])
-        .expect_success("the rival");
+        .expect_success("delete the conflicting CRD");
     wait_for("the operator to start by itself", DEFAULT_TIMEOUT, async || {
         operator.is_ready().await.then_some(())
     })

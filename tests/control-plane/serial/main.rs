@@ -1,5 +1,5 @@
-//! Promises that change the CustomResourceDefinition, so that no other test may use the cluster meanwhile, and some of
-//! the test cluster itself.
+//! Tests that need the cluster to themselves, because they change the CustomResourceDefinition, and tests of the test
+//! cluster itself.
 
 #![allow(
     clippy::unwrap_used,

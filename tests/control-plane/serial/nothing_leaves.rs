@@ -1,16 +1,18 @@
-//! The API server of the test cluster connects to nothing outside this machine, whatever a webhook's registration or a
-//! request for a pod names. Its addresses are reserved for documentation, and its names exist nowhere.
+//! The API server of the test cluster connects to nothing outside this machine, whichever target a webhook
+//! configuration or a proxy request for a pod names.
+//!
+//! The IP address in this test is reserved for documentation, and the host name does not exist.
 
 use serde_json::{Value, json};
 use test_kit::{Cluster, DEFAULT_TIMEOUT, wait_for};
 
 const NAMESPACE: &str = "contained";
-const REFUSED: &str = "the test cluster connects to nothing outside this machine";
+const REFUSAL: &str = "the test cluster connects to nothing outside this machine";
 
-/// A namespace with webhooks of its own; dropping the value deletes both.
-struct Contained(Cluster);
+/// A namespace with two Services, a pod and a webhook configuration. Dropping the value deletes them.
+struct TestNamespace(Cluster);
 
-impl Contained {
+impl TestNamespace {
     async fn new() -> Self {
         let cluster = Cluster::connect();
         let services = [
@@ -27,14 +29,19 @@ impl Contained {
         });
         let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": NAMESPACE } });
         let items: Vec<Value> = [namespace].into_iter().chain(services).chain([pod]).collect();
-        let all = json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string();
-        let contained = Self(cluster);
+        let manifests = json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string();
+
+        let namespace = Self(cluster);
         // Kubernetes admits a pod only once its namespace has a ServiceAccount.
         wait_for("the pod to be admitted", DEFAULT_TIMEOUT, async || {
-            contained.0.kubectl(&["apply", "-f", "-"], &all).success.then_some(())
+            namespace
+                .0
+                .kubectl(&["apply", "-f", "-"], &manifests)
+                .success
+                .then_some(())
         })
         .await;
-        let ready = [
+        let wait_until_ready = [
             "wait",
             "--for=condition=Ready",
             "pod/any",
@@ -42,27 +49,31 @@ impl Contained {
             NAMESPACE,
             "--timeout=270s",
         ];
-        contained.0.kubectl(&ready, "").expect_success("the pod has an address");
-        contained
+        namespace
+            .0
+            .kubectl(&wait_until_ready, "")
+            .expect_success("the pod has an address");
+        namespace
     }
 
-    /// What creating a ConfigMap answers while this client configuration is that of a webhook.
-    async fn answer(&self, webhook: &str, client: &Value) -> String {
-        let registration = json!({
+    /// Registers a webhook with this `clientConfig`, and returns the API server's error when it calls the webhook.
+    async fn webhook_error(&self, webhook: &str, client_config: &Value) -> String {
+        let configuration = json!({
             "apiVersion": "admissionregistration.k8s.io/v1",
             "kind": "ValidatingWebhookConfiguration",
             "metadata": { "name": NAMESPACE },
             "webhooks": [{
-                "name": webhook, "clientConfig": client, "failurePolicy": "Fail", "sideEffects": "None",
+                "name": webhook, "clientConfig": client_config, "failurePolicy": "Fail", "sideEffects": "None",
                 "admissionReviewVersions": ["v1"], "timeoutSeconds": 5,
                 "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": NAMESPACE } },
                 "rules": [{ "apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"] }],
             }],
         });
-        let registration = registration.to_string();
+        let configuration = configuration.to_string();
         self.0
-            .kubectl(&["apply", "-f", "-"], &registration)
+            .kubectl(&["apply", "-f", "-"], &configuration)
             .expect_success("register");
+
         let create = [
             "create",
             "configmap",
@@ -79,28 +90,30 @@ impl Contained {
     }
 }
 
-impl Drop for Contained {
+impl Drop for TestNamespace {
     fn drop(&mut self) {
-        let registration = format!("validatingwebhookconfiguration/{NAMESPACE}");
-        self.0.kubectl(&["delete", &registration, "--ignore-not-found"], "");
+        let configuration = format!("validatingwebhookconfiguration/{NAMESPACE}");
+        self.0.kubectl(&["delete", &configuration, "--ignore-not-found"], "");
         self.0.kubectl(&["delete", "namespace", NAMESPACE, "--wait=false"], "");
     }
 }
 
 #[tokio::test]
-async fn the_api_server_connects_to_nothing_outside_this_machine() {
-    let contained = Contained::new().await;
+async fn api_server_refuses_to_connect_outside_this_machine() {
+    let namespace = TestNamespace::new().await;
     let service = |name: &str| json!({ "service": { "name": name, "namespace": NAMESPACE } });
-    for (webhook, client) in [
+
+    for (webhook, client_config) in [
         ("service.example.org", service("without-pods")),
         ("external-name.example.org", service("by-name")),
         ("address.example.org", json!({ "url": "https://192.0.2.1/" })),
         ("name.example.org", json!({ "url": "https://outside.invalid/" })),
     ] {
-        let answer = contained.answer(webhook, &client).await;
-        assert!(answer.contains(REFUSED), "{answer}");
+        let error = namespace.webhook_error(webhook, &client_config).await;
+        assert!(error.contains(REFUSAL), "{webhook}: {error}");
     }
-    let pod = format!("/api/v1/namespaces/{NAMESPACE}/pods/any:8080/proxy/");
-    let answer = contained.0.kubectl(&["get", "--raw", &pod], "");
-    assert!(answer.stderr.contains(REFUSED), "{}", answer.stderr);
+
+    let pod_proxy = format!("/api/v1/namespaces/{NAMESPACE}/pods/any:8080/proxy/");
+    let error = namespace.0.kubectl(&["get", "--raw", &pod_proxy], "").stderr;
+    assert!(error.contains(REFUSAL), "proxy request for a pod: {error}");
 }

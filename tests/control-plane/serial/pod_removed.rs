@@ -1,5 +1,5 @@
-//! The simulated kubelet removes each deleted pod, so that a namespace always ends: also a pod whose program never
-//! started.
+//! The simulated kubelet removes every deleted pod, even one whose container never started. Otherwise the deletion of
+//! its namespace would hang.
 
 use serde_json::json;
 use test_kit::{Cluster, DEFAULT_TIMEOUT, wait_for};
@@ -7,8 +7,9 @@ use test_kit::{Cluster, DEFAULT_TIMEOUT, wait_for};
 const NAMESPACE: &str = "pod-removed";
 
 #[tokio::test]
-async fn a_deleted_pod_whose_program_never_started_is_removed() {
+async fn simulated_kubelet_removes_deleted_pod_that_never_started() {
     let cluster = Cluster::connect();
+    // The container cannot start, because its environment needs a ConfigMap that does not exist.
     let missing = json!({ "configMapKeyRef": { "name": "missing", "key": "any" } });
     let pod = json!({
         "apiVersion": "v1", "kind": "Pod",
@@ -17,6 +18,7 @@ async fn a_deleted_pod_whose_program_never_started_is_removed() {
             "name": "any", "image": "any", "env": [{ "name": "ANY", "valueFrom": missing }],
         }] },
     });
+
     cluster
         .kubectl(&["create", "namespace", NAMESPACE], "")
         .expect_success("the namespace");
@@ -25,7 +27,7 @@ async fn a_deleted_pod_whose_program_never_started_is_removed() {
         cluster.kubectl(&create, &pod.to_string()).success.then_some(())
     })
     .await;
-    let has_address = [
+    let wait_for_address = [
         "wait",
         "--for=jsonpath={.status.podIP}",
         "pod/any",
@@ -33,7 +35,11 @@ async fn a_deleted_pod_whose_program_never_started_is_removed() {
         NAMESPACE,
         "--timeout=270s",
     ];
-    cluster.kubectl(&has_address, "").expect_success("its address");
+    cluster
+        .kubectl(&wait_for_address, "")
+        .expect_success("the pod gets an address");
+
+    // kubectl returns once the namespace is gone, which requires that the pod is gone.
     let delete = ["delete", "namespace", NAMESPACE, "--timeout=270s"];
-    cluster.kubectl(&delete, "").expect_success("the namespace ends");
+    cluster.kubectl(&delete, "").expect_success("the namespace is deleted");
 }

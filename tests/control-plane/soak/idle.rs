@@ -1,5 +1,5 @@
-//! Twenty nodes of all types at rest for a minute: the operator writes and reconciles nothing, and its own status
-//! writes cause no reconcile.
+//! With twenty idle nodes of all types, the operator writes and reconciles nothing for a minute. In particular, its own
+//! status writes cause no reconcile.
 
 use std::time::Duration;
 
@@ -8,25 +8,23 @@ use stellar_k8s::labels;
 use test_kit::{Audit, Options, TestEnv, Validators, wait_for};
 
 const VALIDATORS: usize = 12;
+/// The number of Horizon servers, and also of RPC servers.
 const SERVERS: usize = 4;
-/// The reads of every reconcile.
-const ASKED: [&str; 3] = ["get statefulsets", "get deployments", "get services"];
+/// The requests by which a reconcile shows in the audit log.
+const RECONCILE_READS: [&str; 3] = ["get statefulsets", "get deployments", "get services"];
 const TIMEOUT: Duration = Duration::from_secs(900);
 
-fn server(number: usize, node_type: &str, block: &str, settings: &Value) -> Value {
+fn server(number: usize, node_type: &str, config_field: &str, config: &Value) -> Value {
     json!({
         "apiVersion": labels::API_VERSION,
         "kind": labels::KIND,
         "metadata": { "name": format!("{}-{number}", node_type.to_lowercase()) },
-        "spec": { "nodeType": node_type, "network": "testnet", "version": "1.0.0", (block): settings },
+        "spec": { "nodeType": node_type, "network": "testnet", "version": "1.0.0", (config_field): config },
     })
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_minute_of_rest_costs_no_write_and_no_reconcile() {
-    let options = Options::as_shipped().with("--min-ready", "5s");
-    let env = TestEnv::start("idle", options).await;
-    let audit = Audit::new(&env);
+/// Creates the validators and servers, and waits until all are Ready.
+async fn create_ready_nodes(env: &TestEnv) {
     env.apply(&Validators::new(VALIDATORS).manifests(1..=VALIDATORS));
     let servers: Vec<Value> = (1..=SERVERS)
         .flat_map(|number| {
@@ -42,6 +40,7 @@ async fn a_minute_of_rest_costs_no_write_and_no_reconcile() {
         })
         .collect();
     env.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": servers }).to_string());
+
     let names: Vec<String> = (1..=VALIDATORS).map(Validators::name).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     env.wait_until_converged_within(&names, TIMEOUT).await;
@@ -55,13 +54,21 @@ async fn a_minute_of_rest_costs_no_write_and_no_reconcile() {
         let is_ready = |node: &Value| {
             let conditions = node["status"]["conditions"].as_array();
             let mut all = conditions.into_iter().flatten();
-            all.any(|one| one["type"] == "Ready" && one["status"] == "True")
+            all.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
         };
         (nodes.len() == VALIDATORS + 2 * SERVERS && nodes.iter().all(is_ready)).then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operator_neither_writes_nor_reconciles_while_nodes_are_unchanged() {
+    let options = Options::as_shipped().with("--min-ready", "5s");
+    let env = TestEnv::start("idle", options).await;
+    let audit = Audit::new(&env);
+    create_ready_nodes(&env).await;
     // All work for the last change is done when nothing was written for a while.
-    wait_for("all to be at rest", TIMEOUT, async || {
+    wait_for("the operator to stop writing", TIMEOUT, async || {
         let before = audit.writes();
         tokio::time::sleep(Duration::from_secs(10)).await;
         (audit.writes() == before).then_some(())
@@ -72,10 +79,11 @@ async fn a_minute_of_rest_costs_no_write_and_no_reconcile() {
     // Nothing may happen in this time, so there is no condition to wait for.
     tokio::time::sleep(Duration::from_secs(60)).await;
     let calls = audit.calls().since(&before);
+
     println!("20 nodes, 60 s: {calls}");
     assert_eq!(calls.writes(), 0, "{calls}");
     assert_eq!(calls.count("list"), 0, "{calls}");
-    for asked in ASKED {
-        assert_eq!(calls.count_matching(asked), 0, "{calls}");
+    for read in RECONCILE_READS {
+        assert_eq!(calls.count_matching(read), 0, "{read}: {calls}");
     }
 }

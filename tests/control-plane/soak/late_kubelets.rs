@@ -5,34 +5,36 @@ use std::time::Duration;
 
 use test_kit::{Options, PodLoss};
 
-async fn losing_all(name: &str, read_late: Option<&'static str>) {
-    // Short fuse, because the validators were restarted when the network was new, and a short deadline for each
-    // restart.
+/// `read_delay` is the number of seconds by which the kubelets' view of a ConfigMap lags.
+async fn assert_power_cut_needs_few_restarts(name: &str, read_delay: Option<&'static str>) {
+    // The fuse is short because the validators were already restarted when the network was new. A short
+    // `--min-ready` speeds up each restart.
     let options = Options::as_shipped()
         .with("--restart-fuse", "60s")
         .with("--min-ready", "5s");
     let loss = PodLoss {
         lost: 6,
         dials_peers: false,
-        read_late,
+        read_late: read_delay,
         // Twice the propagation time plus the time of a restart.
         calm: Duration::from_secs(90),
         patience: Duration::from_secs(600),
     };
+
     loss.assert_restart_count(name, options, 1..=3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kubelets_on_time() {
-    losing_all("cut", None).await;
+async fn power_cut_needs_at_most_3_restarts_without_delay() {
+    assert_power_cut_needs_few_restarts("cut", None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kubelets_six_seconds_late() {
-    losing_all("cut-6s", Some("6")).await;
+async fn power_cut_needs_at_most_3_restarts_with_6s_delay() {
+    assert_power_cut_needs_few_restarts("cut-6s", Some("6")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kubelets_thirty_seconds_late() {
-    losing_all("cut-30s", Some("30")).await;
+async fn power_cut_needs_at_most_3_restarts_with_30s_delay() {
+    assert_power_cut_needs_few_restarts("cut-30s", Some("30")).await;
 }

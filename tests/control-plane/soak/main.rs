@@ -1,4 +1,4 @@
-//! Long tests with the shipped waits: `make soak`, about eight minutes on its own control plane.
+//! Long tests with the operator's default waits. `make soak` runs them in about eight minutes.
 
 #![allow(
     clippy::unwrap_used,
