@@ -357,29 +357,27 @@ fn print_completion(shell: Shell) -> std::io::Result<()> {
 mod tests {
     use super::*;
 
+    /// Returns the help or the usage error that `command_line` prints.
+    fn output_of(command_line: &str) -> String {
+        let words = command_line.split(' ').map(OsString::from);
+        Cli::read(words).unwrap_err().to_string()
+    }
+
     #[test]
-    fn the_help_lists_the_commands_of_pods_apart() {
-        let help = Cli::read(["stellar-operator", "--help"].map(OsString::from))
-            .unwrap_err()
-            .to_string();
-        let (people, pods) = help.split_once("Commands that run in pods:").expect(&help);
+    fn help_lists_pod_commands_in_a_separate_section() {
+        let help = output_of("stellar-operator --help");
+
+        let (user_section, pod_section) = help.split_once("Commands that run in pods:").expect(&help);
         for name in Cli::command().get_subcommands().map(clap::Command::get_name) {
-            let listed = [people, pods].map(|list| list.contains(&format!("\n  {name} ")));
-            assert_eq!(
-                listed,
-                [!POD_COMMANDS.contains(&name), POD_COMMANDS.contains(&name)],
-                "{name}: {help}"
-            );
+            let entry = format!("\n  {name} ");
+            let runs_in_pods = POD_COMMANDS.contains(&name);
+            assert_eq!(user_section.contains(&entry), !runs_in_pods, "{name}: {help}");
+            assert_eq!(pod_section.contains(&entry), runs_in_pods, "{name}: {help}");
         }
     }
 
-    fn help(arguments: &str) -> String {
-        let words = ["stellar-operator"].into_iter().chain(arguments.split(' '));
-        Cli::read(words.map(OsString::from)).unwrap_err().to_string()
-    }
-
     #[test]
-    fn the_flags_of_run_are_grouped_by_subject() {
+    fn run_help_groups_flags_by_subject() {
         let command = Cli::command();
         let run = command.find_subcommand("run").unwrap();
 
@@ -397,28 +395,34 @@ mod tests {
     #[test]
     fn only_the_long_help_of_peers_lists_the_operator_flags() {
         for command in ["peers", "peers quorum"] {
-            let short = help(&format!("{command} -h"));
+            let short = output_of(&format!("stellar-operator {command} -h"));
+            let long = output_of(&format!("stellar-operator {command} --help"));
+
             assert!(short.contains("--namespace"), "{short}");
             assert!(!short.contains("Discovery and restarts"), "{short}");
-            assert!(help(&format!("{command} --help")).contains("--min-ready"));
+            assert!(long.contains("--min-ready"), "{long}");
         }
-        assert!(help("run -h").contains("--min-ready"));
+        assert!(output_of("stellar-operator run -h").contains("--min-ready"));
     }
 
     #[test]
-    fn the_plugin_says_how_it_is_called() {
-        let said = |arguments: &[&str]| {
-            let arguments = arguments.iter().map(OsString::from);
-            Cli::read(arguments).map(|_| ()).unwrap_err().to_string()
-        };
-        let help = said(&["/usr/bin/kubectl-stellar_peers", "-h"]);
-        assert!(
-            help.contains("Usage: kubectl stellar-peers [OPTIONS] [NAME]..."),
-            "{help}"
-        );
-        assert!(said(&["kubectl-stellar_peers", "--nonsense"]).contains("Usage: kubectl stellar-peers"));
-        assert!(said(&["kubectl-stellar", "restart"]).contains("Usage: kubectl stellar restart"));
-        assert!(said(&["stellar-operator", "peers", "-h"]).contains("Usage: stellar-operator peers"));
+    fn usage_line_shows_kubectl_when_run_as_a_plugin() {
+        for (command_line, usage) in [
+            (
+                "/usr/bin/kubectl-stellar_peers -h",
+                "kubectl stellar-peers [OPTIONS] [NAME]...",
+            ),
+            ("kubectl-stellar_peers --nonsense", "kubectl stellar-peers"),
+            ("kubectl-stellar restart", "kubectl stellar restart"),
+            ("stellar-operator peers -h", "stellar-operator peers"),
+        ] {
+            let output = output_of(command_line);
+            assert!(output.contains(&format!("Usage: {usage}")), "{command_line}: {output}");
+        }
+    }
+
+    #[test]
+    fn peers_plugin_accepts_a_node_name_without_a_subcommand() {
         assert!(Cli::read(["kubectl-stellar_peers", "validator-1"].map(OsString::from)).is_ok());
     }
 }

@@ -458,7 +458,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn selectors_are_of_our_labels() {
+    fn selectors_and_user_annotations_use_the_declared_names() {
         assert_eq!(OURS, format!("{MANAGED_BY}={OPERATOR}"));
         assert_eq!(LISTS_AND_SLOTS, format!("{OURS},{NETWORK}"));
         assert_eq!(BUDGETS, format!("{OURS},{PEERS}"));

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_has_only_characters_that_need_no_quotes() {
+    fn backup_url_accepts_only_s3_urls_with_safe_characters() {
         for (text, expected) in [
             ("s3://a.b/c/D_1/", Some("s3://a.b/c/D_1")),
             ("s3://a", Some("s3://a/")),
@@ -123,8 +123,8 @@ mod tests {
             ("s3://a/b\n", None),
             ("https://a/b", None),
         ] {
-            let read = text.parse::<BackupUrl>().ok().map(|url| url.to_string());
-            assert_eq!(read.as_deref(), expected, "{text}");
+            let parsed = text.parse::<BackupUrl>().ok().map(|url| url.to_string());
+            assert_eq!(parsed.as_deref(), expected, "{text}");
         }
     }
 }

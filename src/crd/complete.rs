@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replace_drops_nothing() {
+    fn round_trip_keeps_added_fields_even_if_invalid() {
         let status = json!({ "replicas": 1, "ledger": { "protocolVersion": 27 }, "recovery": { "phase": "Halted" } });
         for (upgrades, is_valid) in [
             (json!({}), true),
@@ -287,26 +287,28 @@ mod tests {
             (json!({ "protocolVersion": 27, "time": "2027-01-20T17:00:00Z" }), true),
             (json!({ "protocolVersion": "27.1.0", "baseFee": 200 }), false),
         ] {
-            let read: CompleteNode = serde_json::from_value(node(&upgrades, &status)).unwrap();
-            let written = json!(read);
+            let parsed: CompleteNode = serde_json::from_value(node(&upgrades, &status)).unwrap();
+            let written = json!(parsed);
+
             assert_eq!(written["spec"]["validatorConfig"]["upgrades"], upgrades);
-            assert_eq!(written["status"], status);
-            let upgrades = read.added.spec.validator_config.upgrades.unwrap();
+            assert_eq!(written["status"], status, "{upgrades}");
+            let upgrades = parsed.added.spec.validator_config.upgrades.unwrap();
             assert_eq!(upgrades.read().is_ok(), is_valid, "{upgrades:?}");
         }
     }
 
     #[test]
-    fn an_unreadable_part_of_the_status_is_absent_and_nothing_is_invented() {
+    fn invalid_or_missing_status_fields_are_read_as_absent() {
         for status in [json!({ "ledger": 7, "recovery": { "phase": "Later" } }), Value::Null] {
-            let read: CompleteNode = serde_json::from_value(node(&Value::Null, &status)).unwrap();
-            assert_eq!(read.added, AddedFields::default());
-            assert_eq!(json!(read), json!(read.base));
+            let parsed: CompleteNode = serde_json::from_value(node(&Value::Null, &status)).unwrap();
+
+            assert_eq!(parsed.added, AddedFields::default(), "{status}");
+            assert_eq!(json!(parsed), json!(parsed.base), "{status}");
         }
     }
 
     #[test]
-    fn the_definition_has_the_added_fields() {
+    fn crd_schema_includes_the_added_fields() {
         let schema = json!(crate::crd::schema());
         for field in [
             "/properties/spec/properties/validatorConfig/properties/upgrades/properties/baseFee/maximum",

@@ -76,33 +76,45 @@ mod tests {
 
     use super::*;
 
+    fn seed_source(config: Value) -> Option<SeedSource> {
+        serde_json::from_value::<ValidatorConfig>(config).unwrap().seed_source()
+    }
+
     #[test]
-    fn what_is_read_decides_and_what_is_not_read_does_not() {
-        let of = |config: Value| serde_json::from_value::<ValidatorConfig>(config).unwrap().seed_source();
-        let driver = |secret: &str, class: &str, path: &str, read_only: bool| {
-            of(json!({
-                "seedSecretRef": secret, "keySource": "KMS",
-                "kmsConfig": { "seedPath": path, "csi": {
-                    "driver": "d", "volumeAttributes": { "class": class }, "readOnly": read_only,
-                } },
-            }))
+    fn secret_seed_source_depends_on_secret_name_and_key() {
+        let named =
+            |name: &str| seed_source(json!({ "seedSecretRef": name, "kmsConfig": { "seedPath": "/not/read" } }));
+        let with_key = |key: &str| seed_source(json!({ "seedSecretRef": "a", "seedSecretKey": key }));
+
+        assert!(named("a").is_some());
+        assert_ne!(named("a"), named("b"));
+        assert_eq!(named("a"), with_key(labels::SEED_KEY));
+        assert_ne!(named("a"), with_key("validator-1"), "a Secret can hold several seeds");
+        assert_eq!(named(""), None);
+    }
+
+    #[test]
+    fn csi_seed_source_depends_only_on_volume_and_path() {
+        let csi_source = |secret: &str, class: &str, path: &str, read_only: bool| {
+            let csi = json!({ "driver": "d", "volumeAttributes": { "class": class }, "readOnly": read_only });
+            let kms = json!({ "seedPath": path, "csi": csi });
+            seed_source(json!({ "seedSecretRef": secret, "keySource": "KMS", "kmsConfig": kms }))
         };
-        let secret = |name: &str| of(json!({ "seedSecretRef": name, "kmsConfig": { "seedPath": "/not/read" } }));
-        let key = |key: &str| of(json!({ "seedSecretRef": "a", "seedSecretKey": key }));
-        assert!(secret("a").is_some());
-        assert_ne!(secret("a"), secret("b"));
-        assert_eq!(secret("a"), key(labels::SEED_KEY));
-        assert_ne!(secret("a"), key("validator-1"), "one Secret can hold several seeds");
-        assert_eq!(secret(""), None);
-        let one = driver("a", "x", "/seeds/1", true);
-        assert!(one.is_some());
-        assert_eq!(one, driver("b", "x", "/seeds/1", false));
-        assert_ne!(one, driver("a", "y", "/seeds/1", true));
-        assert_ne!(one, driver("a", "x", "/seeds/2", true));
-        // Of an agent nothing is known; nor is a name that is absent the name of a Secret.
+        let source = csi_source("a", "x", "/seeds/1", true);
+
+        assert!(source.is_some());
         assert_eq!(
-            of(json!({ "keySource": "KMS", "kmsConfig": { "seedPath": "/seeds/1" } })),
-            None
+            source,
+            csi_source("b", "x", "/seeds/1", false),
+            "other Secret, writable"
         );
+        assert_ne!(source, csi_source("a", "y", "/seeds/1", true), "other class");
+        assert_ne!(source, csi_source("a", "x", "/seeds/2", true), "other path");
+    }
+
+    #[test]
+    fn seed_source_is_unknown_for_kms_without_csi_volume() {
+        let injected_by_agent = json!({ "keySource": "KMS", "kmsConfig": { "seedPath": "/seeds/1" } });
+        assert_eq!(seed_source(injected_by_agent), None);
     }
 }

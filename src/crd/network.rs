@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spellings_of_one_network_are_one_network() {
+    fn all_spellings_of_a_network_give_the_same_passphrase() {
         for (spellings, passphrase) in [
             (
                 &["mainnet", "Mainnet", "Public", "public", "pubnet", PUBLIC][..],

@@ -174,8 +174,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_protocol_is_read_as_people_write_it() {
-        for (given, read) in [
+    fn protocol_parses_from_a_positive_number_or_newest() {
+        for (input, expected) in [
             (json!(27), Some(Protocol::Number(27))),
             (json!("27"), Some(Protocol::Number(27))),
             (json!("Newest"), Some(Protocol::Newest)),
@@ -184,7 +184,7 @@ mod tests {
             (json!(-1), None),
             (json!("27.1.0"), None),
         ] {
-            assert_eq!(Protocol::deserialize(&given).ok(), read, "{given}");
+            assert_eq!(Protocol::deserialize(&input).ok(), expected, "{input}");
         }
     }
 }

@@ -134,18 +134,21 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_without_an_answer_ends_at_the_deadline() {
+    async fn call_without_response_fails_at_the_deadline() {
         let error = deadline(std::future::pending::<kube::Result<()>>()).await.unwrap_err();
+
         assert!(matches!(error, ApiError::Deadline), "{error}");
         assert!(!error.is_conflict());
     }
 
     #[tokio::test]
-    async fn the_answer_of_the_api_server_is_kept() {
+    async fn conflict_error_keeps_the_api_server_message_and_code() {
         let status = kube::core::Status::failure("changed meanwhile", "Conflict").with_code(409);
+
         let error = deadline(async { Err::<(), _>(kube::Error::Api(Box::new(status))) })
             .await
             .unwrap_err();
+
         assert!(error.is_conflict());
         assert_eq!(error.to_string(), "the API server refused: changed meanwhile (409)");
     }

@@ -140,40 +140,36 @@ mod tests {
 
     const POLL: Duration = Duration::from_secs(3);
 
-    /// How long each of three waits takes.
-    async fn waits(client: kube::Client) -> [Duration; 3] {
+    /// Watches the Secret `ours`, and returns how long each of three calls to `Changes::wait` takes.
+    async fn wait_times(client: kube::Client) -> [Duration; 3] {
         let mut changes = Changes::default();
         changes.add(Api::<Secret>::namespaced(client, "stellar"), "ours");
-        let mut waits = [Duration::ZERO; 3];
-        for wait in &mut waits {
+        let mut wait_times = [Duration::ZERO; 3];
+        for wait in &mut wait_times {
             let start = Instant::now();
             changes.wait(POLL, LONGEST_REST).await;
             *wait = start.elapsed();
         }
-        waits
+        wait_times
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_object_that_may_not_be_watched_is_polled() {
-        assert_eq!(waits(failing_api_server(403)).await, [POLL; 3]);
+    async fn wait_falls_back_to_polling_when_watch_is_forbidden() {
+        assert_eq!(wait_times(failing_api_server(403)).await, [POLL; 3]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_watched_object_without_changes_is_left_alone() {
-        // The answer to the watch is an object without events, after which kube watches again.
+    async fn wait_sleeps_until_timeout_when_watched_object_is_unchanged() {
+        // The response to the watch has no events, after which kube watches again.
         let (client, calls) = api_server(|_| json!({ "metadata": { "resourceVersion": "1" }, "items": [] }));
-        let [first, second, third] = waits(client).await;
-        assert_eq!(
-            [first, second],
-            [POLL, Duration::ZERO],
-            "the first list counts as a change"
-        );
+
+        let [first, second, third] = wait_times(client).await;
+
+        assert_eq!(first, POLL, "the watch is not established yet");
+        assert_eq!(second, Duration::ZERO, "the first list counts as a change");
         assert_eq!(third, LONGEST_REST);
-        let calls = calls.all();
-        assert!(
-            calls
-                .iter()
-                .all(|call| call.parameter("fieldSelector") == Some("metadata.name%3Dours"))
-        );
+        for call in calls.all() {
+            assert_eq!(call.parameter("fieldSelector"), Some("metadata.name%3Dours"));
+        }
     }
 }

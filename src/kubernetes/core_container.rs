@@ -281,7 +281,7 @@ mod tests {
 
     use super::*;
 
-    /// Container name, and name and number of its only port.
+    /// A container with one port: the container's name, the port's name and the port's number.
     impl Described for (&str, &str, u16) {
         fn name(&self) -> &str {
             self.0
@@ -297,16 +297,20 @@ mod tests {
     }
 
     #[test]
-    fn each_sign_counts_before_the_next() {
-        let (named, second) = (("stellar-core", "", 1), ("core", "", 1));
-        let (by_name, by_number, other) = (("a", "peer", 1), ("b", "", 11625), ("c", "http", 80));
+    fn find_prefers_container_name_then_port_name_then_number() {
+        let stellar_core = ("stellar-core", "", 1);
+        let core = ("core", "", 1);
+        let port_name = ("a", "peer", 1);
+        let port_number = ("b", "", 11625);
+        let unrelated = ("c", "http", 80);
+
         for (containers, expected) in [
-            (vec![by_name, by_number, second, named], Some(named)),
-            (vec![by_name, by_number, second], Some(second)),
-            (vec![other], Some(other)),
-            (vec![by_number, other, by_name], Some(by_name)),
-            (vec![other, by_number], Some(by_number)),
-            (vec![other, other], None),
+            (vec![port_name, port_number, core, stellar_core], Some(stellar_core)),
+            (vec![port_name, port_number, core], Some(core)),
+            (vec![unrelated], Some(unrelated)),
+            (vec![port_number, unrelated, port_name], Some(port_name)),
+            (vec![unrelated, port_number], Some(port_number)),
+            (vec![unrelated, unrelated], None),
             (vec![], None),
         ] {
             assert_eq!(find(&containers.iter().copied(), || 11625), expected, "{containers:?}");
@@ -314,30 +318,33 @@ mod tests {
     }
 
     #[test]
-    fn a_name_never_beats_the_usual_number_in_silence() {
-        let (peer, command) = ((11625, false), (11626, false));
+    fn ports_warn_when_an_ambiguous_name_overrides_the_default() {
+        let quiet = |port: u16| (port, false);
+        let warned = |port: u16| (port, true);
+        let defaults = [quiet(11625), quiet(11626)];
+
+        // The expected values are the peer port and the command port.
         for (declared, expected) in [
-            (vec![], [peer, command]),
-            (vec![("http", 8000), ("peer", 11625), ("admin", 11626)], [peer, command]),
-            (vec![("http", 11626)], [peer, command]),
-            (vec![("core", 11625)], [peer, command]),
-            (vec![("core", 80), ("core-peer", 11626)], [(11626, false), (80, false)]),
-            (vec![("http", 8000)], [peer, (8000, true)]),
-            (vec![("command", 80), ("", 11626)], [peer, (80, true)]),
-            (vec![("peer", 2380), ("overlay", 11625)], [(2380, true), command]),
+            (vec![], defaults),
+            (vec![("http", 8000), ("peer", 11625), ("admin", 11626)], defaults),
+            (vec![("http", 11626)], defaults),
+            (vec![("core", 11625)], defaults),
+            (vec![("core", 80), ("core-peer", 11626)], [quiet(11626), quiet(80)]),
+            (vec![("http", 8000)], [quiet(11625), warned(8000)]),
+            (vec![("command", 80), ("", 11626)], [quiet(11625), warned(80)]),
+            (vec![("peer", 2380), ("overlay", 11625)], [warned(2380), quiet(11626)]),
         ] {
-            let all = declared
+            let container_ports = declared
                 .iter()
                 .map(|(name, number)| json!({ "name": name, "containerPort": number }));
-            let pod = json!({ "containers": [{ "ports": all.collect::<Vec<_>>() }] });
+            let pod = json!({ "containers": [{ "ports": container_ports.collect::<Vec<_>>() }] });
             let set = json!({ "spec": { "template": { "spec": pod } } });
             let set = Json::from(&set);
+
             let found = ports(&set, find_in_stateful_set(&set).unwrap()).map(Result::unwrap);
-            assert_eq!(
-                found.map(|port| (port.number, port.warning.is_some())),
-                expected,
-                "{declared:?}"
-            );
+
+            let actual = found.map(|port| (port.number, port.warning.is_some()));
+            assert_eq!(actual, expected, "{declared:?}");
         }
     }
 }

@@ -37,7 +37,7 @@ mod tests {
     use crate::kubernetes::mock::{Call, api_server};
 
     #[tokio::test]
-    async fn a_list_is_read_in_parts_of_sixteen_to_its_end() {
+    async fn list_in_parts_reads_all_pages_with_a_limit_of_16() {
         let (client, calls) = api_server(|call| {
             let (name, next) = match call.parameter("continue") {
                 None => ("first", "2"),
@@ -49,18 +49,20 @@ mod tests {
                 "items": [{ "metadata": { "name": name } }],
             })
         });
-        let mut parts = Vec::new();
+        let mut pages = Vec::new();
         let api: Api<ConfigMap> = Api::namespaced(client, "a");
-        let on_page = |page: Vec<ConfigMap>| parts.push(page.iter().map(ConfigMap::name_any).collect::<Vec<_>>());
+        let on_page = |page: Vec<ConfigMap>| pages.push(page.iter().map(ConfigMap::name_any).collect::<Vec<_>>());
+
         list_in_parts(&api, ListParams::default().labels("of"), on_page)
             .await
             .unwrap();
-        assert_eq!(parts, [["first"], ["second"], ["third"]]);
+
+        assert_eq!(pages, [["first"], ["second"], ["third"]]);
         let calls = calls.all();
-        let asked: Vec<_> = calls.iter().map(|call| call.parameter("continue")).collect();
-        assert_eq!(asked, [None, Some("2"), Some("3")]);
-        let in_parts =
+        let tokens: Vec<_> = calls.iter().map(|call| call.parameter("continue")).collect();
+        assert_eq!(tokens, [None, Some("2"), Some("3")]);
+        let has_parameters =
             |call: &Call| call.parameter("limit") == Some("16") && call.parameter("labelSelector") == Some("of");
-        assert!(calls.iter().all(in_parts), "{calls:?}");
+        assert!(calls.iter().all(has_parameters), "{calls:?}");
     }
 }

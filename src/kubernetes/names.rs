@@ -144,8 +144,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_distance_is_what_it_is_where_it_is_small() {
-        for (one, other, number) in [
+    fn edit_distance_is_exact_within_limit_and_none_beyond() {
+        for (left, right, distance) in [
             ("", "", 0),
             ("", "ab", 2),
             ("abc", "abc", 0),
@@ -156,10 +156,10 @@ mod tests {
             ("aaaaaaaa", "bbbbbbbb", 8),
             ("xabcdefgh", "abcdefghx", 2),
         ] {
-            for most in 0..10 {
-                let found = (edit_distance(one, other, most), edit_distance(other, one, most));
-                let wanted = (number <= most).then_some(number);
-                assert_eq!(found, (wanted, wanted), "{one} {other} {most}");
+            for max in 0..10 {
+                let expected = (distance <= max).then_some(distance);
+                assert_eq!(edit_distance(left, right, max), expected, "{left} {right} {max}");
+                assert_eq!(edit_distance(right, left, max), expected, "{right} {left} {max}");
             }
         }
     }
@@ -168,20 +168,24 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(2026), ..ProptestConfig::default() })]
 
         #[test]
-        fn the_bounds_hide_no_near_text(one in "[abAB_0]{0,6}", other in "[abAB_0]{0,6}", most in 0..5_usize) {
-            let expected = Some(strsim::levenshtein(&one, &other)).filter(|edits| *edits <= most);
-            prop_assert_eq!(edit_distance(&one, &other, most), expected);
+        fn edit_distance_matches_levenshtein_within_limit(
+            a in "[abAB_0]{0,6}", b in "[abAB_0]{0,6}", max in 0..5_usize,
+        ) {
+            let expected = Some(strsim::levenshtein(&a, &b)).filter(|edits| *edits <= max);
+            prop_assert_eq!(edit_distance(&a, &b, max), expected);
         }
     }
 
     #[test]
-    fn each_rule_takes_what_kubernetes_takes() {
-        let (long, longer) = ("a".repeat(63), "a".repeat(64));
-        for (text, label, subdomain, value) in [
+    fn name_checks_accept_what_kubernetes_accepts() {
+        let long = "a".repeat(63);
+        let too_long = "a".repeat(64);
+
+        for (text, dns_label, subdomain, label_value) in [
             ("stellar", true, true, true),
             ("1-a", true, true, true),
             (&long, true, true, true),
-            (&longer, false, true, false),
+            (&too_long, false, true, false),
             ("a.b", false, true, true),
             ("a..b", false, false, true),
             ("A_b", false, false, true),
@@ -192,7 +196,7 @@ mod tests {
             (&format!("{long}.{long}.{long}.{long}"), false, false, false),
         ] {
             let found = (is_dns_label(text), is_subdomain(text), is_label_value(text));
-            assert_eq!(found, (label, subdomain, value), "{text:?}");
+            assert_eq!(found, (dns_label, subdomain, label_value), "{text:?}");
         }
     }
 }

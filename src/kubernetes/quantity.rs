@@ -78,8 +78,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_read_as_kubernetes_reads_them() {
-        for (text, same) in [
+    fn quantities_compare_by_value_across_notations() {
+        for (text, equivalent) in [
             ("1", "1000m"),
             ("1.5", "1500m"),
             ("1Gi", "1024Mi"),
@@ -90,14 +90,19 @@ mod tests {
             ("5.", "5"),
         ] {
             assert!(Quantity::parse(text).is_some(), "{text}");
-            assert_eq!(Quantity::parse(text), Quantity::parse(same), "{text} = {same}");
+            assert_eq!(
+                Quantity::parse(text),
+                Quantity::parse(equivalent),
+                "{text} = {equivalent}"
+            );
         }
+
         assert!(Quantity::parse("99Gi") < Quantity::parse("100Gi"));
         assert!(Quantity::parse("0").is_some_and(Quantity::is_zero));
     }
 
     #[test]
-    fn what_is_no_amount_is_refused() {
+    fn parse_rejects_invalid_quantities() {
         for text in ["", "Gi", "100GB", "1 Gi", "-1", "1..2", "ten", "1e", "1e999", "."] {
             assert_eq!(Quantity::parse(text), None, "{text}");
         }

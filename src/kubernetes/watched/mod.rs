@@ -211,17 +211,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn null_is_an_absent_field_everywhere() {
+    fn null_fields_deserialize_as_absent() {
         let pod = json!({
             "metadata": null,
             "spec": { "containers": null, "initContainers": [{ "name": null }], "volumes": [{ "name": null }] },
             "status": { "containerStatuses": [{ "name": null, "ready": null, "restartCount": null }] },
         });
         let pod: Pod = serde_json::from_value(pod).unwrap();
-        assert_eq!(
-            (pod.metadata, pod.spec.unwrap().containers.len()),
-            (ObjectMeta::default(), 0)
-        );
+        assert_eq!(pod.metadata, ObjectMeta::default());
+        assert_eq!(pod.spec.unwrap().containers.len(), 0);
+
         let set =
             json!({ "spec": { "selector": null, "template": null, "volumeClaimTemplates": [{ "metadata": null }] } });
         let set: StatefulSet = serde_json::from_value(set).unwrap();
@@ -229,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_a_pod_of_the_api_server() {
+    fn pod_and_stateful_set_use_the_standard_api_paths() {
         assert_eq!(Pod::url_path(&(), Some("a")), "/api/v1/namespaces/a/pods");
         assert_eq!(StatefulSet::url_path(&(), None), "/apis/apps/v1/statefulsets");
     }
