@@ -179,86 +179,57 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_is_called_as_kubernetes_calls_it() {
-        for (method, uri, verb, resource) in [
-            (
-                Method::GET,
-                "/api/v1/namespaces/a/pods?watch=true&limit=1",
-                "watch",
-                "pods",
-            ),
-            (Method::GET, "/api/v1/pods", "list", "pods"),
-            (
-                Method::PATCH,
-                "/apis/apps/v1/namespaces/a/statefulsets/b/status",
-                "patch",
-                "statefulsets/status",
-            ),
-            (Method::GET, "/api/v1/namespaces/a", "get", "namespaces"),
-            (
-                Method::GET,
-                "/api/v1/namespaces/a/configmaps/watch=true",
-                "get",
-                "configmaps",
-            ),
-            (
-                Method::PATCH,
-                "/apis/apps/v1/namespaces/a/statefulsets/b?force=true",
-                "patch",
-                "statefulsets",
-            ),
-            (
-                Method::PATCH,
-                "/apis/stellar.org/v1alpha1/namespaces/a/stellarnodes/b/status",
-                "patch",
-                "stellarnodes/status",
-            ),
-            (
-                Method::POST,
-                "/apis/events.k8s.io/v1/namespaces/a/events",
-                "create",
-                "events",
-            ),
-            (Method::DELETE, "/api/v1/namespaces/a/pods/b", "delete", "pods"),
-            (Method::GET, "/apis/example.org/v1/anything", "list", "other"),
-            (Method::GET, "/version", "list", "other"),
-            (Method::GET, "/", "list", "other"),
+    fn request_maps_to_its_kubernetes_verb_and_resource() {
+        let set = "/apis/apps/v1/namespaces/a/statefulsets/b";
+        let node = "/apis/stellar.org/v1alpha1/namespaces/a/stellarnodes/b";
+
+        for (request, verb, resource) in [
+            ("GET /api/v1/namespaces/a/pods?watch=true&limit=1", "watch", "pods"),
+            ("GET /api/v1/pods", "list", "pods"),
+            (&format!("PATCH {set}/status"), "patch", "statefulsets/status"),
+            ("GET /api/v1/namespaces/a", "get", "namespaces"),
+            ("GET /api/v1/namespaces/a/configmaps/watch=true", "get", "configmaps"),
+            (&format!("PATCH {set}?force=true"), "patch", "statefulsets"),
+            (&format!("PATCH {node}/status"), "patch", "stellarnodes/status"),
+            ("POST /apis/events.k8s.io/v1/namespaces/a/events", "create", "events"),
+            ("DELETE /api/v1/namespaces/a/pods/b", "delete", "pods"),
+            ("GET /apis/example.org/v1/anything", "list", "other"),
+            ("GET /version", "list", "other"),
+            ("GET /", "list", "other"),
         ] {
-            assert_eq!(
-                verb_and_resource(&method, &uri.parse().unwrap()),
-                (verb, resource),
-                "{uri}"
-            );
+            let (method, uri) = request.split_once(' ').unwrap();
+            let actual = verb_and_resource(&method.parse().unwrap(), &uri.parse().unwrap());
+            assert_eq!(actual, (verb, resource), "{request}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_that_nobody_waits_for_any_more_had_no_answer() {
+    async fn cancelled_call_is_counted_as_no_answer() {
         let metrics = Arc::new(Metrics::default());
-        let silent = tower::service_fn(|_: Request<()>| std::future::pending::<Result<Response<()>, Infallible>>());
-        let mut counted = CountCalls(Arc::clone(&metrics)).layer(silent);
+        let hanging = tower::service_fn(|_: Request<()>| std::future::pending::<Result<Response<()>, Infallible>>());
+        let mut counted = CountCalls(Arc::clone(&metrics)).layer(hanging);
         let request = Request::get("/api/v1/namespaces/a/pods/b").body(()).unwrap();
-        let given_up = tokio::time::timeout(Duration::from_secs(10), counted.call(request)).await;
-        assert!(given_up.is_err());
+
+        let timed_out = tokio::time::timeout(Duration::from_secs(10), counted.call(request)).await;
+
+        assert!(timed_out.is_err());
         let text = metrics.text(crate::metrics::Format::Prometheus, true);
         let line = r#"stellar_operator_api_calls_total{verb="get",resource="pods",outcome="no_answer"} 1"#;
         assert!(text.contains(line), "{text}");
     }
 
     #[test]
-    fn a_code_is_put_into_one_of_a_few_words() {
-        let outcomes = [200, 201, 404, 409, 429, 500, 503].map(outcome);
-        assert_eq!(
-            outcomes,
-            [
-                "ok",
-                "ok",
-                "client_error",
-                "conflict",
-                "throttled",
-                "server_error",
-                "server_error"
-            ]
-        );
+    fn status_code_maps_to_an_outcome_label() {
+        for (code, label) in [
+            (200, "ok"),
+            (201, "ok"),
+            (404, "client_error"),
+            (409, "conflict"),
+            (429, "throttled"),
+            (500, "server_error"),
+            (503, "server_error"),
+        ] {
+            assert_eq!(outcome(code), label, "{code}");
+        }
     }
 }

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_accept_header_picks_the_format() {
+    fn accept_header_selects_the_format() {
         for (accept, format) in [
             ("", Format::Prometheus),
             ("*/*", Format::Prometheus),
@@ -102,8 +102,8 @@ mod tests {
     }
 
     #[test]
-    fn the_older_text_has_the_names_of_its_samples() {
-        let open = "\
+    fn open_metrics_text_converts_to_prometheus_format() {
+        let open_metrics = "\
 # HELP calls Calls, in all.
 # TYPE calls counter
 calls_total{verb=\"get\"} 3
@@ -116,7 +116,7 @@ build_info{version=\"1\"} 1
 took_seconds 0.5
 # EOF
 ";
-        let older = "\
+        let prometheus = "\
 # HELP calls_total Calls, in all.
 # TYPE calls_total counter
 calls_total{verb=\"get\"} 3
@@ -127,7 +127,8 @@ build_info{version=\"1\"} 1
 # TYPE took_seconds gauge
 took_seconds 0.5
 ";
-        assert_eq!(Format::Prometheus.of(open.to_owned()), older);
-        assert_eq!(Format::OpenMetrics.of(open.to_owned()), open);
+
+        assert_eq!(Format::Prometheus.of(open_metrics.to_owned()), prometheus);
+        assert_eq!(Format::OpenMetrics.of(open_metrics.to_owned()), open_metrics);
     }
 }

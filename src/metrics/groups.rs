@@ -289,13 +289,15 @@ mod tests {
     }
 
     #[test]
-    fn a_label_holds_nothing_that_a_terminal_obeys() {
+    fn labels_escape_control_characters() {
         let [(_, namespace), (_, config_map)] = labels("a\u{1b}[2J\nb", "c\u{1b}[2J\nd");
-        assert_eq!((&*namespace, &*config_map), (r"a\u{1b}[2J\nb", r"c\u{1b}[2J\nd"));
+
+        assert_eq!(&*namespace, r"a\u{1b}[2J\nb");
+        assert_eq!(&*config_map, r"c\u{1b}[2J\nd");
     }
 
     #[test]
-    fn what_is_gone_has_no_series() {
+    fn series_disappear_when_group_is_removed_or_leadership_is_lost() {
         let mut registry = Registry::default();
         let groups = Groups::register(&mut registry);
         let text = || {
@@ -303,10 +305,15 @@ mod tests {
             encode(&mut text, &registry).unwrap();
             text
         };
+        let gauge_count = |text: &str, label: &str| {
+            let is_gauge = |line: &&str| line.contains(label) && !line.contains("restarts_");
+            text.lines().filter(is_gauge).count()
+        };
+
         groups.set_leading(true);
         groups.set_groups(vec![group("a", &[("PeersChanged", 2)]), group("b", &[])], 1);
         groups.count_restart("stellar", "b", "NotLinked");
-        let first = text();
+        let with_both = text();
         for line in [
             r#"peers{namespace="stellar",configmap="a"} 4"#,
             r#"validators{namespace="stellar",configmap="b"} 5"#,
@@ -322,23 +329,20 @@ mod tests {
             r#"restarts_total{namespace="stellar",configmap="a",cause="SpecChanged"} 0"#,
             "turns 1",
         ] {
-            assert!(first.contains(line), "{line} is not in\n{first}");
+            assert!(with_both.contains(line), "{line} is not in\n{with_both}");
         }
+
         groups.set_groups(vec![group("b", &[])], 0);
-        let then = text();
-        let series = |text: &str, group: &str| {
-            text.lines()
-                .filter(|line| line.contains(group) && !line.contains("restarts_"))
-                .count()
-        };
-        assert_eq!(series(&then, r#"configmap="a""#), 0, "{then}");
-        assert!(series(&then, r#"configmap="b""#) > 5, "{then}");
-        assert!(then.contains("turns 0"), "{then}");
+        let without_a = text();
+        assert_eq!(gauge_count(&without_a, r#"configmap="a""#), 0, "{without_a}");
+        assert!(gauge_count(&without_a, r#"configmap="b""#) > 5, "{without_a}");
+        assert!(without_a.contains("turns 0"), "{without_a}");
+
         groups.set_leading(false);
-        // From a decision that was on its way when the lead was lost.
+        // A cycle that was still running when leadership was lost reports late.
         groups.set_groups(vec![group("b", &[])], 1);
-        let last = text();
-        assert_eq!(series(&last, r#"configmap="b""#), 0, "{last}");
-        assert!(last.contains("turns 0"), "{last}");
+        let not_leading = text();
+        assert_eq!(gauge_count(&not_leading, r#"configmap="b""#), 0, "{not_leading}");
+        assert!(not_leading.contains("turns 0"), "{not_leading}");
     }
 }

@@ -260,8 +260,8 @@ mod tests {
 
     use super::*;
 
-    /// Everything that is ever exported, once.
-    fn of_everything() -> Metrics {
+    /// Returns metrics in which every family has at least one sample.
+    fn all_metrics() -> Metrics {
         let metrics = Metrics::default();
         metrics.reviewed("mutate", Outcome::Allowed, Duration::from_millis(1));
         metrics.reviewed("mutate", Outcome::Allowed, Duration::from_millis(1));
@@ -305,13 +305,14 @@ mod tests {
         metrics
     }
 
-    fn shipped(file: &str) -> String {
+    fn read_repo_file(file: &str) -> String {
         fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap()
     }
 
     #[test]
-    fn what_was_counted_is_in_the_text() {
-        let text = of_everything().text(Format::OpenMetrics, true);
+    fn text_contains_the_recorded_values() {
+        let text = all_metrics().text(Format::OpenMetrics, true);
+
         for line in [
             r#"stellar_operator_admission_reviews_total{path="mutate",outcome="allowed"} 2"#,
             r#"stellar_operator_restarts_total{namespace="stellar",configmap="stellar-peers",cause="PeersChanged"} 1"#,
@@ -324,35 +325,40 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_lead_knows_nothing_of_the_groups() {
-        let metrics = of_everything();
+    fn non_leader_exports_no_group_gauges() {
+        let metrics = all_metrics();
+
         metrics.leading(false);
+
         let text = metrics.text(Format::Prometheus, true);
-        let of_groups = text.lines().filter(|line| line.contains("stellar-peers"));
-        let of_groups: Vec<&str> = of_groups.filter(|line| !line.contains("restarts_total")).collect();
-        assert!(of_groups.is_empty(), "{of_groups:#?}");
+        let is_group_gauge = |line: &&str| line.contains("stellar-peers") && !line.contains("restarts_total");
+        let gauges: Vec<&str> = text.lines().filter(is_group_gauge).collect();
+        assert!(gauges.is_empty(), "{gauges:#?}");
     }
 
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: process metrics come from /proc")]
-    fn the_documentation_names_what_is_exported_and_nothing_else() {
-        let text = of_everything().text(Format::Prometheus, true);
+    fn docs_list_exactly_the_exported_metrics() {
+        let text = all_metrics().text(Format::Prometheus, true);
         let exported = |keyword: &'static str| {
             let lines = text.lines().filter_map(move |line| line.strip_prefix(keyword));
             lines
                 .filter_map(|line| line.split_once(' '))
                 .collect::<BTreeMap<_, _>>()
         };
-        let (help, kinds) = (exported("# HELP "), exported("# TYPE "));
+        let help = exported("# HELP ");
+        let kinds = exported("# TYPE ");
         let expected: BTreeSet<String> = help
             .iter()
             .map(|(name, help)| format!("| `{name}` | {} | {} |", kinds[name], help.trim_end_matches('.')))
             .collect();
-        let documented = shipped("docs/metrics.md");
+
+        let documented = read_repo_file("docs/metrics.md");
         let rows = documented
             .lines()
             .filter(|line| line.starts_with("| `stellar_operator_") || line.starts_with("| `process_"));
         let rows: BTreeSet<String> = rows.map(str::to_owned).collect();
+
         let missing: Vec<_> = expected.difference(&rows).collect();
         let stale: Vec<_> = rows.difference(&expected).collect();
         assert!(
@@ -362,23 +368,24 @@ mod tests {
     }
 
     #[test]
-    fn alerts_and_dashboard_name_only_what_is_exported() {
-        let text = of_everything().text(Format::Prometheus, true);
+    fn alerts_and_dashboard_use_only_exported_metrics() {
+        let text = all_metrics().text(Format::Prometheus, true);
         let is_name = |letter: char| letter.is_ascii_lowercase() || letter == '_';
         let samples: BTreeSet<&str> = text
             .lines()
             .filter(|line| !line.starts_with('#'))
             .filter_map(|line| line.split(['{', ' ']).next())
             .collect();
+
         for file in ["manifests/monitoring/rules.yaml", "manifests/monitoring/dashboard.json"] {
-            let content = shipped(file);
-            let mut named = 0;
-            for (place, _) in content.match_indices("stellar_operator_") {
-                let name = content[place..].split(|letter| !is_name(letter)).next().unwrap();
+            let content = read_repo_file(file);
+            let mut references = 0;
+            for (offset, _) in content.match_indices("stellar_operator_") {
+                let name = content[offset..].split(|letter| !is_name(letter)).next().unwrap();
                 assert!(samples.contains(name), "{file} names {name}, which is not exported");
-                named += 1;
+                references += 1;
             }
-            assert!(named > 5, "{file} names {named} metrics");
+            assert!(references > 5, "{file} names {references} metrics");
         }
     }
 }

@@ -120,49 +120,54 @@ mod tests {
         (status, String::from_utf8(body.to_vec()).unwrap())
     }
 
-    /// The test has one thread, and the rendering lasts until the probe has its answer.
+    /// The runtime has one thread, and rendering blocks until the probe has its response.
     #[tokio::test]
-    async fn a_probe_is_answered_while_the_metrics_are_rendered() {
-        let (begins, begun) = tokio::sync::oneshot::channel();
-        let (answered, answer) = std::sync::mpsc::channel();
+    async fn readyz_responds_while_metrics_are_being_rendered() {
+        let (started_tx, started_rx) = tokio::sync::oneshot::channel();
+        let (resume_tx, resume_rx) = std::sync::mpsc::channel();
         let metrics = Arc::new(Metrics::default());
         metrics.leading(true);
         metrics.nodes(move || {
-            begins.send(()).unwrap();
-            answer.recv_timeout(std::time::Duration::from_secs(30)).unwrap();
+            started_tx.send(()).unwrap();
+            resume_rx.recv_timeout(std::time::Duration::from_secs(30)).unwrap();
             BTreeMap::new()
         });
         let router = router(Readiness::default(), metrics);
-        let ask = |path: &str| router.clone().oneshot(Request::get(path).body(Body::empty()).unwrap());
-        let scrape = tokio::spawn(ask("/metrics"));
-        begun.await.unwrap();
-        assert_eq!(ask("/readyz").await.unwrap().status(), StatusCode::OK);
-        answered.send(()).unwrap();
+        let request = |path: &str| router.clone().oneshot(Request::get(path).body(Body::empty()).unwrap());
+
+        let scrape = tokio::spawn(request("/metrics"));
+        started_rx.await.unwrap();
+        assert_eq!(request("/readyz").await.unwrap().status(), StatusCode::OK);
+
+        resume_tx.send(()).unwrap();
         assert_eq!(scrape.await.unwrap().unwrap().status(), StatusCode::OK);
     }
 
     #[tokio::test]
-    async fn ready_when_every_condition_holds() {
+    async fn ready_only_when_every_condition_is_met() {
         let readiness = Readiness::default();
         readiness.require("certificate", "no certificate yet");
         readiness.require("caBundle", "not looked at yet");
+
         readiness.met("caBundle");
-        assert_eq!(
-            get(&readiness, "/readyz").await,
-            (503, "certificate: no certificate yet\n".to_owned())
-        );
+        let not_ready = (503, "certificate: no certificate yet\n".to_owned());
+        assert_eq!(get(&readiness, "/readyz").await, not_ready);
         assert_eq!(get(&readiness, "/healthz").await.0, 200);
+
         readiness.unmet("certificate", "a\u{1b}[2J\nb");
         let (_, text) = get(&readiness, "/readyz").await;
-        assert_eq!(text, "certificate: a\\u{1b}[2J\\nb\n");
+        assert_eq!(text, "certificate: a\\u{1b}[2J\\nb\n", "control characters are escaped");
+
         readiness.met("certificate");
         assert_eq!(get(&readiness, "/readyz").await, (200, "ok\n".to_owned()));
+
         readiness.clone().unmet("certificate", "expired");
-        assert!(!readiness.is_ready(), "a clone speaks for all");
-        let scraped = get(&readiness, "/metrics").await.1;
+        assert!(!readiness.is_ready(), "clones share their state");
+        let (_, scraped) = get(&readiness, "/metrics").await;
         assert!(scraped.contains("\nstellar_operator_ready 0\n"), "{scraped}");
+
         readiness.met("certificate");
-        let scraped = get(&readiness, "/metrics").await.1;
+        let (_, scraped) = get(&readiness, "/metrics").await;
         assert!(scraped.contains("\nstellar_operator_ready 1\n"), "{scraped}");
     }
 }

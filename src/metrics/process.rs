@@ -108,11 +108,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_read_from_proc() {
+    fn cpu_memory_and_file_limit_are_parsed_from_proc_files() {
         let stat = "7 (a) b (c)) S 1 7 7 0 -1 4194560 900 0 12 0 250 50 0 0 20 0 9 0 5000 1000 200 1";
         assert_eq!(cpu_seconds(stat), Some(3.0));
         assert_eq!(cpu_seconds(""), None);
+
         assert_eq!(kibibytes("Name:\ta\nVmRSS:\t    2048 kB\n", "VmRSS:"), Some(2048));
+
         let limits = "Limit    Soft Limit   Hard Limit   Units\nMax open files    1024    4096    files\n";
         assert_eq!(max_open_files(limits), Some(1024));
         assert_eq!(

@@ -16,10 +16,10 @@ pub(crate) async fn fake_stellar_core(network: &'static str) -> String {
             stream.read_exact(&mut body).await.unwrap();
             hello::decode(&body).unwrap();
             let now = u64::try_from(clock::now().as_second()).unwrap();
-            let own = hello::encode(&Network::parse(network), now).unwrap();
-            // The network's id: after length, version, sequence, type and three versions.
-            if own[32..64] == [&head[..], &body].concat()[32..64] {
-                stream.write_all(&own).await.unwrap();
+            let reply = hello::encode(&Network::parse(network), now).unwrap();
+            // Bytes 32 to 64 are the network ID. They follow the length, version, sequence, type and three versions.
+            if reply[32..64] == [&head[..], &body].concat()[32..64] {
+                stream.write_all(&reply).await.unwrap();
             }
         }
     });

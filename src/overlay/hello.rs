@@ -225,7 +225,7 @@ fn certificate_digest(network_id: &[u8; 32], expires: u64, session_key: &[u8; 32
 mod tests {
     use super::*;
 
-    /// What stellar-core 26.1.0 answered, without its first four bytes.
+    /// A HELLO from stellar-core 26.1.0 in hex, without its four-byte length header.
     const RECORDED: &str = "\
         0000000000000000000000000000000d0000001a0000002800000026b1dbbdc495210f87cfc13c36eefa0ac2d702d8630233192ed989de88\
         aa9603fb0000000f7632362e312e302d707269766174650000002d6900000000edb222a91c6b45506575bb711b4823987d1b5da44881f176\
@@ -234,42 +234,48 @@ mod tests {
         47f3be0443b14b204b78151922013a93f24821c34c3637ccaab7a4b1ef7c6f9a7e7befca0000000000000000000000000000000000000000\
         000000000000000000000000";
 
-    fn bytes(text: &str) -> Vec<u8> {
+    fn from_hex(text: &str) -> Vec<u8> {
         let pairs = text.as_bytes().chunks(2);
-        let byte = |key_pair: &[u8]| u8::from_str_radix(std::str::from_utf8(key_pair).unwrap(), 16).unwrap();
+        let byte = |digits: &[u8]| u8::from_str_radix(std::str::from_utf8(digits).unwrap(), 16).unwrap();
         pairs.map(byte).collect()
     }
 
     #[test]
-    fn the_answer_of_a_real_stellar_core_is_read() {
-        let mut recorded = bytes(RECORDED);
-        assert_eq!(body_length(0x8000_0124_u32.to_be_bytes()).unwrap(), recorded.len());
+    fn decode_reads_a_recorded_hello_from_stellar_core() {
+        let recorded = from_hex(RECORDED);
+
         let peer = decode(&recorded).unwrap();
+
+        assert_eq!(body_length(0x8000_0124_u32.to_be_bytes()).unwrap(), recorded.len());
         assert!(peer.key.starts_with('G') && peer.key.len() == 56, "{peer:?}");
-        assert_eq!(
-            (peer.version.as_str(), peer.protocol, peer.overlay_versions, peer.port),
-            ("v26.1.0-private", 26, (38, 40), 11625)
-        );
-        recorded[100] ^= 1;
-        assert!(
-            matches!(decode(&recorded), Err(HelloError::InvalidSignature(_))),
-            "another key"
-        );
+        assert_eq!(peer.version.as_str(), "v26.1.0-private");
+        assert_eq!(peer.protocol, 26);
+        assert_eq!(peer.overlay_versions, (38, 40));
+        assert_eq!(peer.port, 11625);
     }
 
     #[test]
-    fn our_own_hello_proves_its_key() {
-        let sent = encode(&Network::parse("testnet"), 1_000).unwrap();
-        let (head, body) = sent.split_first_chunk().unwrap();
+    fn decode_rejects_the_signature_when_the_key_is_altered() {
+        let mut altered = from_hex(RECORDED);
+        altered[100] ^= 1; // This byte is part of the public key.
+
+        assert!(matches!(decode(&altered), Err(HelloError::InvalidSignature(_))));
+    }
+
+    #[test]
+    fn encode_writes_a_valid_hello_with_a_fresh_key() {
+        let first = encode(&Network::parse("testnet"), 1_000).unwrap();
+        let second = encode(&Network::parse("testnet"), 1_000).unwrap();
+
+        let (head, body) = first.split_first_chunk().unwrap();
         assert_eq!(body_length(*head).unwrap(), body.len());
-        let read = decode(body).unwrap();
-        assert_eq!((read.port, read.version.as_str()), (0, "stellar-operator probe"));
-        let other = encode(&Network::parse("testnet"), 1_000).unwrap();
-        assert_ne!(sent, other, "each has a key of its own");
+        let peer = decode(body).unwrap();
+        assert_eq!((peer.port, peer.version.as_str()), (0, "stellar-operator probe"));
+        assert_ne!(first, second, "each HELLO has a new key");
     }
 
     #[test]
-    fn other_answers_are_refused() {
+    fn malformed_headers_and_bodies_are_rejected() {
         for head in [*b"HTTP", *b"SSH-", 0x8fff_ffff_u32.to_be_bytes(), [0; 4]] {
             assert!(matches!(body_length(head), Err(HelloError::Malformed)), "{head:?}");
         }

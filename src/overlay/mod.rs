@@ -78,10 +78,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_a_stellar_core_of_the_network_answers() {
+    async fn handshake_succeeds_only_on_the_same_network() {
         let address = fake_stellar_core("testnet").await;
+
         let peer = handshake(&address, &Network::parse("testnet")).await.unwrap();
         assert!(peer.key.starts_with('G'), "{peer:?}");
+
         let error = handshake(&address, &Network::parse("mainnet")).await.unwrap_err();
         assert!(matches!(error, HandshakeError::Closed(_)), "{error:?}");
     }

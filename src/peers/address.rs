@@ -34,9 +34,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_operator_writes_is_an_address() {
+    fn only_ipv4_or_the_nodes_dns_name_with_a_port_is_valid() {
         let node = NodeId::new("stellar", "validator-1");
         let name = "validator-1-0.validator-1-headless.stellar.svc.cluster.local";
+
         for (good, port) in [
             ("10.244.0.2:11625".to_owned(), 11625),
             ("10.244.0.2:1".to_owned(), 1),
@@ -44,6 +45,7 @@ mod tests {
         ] {
             assert_eq!(port_of_address(&node, &good), Some(port), "{good}");
         }
+
         for bad in [
             "",
             "10.244.0.2",
@@ -65,7 +67,8 @@ mod tests {
         ] {
             assert_eq!(port_of_address(&node, bad), None, "{bad:?}");
         }
-        let endless = format!("{name}{}:11625", ".a".repeat(120));
-        assert_eq!(port_of_address(&node, &endless), None);
+
+        let too_long = format!("{name}{}:11625", ".a".repeat(120));
+        assert_eq!(port_of_address(&node, &too_long), None);
     }
 }

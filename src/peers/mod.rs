@@ -288,68 +288,64 @@ fn quote_entry(entry: &RawValue) -> String {
 }
 
 #[cfg(test)]
+mod fixtures;
+
+#[cfg(test)]
 #[path = "list_tests.rs"]
 mod list_tests;
 
 #[cfg(test)]
 mod tests {
+    use super::fixtures::peer_list;
     use super::*;
 
-    pub(super) fn list(members: usize) -> PeerList {
-        let since = Timestamp::UNIX_EPOCH;
-        let members = (0..members)
-            .map(|i| PeerRecord {
-                node: NodeId::new("stellar", format!("validator-{i}")),
-                port: 11625,
-                address: Some(format!("10.244.{}.{}:11625", i / 250, i % 250)),
-                since,
-                history: None,
-            })
-            .collect();
-        PeerList::new(since, members)
-    }
-
     #[test]
-    fn a_view_holds_identities_and_ports_but_no_addresses() {
+    fn view_depends_on_members_and_ports_but_not_addresses() {
         let node = NodeId::new("stellar", "validator-0");
-        let before = list(4);
+        let before = peer_list(4);
+
         let mut moved = before.clone();
         moved.members[2].address = Some("10.9.9.9:11625".to_owned());
         assert_eq!(before.view_of(&node), moved.view_of(&node));
+
         let mut other_port = before.clone();
         other_port.members[2].port = 11700;
         assert_ne!(before.view_of(&node), other_port.view_of(&node));
-        assert_ne!(before.view_of(&node), list(3).view_of(&node));
-        assert_eq!(list(1).view_of(&node), View::empty());
+
+        assert_ne!(before.view_of(&node), peer_list(3).view_of(&node));
+        assert_eq!(peer_list(1).view_of(&node), View::empty());
         for (node, view) in before.views() {
             assert_eq!(view, before.view_of(&node));
         }
     }
 
     #[test]
-    fn a_list_is_the_same_bytes_whatever_the_order() {
-        let mut shuffled = list(5);
+    fn json_round_trips_and_does_not_depend_on_member_order() {
+        let mut shuffled = peer_list(5);
         shuffled.members.reverse();
+
         assert_eq!(
             PeerList::new(shuffled.version, shuffled.members).to_json(),
-            list(5).to_json()
+            peer_list(5).to_json()
         );
-        assert_eq!(PeerList::parse(&list(5).to_json()).unwrap(), list(5));
+        assert_eq!(PeerList::parse(&peer_list(5).to_json()).unwrap(), peer_list(5));
         assert!(PeerList::parse("{}").is_err());
     }
 
     #[test]
-    fn a_list_without_a_network_is_anybodys_and_its_views_are_those_of_one_that_has_it() {
-        let before = list(3);
-        assert!(!before.to_json().contains("network"), "as programs wrote it before");
-        let after = PeerList {
+    fn network_field_is_optional_and_does_not_affect_views() {
+        let without_network = peer_list(3);
+        let with_network = PeerList {
             network: Some("Private ; 2026".to_owned()),
-            ..before.clone()
+            ..without_network.clone()
         };
-        assert_eq!(PeerList::parse(&after.to_json()).unwrap(), after);
-        assert_eq!(before.views(), after.views());
-        assert_eq!(before.other_network("Another ; 2026"), None);
-        assert_eq!(after.other_network("Private ; 2026"), None);
-        assert_eq!(after.other_network("Another ; 2026"), Some("Private ; 2026"));
+
+        assert!(!without_network.to_json().contains("network"), "as in older releases");
+        assert_eq!(PeerList::parse(&with_network.to_json()).unwrap(), with_network);
+        assert_eq!(without_network.views(), with_network.views());
+
+        assert_eq!(without_network.other_network("Another ; 2026"), None);
+        assert_eq!(with_network.other_network("Private ; 2026"), None);
+        assert_eq!(with_network.other_network("Another ; 2026"), Some("Private ; 2026"));
     }
 }

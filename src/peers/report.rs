@@ -179,55 +179,64 @@ fn framed(body: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::tests::list;
+    use crate::peers::fixtures::peer_list;
 
     const KEY: &str = "GDKXE2OZMJIPOSLNA6N6F2BVCI3O777I2OOC4BV7VOYUEHYX7RTRYA7Y";
 
     #[test]
-    fn a_report_survives_the_way_at_any_number_of_peers() {
+    fn report_round_trips_within_size_limit_for_any_peer_count() {
         let node = NodeId::new("stellar", "validator-0");
         for members in [1, 2, 9, 12, 13, 100, 101, 115, 116, 117, 120, 1000] {
-            let report = Report::of_list(&list(members), &node);
+            let report = Report::of_list(&peer_list(members), &node);
             let message = report.to_message(KEY);
-            assert_eq!(reported_public_key(&message), Some(KEY));
+
+            assert_eq!(reported_public_key(&message), Some(KEY), "{members}");
             assert!(message.len() <= REPORT_LIMIT, "{members}: {}", message.len());
             let Some(Report::Loaded { view, version, peers }) = Report::parse(&message) else {
                 panic!("{members}: {message}")
             };
-            assert_eq!(view, list(members).view_of(&node));
-            assert_eq!(version, Some(list(members).version));
+            assert_eq!(view, peer_list(members).view_of(&node), "{members}");
+            assert_eq!(version, Some(peer_list(members).version), "{members}");
             assert!(peers.is_none_or(|peers| peers.len() == members - 1), "{members}");
         }
+
         for report in [Report::of_nothing(), Report::Unreadable] {
             assert_eq!(Report::parse(&report.to_message(KEY)), Some(report));
         }
     }
 
     #[test]
-    fn reports_of_earlier_and_of_later_programs_are_read() {
-        let before = framed("- - -");
-        assert_eq!(Report::parse(&before), Some(Report::Unreadable));
-        assert_eq!(reported_public_key(&before), None);
-        let later = framed(&format!("- - - {KEY} more"));
-        assert_eq!(Report::parse(&later), Some(Report::Unreadable));
-        assert_eq!(reported_public_key(&later), Some(KEY));
+    fn parse_accepts_reports_of_older_and_newer_releases() {
+        let without_key = framed("- - -");
+        assert_eq!(Report::parse(&without_key), Some(Report::Unreadable));
+        assert_eq!(reported_public_key(&without_key), None);
+
+        let with_extra_field = framed(&format!("- - - {KEY} more"));
+        assert_eq!(Report::parse(&with_extra_field), Some(Report::Unreadable));
+        assert_eq!(reported_public_key(&with_extra_field), Some(KEY));
     }
 
     #[test]
-    fn what_is_no_view_or_no_key_is_none() {
+    fn malformed_view_or_public_key_is_rejected() {
         let view = "0".repeat(VIEW_LENGTH);
         assert!(Report::parse(&framed(&format!("{view} - - {KEY}"))).is_some());
+
         for forged in ["x".repeat(VIEW_LENGTH), "0".repeat(VIEW_LENGTH - 1), "0".repeat(2_000)] {
-            assert_eq!(Report::parse(&framed(&format!("{forged} - - {KEY}"))), None);
+            assert_eq!(Report::parse(&framed(&format!("{forged} - - {KEY}"))), None, "{forged}");
         }
         for forged in ["", "G", &KEY.to_lowercase(), "\u{1b}[2J", &KEY.repeat(2)] {
-            assert_eq!(reported_public_key(&framed(&format!("- - - {forged}"))), None);
+            assert_eq!(
+                reported_public_key(&framed(&format!("- - - {forged}"))),
+                None,
+                "{forged:?}"
+            );
         }
     }
 
     #[test]
-    fn a_report_that_was_cut_off_is_no_report() {
-        let message = Report::of_list(&list(20), &NodeId::new("stellar", "validator-0")).to_message(KEY);
+    fn truncated_report_is_rejected() {
+        let message = Report::of_list(&peer_list(20), &NodeId::new("stellar", "validator-0")).to_message(KEY);
+
         for length in 0..message.len() {
             assert_eq!(Report::parse(&message[..length]), None, "{length}");
             assert_eq!(reported_public_key(&message[..length]), None, "{length}");

@@ -117,7 +117,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn equal_members_have_equal_views_in_any_order_and_no_others_have(a in members(), b in members()) {
+        fn views_are_equal_only_for_the_same_members_in_any_order(a in members(), b in members()) {
             let sorted = |members: &[(NodeId, u16)]| {
                 let mut members = members.to_vec();
                 members.sort();
@@ -127,10 +127,11 @@ mod tests {
         }
 
         #[test]
-        fn taking_a_member_out_is_never_having_put_it_in(members in members(), name in "[a-z]", port in any::<u16>()) {
-            let one = NodeId::new("n", name);
+        fn each_member_gets_the_view_of_the_others(members in members(), name in "[a-z]", port in any::<u16>()) {
+            let added = NodeId::new("n", name);
             let mut all = members.clone();
-            all.push((one, port));
+            all.push((added, port));
+
             let views = View::for_each_member(all.iter().map(|(node, port)| (node, *port)));
             prop_assert_eq!(views.last(), Some(view(&members)));
         }

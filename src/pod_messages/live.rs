@@ -136,7 +136,8 @@ mod tests {
         Ledger { number, hash }
     }
 
-    fn forked(reports: &[&[(u32, u64)]]) -> Vec<(usize, (usize, u32))> {
+    /// Each report lists ledgers as `(number, hash)`, newest first. Returns `(report, (other report, ledger number))`.
+    fn forks(reports: &[&[(u32, u64)]]) -> Vec<(usize, (usize, u32))> {
         let report = |ledgers: &&[(u32, u64)]| Report {
             ledger: ledger(ledgers[0]),
             protocol: 0,
@@ -149,22 +150,21 @@ mod tests {
     }
 
     #[test]
-    fn only_two_hashes_for_one_number_are_a_fork() {
-        assert_eq!(forked(&[&[(5, 1)], &[(5, 1)], &[(9, 2)]]), []);
-        assert_eq!(forked(&[&[(5, 1)], &[(9, 2), (5, 1)]]), []);
-        assert_eq!(forked(&[&[(5, 1), (5, 2)]]), [], "one claim alone");
-        assert_eq!(forked(&[&[(5, 1)], &[(9, 2), (5, 3)]]), [(0, (1, 5)), (1, (0, 5))]);
+    fn fork_needs_two_reports_with_different_hashes_for_one_ledger() {
+        assert_eq!(forks(&[&[(5, 1)], &[(5, 1)], &[(9, 2)]]), [], "same last ledger");
+        assert_eq!(forks(&[&[(5, 1)], &[(9, 2), (5, 1)]]), [], "same earlier ledger");
+        assert_eq!(forks(&[&[(5, 1), (5, 2)]]), [], "a report contradicts only itself");
+        assert_eq!(forks(&[&[(5, 1)], &[(9, 2), (5, 3)]]), [(0, (1, 5)), (1, (0, 5))]);
     }
 
     #[test]
-    fn memory_and_answers_are_bounded() {
+    fn seen_ledgers_forgets_old_ledgers_and_limits_query_results() {
         let mut seen = SeenLedgers::default();
         (1..=20_000).for_each(|number| seen.record(ledger((number, 7))));
+        let long_query = format!("at={}", "20000,".repeat(99));
+
         assert_eq!(seen.query("at=1,x,19999,30000"), [ledger((19_999, 7))]);
-        assert_eq!(
-            seen.query(&format!("at={}", "20000,".repeat(99))).len(),
-            MAX_REQUESTED_LEDGERS
-        );
+        assert_eq!(seen.query(&long_query).len(), MAX_REQUESTED_LEDGERS);
         assert_eq!(seen.query(""), []);
     }
 }

@@ -69,16 +69,18 @@ mod tests {
     const KEY: &str = "GBI2KINHSPOFB5ALF2YS62TGG4QFTOSODEPR5YOEJ5MN7DK3W4A2BA2I";
 
     #[test]
-    fn a_list_of_members_holds_keys_alone_and_is_bounded() {
+    fn member_list_is_bounded_and_contains_only_public_keys() {
         let text = |count: usize| format_members(vec![KEY.to_owned(); count].iter());
-        assert_eq!((text(0), text(MAX_MEMBERS + 1)), (None, None));
+
+        assert_eq!(text(0), None);
+        assert_eq!(text(MAX_MEMBERS + 1), None);
         assert_eq!(parse_members(&text(MAX_MEMBERS).unwrap()), [KEY.to_owned()].into());
         assert_eq!(parse_members(&format!("a&b=c,,{KEY}")), [KEY.to_owned()].into());
     }
 
     #[test]
-    fn a_word_of_a_later_release_counts_as_missing() {
-        let read: MaintenanceReport = from_text(r#"{"ledger":7,"colleagues":{"G":"Resting"},"later":1}"#).unwrap();
-        assert_eq!(read.colleagues["G"], Presence::Missing);
+    fn unknown_presence_value_is_read_as_missing() {
+        let report: MaintenanceReport = from_text(r#"{"ledger":7,"colleagues":{"G":"Resting"},"later":1}"#).unwrap();
+        assert_eq!(report.colleagues["G"], Presence::Missing);
     }
 }

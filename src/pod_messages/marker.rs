@@ -141,8 +141,9 @@ mod tests {
     use crate::pod_messages::start::Source;
     use crate::pod_messages::to_text;
 
-    fn ordered(role: Role) -> Marker {
-        let order = StartPermit {
+    /// Returns the marker of the volume named `first`, on the PVC with UID `claim`, after a start permit with `role`.
+    fn marker_for(role: Role) -> Marker {
+        let permit = StartPermit {
             pod: "pod".to_owned(),
             ledger: None,
             claim: Some("claim".to_owned()),
@@ -150,67 +151,85 @@ mod tests {
             request: None,
             reached: None,
         };
-        Marker::from_permit(None, "first", &order)
+        Marker::from_permit(None, "first", &permit)
     }
 
-    fn at(number: u32) -> Option<Ledger> {
+    fn ledger_at(number: u32) -> Option<Ledger> {
         Some(Ledger { number, hash: 0 })
     }
 
     #[test]
-    fn it_admits_the_volume_that_was_compared_and_no_copy_of_it() {
-        let marker = ordered(Role::Start);
-        for (volume, admits) in [("first", true), ("claim", true), ("copy", false), ("", false)] {
-            assert_eq!(marker.start_without_permit(volume, None).is_some(), admits, "{volume}");
+    fn start_needs_no_permit_when_volume_name_or_pvc_uid_matches() {
+        let marker = marker_for(Role::Start);
+
+        for (volume, may_start) in [("first", true), ("claim", true), ("copy", false), ("", false)] {
+            assert_eq!(
+                marker.start_without_permit(volume, None).is_some(),
+                may_start,
+                "{volume}"
+            );
         }
         assert!(!to_text(&marker).contains("after"));
     }
 
     #[test]
-    fn a_follower_starts_alone_only_beyond_the_newest_ledger() {
-        let marker = ordered(Role::Follow(Source {
+    fn follower_needs_a_permit_until_past_its_sources_ledger() {
+        let marker = marker_for(Role::Follow(Source {
             node: NodeId::new("stellar", "a"),
             key: "A".to_owned(),
             ledger: Some(30),
             history: None,
             restored: false,
         }));
+
         assert!(to_text(&marker).contains("after"));
-        for (ledger, admits) in [(None, false), (at(1), false), (at(30), false), (at(31), true)] {
-            assert_eq!(
-                marker.start_without_permit("first", ledger).is_some(),
-                admits,
-                "{ledger:?}"
-            );
-            assert_eq!(Marker::report(Some(&marker), ledger, "B").claim.is_some(), admits);
+        for (ledger, may_start) in [
+            (None, false),
+            (ledger_at(1), false),
+            (ledger_at(30), false),
+            (ledger_at(31), true),
+        ] {
+            let started = marker.start_without_permit("first", ledger);
+            let report = Marker::report(Some(&marker), ledger, "B");
+            assert_eq!(started.is_some(), may_start, "{ledger:?}");
+            assert_eq!(report.claim.is_some(), may_start, "{ledger:?}");
         }
-        assert_eq!(marker.start_without_permit("first", at(31)), Some(ordered(Role::Start)));
+        assert_eq!(
+            marker.start_without_permit("first", ledger_at(31)),
+            Some(marker_for(Role::Start))
+        );
     }
 
     #[test]
-    fn a_restore_that_was_cut_short_does_not_start_alone() {
-        let marker = ordered(Role::Restore(at(63).unwrap()));
-        let admits = [1, 40, 63, 64].map(|number| marker.start_without_permit("first", at(number)).is_some());
-        assert_eq!(admits, [false, false, false, true]);
+    fn restored_volume_needs_a_permit_until_past_the_restored_ledger() {
+        let marker = marker_for(Role::Restore(ledger_at(63).unwrap()));
+
+        for (number, may_start) in [(1, false), (40, false), (63, false), (64, true)] {
+            let started = marker.start_without_permit("first", ledger_at(number));
+            assert_eq!(started.is_some(), may_start, "ledger {number}");
+        }
     }
 
     #[test]
-    fn the_follower_of_a_running_validator_never_starts_alone() {
-        let marker = ordered(Role::Follow(Source {
+    fn follower_of_a_running_validator_always_needs_a_permit() {
+        let marker = marker_for(Role::Follow(Source {
             node: NodeId::new("stellar", "a"),
             key: "A".to_owned(),
             ledger: None,
             history: None,
             restored: false,
         }));
-        assert_eq!(marker.start_without_permit("first", at(1_000_000)), None);
+
+        assert_eq!(marker.start_without_permit("first", ledger_at(1_000_000)), None);
     }
 
     #[test]
-    fn it_tells_a_new_seed_once_and_keeps_the_last_keys() {
-        let mut marker = ordered(Role::Start);
-        let told = ["A", "A", "B", "B", "C", "D"].map(|key| marker.record_key(key));
-        assert_eq!(told, [false, false, true, false, true, true]);
+    fn record_key_reports_each_change_once_and_keeps_recent_keys() {
+        let mut marker = marker_for(Role::Start);
+
+        let changed = ["A", "A", "B", "B", "C", "D"].map(|key| marker.record_key(key));
+
+        assert_eq!(changed, [false, false, true, false, true, true]);
         assert_eq!(marker.earlier_keys("D"), ["C", "B"]);
     }
 }

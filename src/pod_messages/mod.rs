@@ -119,18 +119,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ledger_is_read_from_info_and_survives_its_text() {
+    fn ledger_parses_from_valid_info_and_round_trips_as_text() {
         let hash = "00ab".repeat(16);
         let ledger = Ledger::from_info(&json!({ "ledger": { "num": 27, "hash": hash } })).unwrap();
         assert_eq!(to_text(&ledger), r#""27:00ab00ab00ab00ab""#);
         assert_eq!(from_text(&to_text(&ledger)), Some(ledger));
-        for wrong in [
+
+        for invalid in [
             json!({}),
             json!({ "ledger": { "num": -1, "hash": hash } }),
             json!({ "ledger": { "num": 1, "hash": "ab" } }),
             json!({ "ledger": { "num": 1, "hash": "ü".repeat(32) } }),
         ] {
-            assert_eq!(Ledger::from_info(&wrong), None, "{wrong}");
+            assert_eq!(Ledger::from_info(&invalid), None, "{invalid}");
         }
     }
 }

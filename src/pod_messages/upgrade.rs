@@ -73,10 +73,11 @@ mod tests {
     use crate::pod_messages::from_text;
 
     #[test]
-    fn a_vote_keeps_the_form_of_earlier_releases() {
-        let earlier = r#"{"parameters":"ab","progress":{"Refused":"why"}}"#;
-        let mut vote: Vote = from_text(earlier).unwrap();
-        assert_eq!(to_text(&vote), earlier);
+    fn vote_serializes_the_expired_field_only_when_set() {
+        let old_format = r#"{"parameters":"ab","progress":{"Refused":"why"}}"#;
+        let mut vote: Vote = from_text(old_format).unwrap();
+        assert_eq!(to_text(&vote), old_format);
+
         vote.expired = true;
         assert_eq!(
             to_text(&vote),
